@@ -169,7 +169,9 @@ impl Kind {
             "" if self.descriptor.has_status() && !hooks.updates_status => new.set_member(STATUS, old[STATUS].clone()),
             _ => {}
         }
-        if !hooks.dropped_fields_bump_generation {
+        // A status that comes with a create loses its gated fields only then.
+        let is_ungated = hooks.keeps_status && context.subresource == "status";
+        if !hooks.dropped_fields_bump_generation && !is_ungated {
             self.drop_disabled(new, Some(old), context.features);
         }
         if let Some(prepare) = hooks.prepare_update {

@@ -35,6 +35,7 @@ pub(crate) use encode::is_omitted_when_unset;
 pub use encode::{encode, encode_stored};
 pub use print::{Indenter, pretty, print, print_verbatim};
 pub(crate) use print::{copy_stored, print_number, print_string as print_text, print_with};
+pub use raw::size_as_sent;
 pub(crate) use scalar::canonicalize_quantity;
 pub use serialized::serialized;
 

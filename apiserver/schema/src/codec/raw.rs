@@ -4,16 +4,23 @@ use super::{document, print};
 use crate::Value;
 use crate::model::lazy::Source;
 
-/// Makes a list or map remember `json`, from which it was decoded, if printing it would give another text.
-pub(crate) fn keep_text(value: Value, json: &[u8]) -> Value {
-    let (json, mut printed) = (compact(json), Vec::with_capacity(json.len()));
+/// Makes a list or map remember the JSON from which it was decoded, if printing it would give another text.
+pub(crate) fn keep_text(value: Value, sent: &[u8]) -> Value {
+    let (json, mut printed) = (compact(sent), Vec::with_capacity(sent.len()));
     print(&value, &mut printed);
     // Every reader of the stored text must see the value that was validated.
     let is_unambiguous = || document::parse_strictly(&json).is_some_and(|parsed| parsed.duplicates.is_empty());
-    if printed == json || !is_unambiguous() {
+    if printed == sent || !is_unambiguous() {
         return value;
     }
-    value.with_source(Source::printed(String::from_utf8_lossy(&json).into_owned()))
+    let mut source = Source::printed(String::from_utf8_lossy(&json).into_owned());
+    source.removed_bytes = sent.len().saturating_sub(json.len()) as u32;
+    value.with_source(source)
+}
+
+/// Returns the size of raw JSON with the space that the request had between its tokens, which Go's limits count.
+pub fn size_as_sent(raw: &Value) -> usize {
+    raw.to_string().len() + raw.source().map_or(0, |source| source.removed_bytes as usize)
 }
 
 /// Removes the space between tokens and escapes HTML, as Go does with raw JSON.
@@ -34,6 +41,13 @@ pub(crate) fn compact(json: &[u8]) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use crate::{catalog, codec, protobuf};
+
+    #[test]
+    fn the_size_of_raw_json_includes_its_spaces() {
+        let schema = catalog().kind("apps", "v1", "ControllerRevision").unwrap();
+        let revision = codec::decode_json(br#"{"data": { "a": 1 } }"#, &schema).unwrap().value;
+        assert_eq!(codec::size_as_sent(&revision["data"]), 10);
+    }
 
     #[test]
     fn raw_json_keeps_its_keys_and_numbers() {

@@ -32,6 +32,8 @@ pub(crate) struct Source {
     start: u32,
     end: u32,
     depth: u8,
+    /// By how much the text was longer in the request, before it was made compact.
+    pub removed_bytes: u32,
     /// The type as which the text is decoded, or `None` if it is only parsed.
     schema: Option<Arc<Schema>>,
 }
@@ -40,7 +42,7 @@ impl Source {
     /// Wraps the compact, valid JSON of a non-empty list or map.
     pub fn printed(json: String) -> Self {
         let end = json.len() as u32;
-        Source { document: Document::new(json), start: 0, end, depth: 0, schema: None }
+        Source { document: Document::new(json), start: 0, end, depth: 0, removed_bytes: 0, schema: None }
     }
 
     pub fn text(&self) -> Text<'_> {
@@ -158,7 +160,14 @@ impl<'d> Parser<'d> {
             _ => Value::Array(self.items(None, depth)?.into()),
         };
         let end = self.reader.position() as u32;
-        Ok(value.with_source(Source { document: self.document.clone(), start, end, depth: 0, schema: None }))
+        Ok(value.with_source(Source {
+            document: self.document.clone(),
+            start,
+            end,
+            depth: 0,
+            removed_bytes: 0,
+            schema: None,
+        }))
     }
 
     /// Skips a list or map and returns its text, unless it is too deep or may turn out to be empty.
@@ -174,7 +183,14 @@ impl<'d> Parser<'d> {
         }
         self.reader.advance_by(len);
         let (start, end) = (start as u32, (start + len) as u32);
-        Ok(Some(Source { document: self.document.clone(), start, end, depth: depth as u8, schema: schema.cloned() }))
+        Ok(Some(Source {
+            document: self.document.clone(),
+            start,
+            end,
+            depth: depth as u8,
+            removed_bytes: 0,
+            schema: schema.cloned(),
+        }))
     }
 
     fn members(&mut self, schema: Type<'_>, depth: usize) -> Result<Members, NotJson> {

@@ -93,11 +93,11 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccess
     let (mut status, reason) = match request.app.authorization.authorize(&attributes).await {
         Decision::Allow(reason) => (object!(SubjectAccessReviewStatus { ALLOWED: true }), reason.to_string()),
         Decision::Deny(denial) => {
-            errors.extend(denial.error);
+            errors.splice(..0, denial.error);
             (object!(SubjectAccessReviewStatus { ALLOWED: false, DENIED: true }), denial.reason)
         }
         Decision::NoOpinion(denial) => {
-            errors.extend(denial.error);
+            errors.splice(..0, denial.error);
             (object!(SubjectAccessReviewStatus { ALLOWED: false }), denial.reason)
         }
     };
@@ -116,22 +116,19 @@ fn parse_selector(resource: &Value, key: Name, errors: &mut Vec<String>) -> Vec<
     let given = LabelSelectorAttributes::of(&resource[key]);
     let raw = given.raw_selector();
     let is_field = key == ResourceAttributes::FIELD_SELECTOR;
-    let ignored = || format!("spec.resourceAttributes.{key} ignored due to parse error");
+    let ignored = |how: &str| format!("spec.resourceAttributes.{key} {how} due to parse error");
     if !raw.is_empty() {
         let is_valid =
             if is_field { selector::FieldSelector::parse(raw).is_ok() } else { selector::Selector::parse(raw).is_ok() };
         if !is_valid {
-            errors.push(ignored());
+            errors.push(ignored("ignored"));
         }
         return if is_field { parse_field_selector(raw) } else { parse_label_selector(raw) };
     }
-    let mut requirements = Vec::new();
-    for given in given.requirements() {
-        match parse_requirement(given, is_field) {
-            Some(requirement) => requirements.push(requirement),
-            None if errors.last() != Some(&ignored()) => errors.push(ignored()),
-            None => {}
-        }
+    let requirements: Vec<_> =
+        given.requirements().iter().filter_map(|given| parse_requirement(given, is_field)).collect();
+    if requirements.len() < given.requirements().len() {
+        errors.push(ignored(if requirements.is_empty() { "ignored" } else { "partially ignored" }));
     }
     requirements
 }
@@ -159,4 +156,19 @@ fn parse_requirement(given: &LabelSelectorRequirement, is_field: bool) -> Option
         label::Requirement::new(key, label_operator, values.clone()).is_ok()
     };
     is_valid.then(|| Requirement { key: key.to_owned(), operator, values })
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use super::*;
+
+    #[test]
+    fn a_selector_with_a_usable_requirement_is_partially_ignored() {
+        let requirements = json!([{"key": "a", "operator": "In", "values": ["b"]}, {"key": "c", "operator": "Exists"}]);
+        let (resource, mut errors) = (json!({"fieldSelector": {"requirements": requirements}}), Vec::new());
+        assert_eq!(parse_selector(&resource, ResourceAttributes::FIELD_SELECTOR, &mut errors).len(), 1);
+        assert_eq!(errors, ["spec.resourceAttributes.fieldSelector partially ignored due to parse error"]);
+    }
 }

@@ -2,8 +2,8 @@
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::flowcontrol_v1::{
-    FlowDistinguisherMethod, FlowSchema, FlowSchemaSpec, NonResourcePolicyRule, PolicyRulesWithSubjects,
-    ResourcePolicyRule, ServiceAccountSubject, Subject,
+    FlowSchema, FlowSchemaSpec, NonResourcePolicyRule, PolicyRulesWithSubjects, ResourcePolicyRule,
+    ServiceAccountSubject, Subject,
 };
 use kuorum_schema::names;
 use kuorum_schema::value::{Name, name};

@@ -9,6 +9,7 @@ use kuorum_schema::api::resource_v1::{
 };
 use kuorum_schema::api::{FromValue, Items};
 use kuorum_schema::changes::Change;
+use kuorum_schema::codec::size_as_sent;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::name;
@@ -270,7 +271,7 @@ pub fn validate_configuration(opaque: &OpaqueDeviceConfiguration, path: &Path, e
 pub fn validate_raw_extension(value: &Value, path: &Path, errors: &mut Errors) {
     match value {
         Value::Null => errors.push(FieldError::required(path, "")),
-        _ if value.to_string().len() > RAW_BYTES_MAX => errors.push(FieldError::too_long(path, RAW_BYTES_MAX)),
+        _ if size_as_sent(value) > RAW_BYTES_MAX => errors.push(FieldError::too_long(path, RAW_BYTES_MAX)),
         Value::Object(_) => {}
         _ => errors.push(FieldError::invalid(path, &"<value omitted>".into(), "must be a valid JSON object")),
     }

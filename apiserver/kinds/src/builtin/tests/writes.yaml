@@ -320,3 +320,10 @@ the dynamic configuration of a Node stays valid:
   stored: {spec: {configSource: {configMap: {namespace: a, name: b, kubeletConfigKey: c}}}, status: {config: {active: {}}}}
   write: {spec: {configSource: {configMap: {uid: u, name: null}}}}
   errors: [uid must not be set in spec, 'name: Required', 'status.config.active: Invalid value: {"ConfigMap":null}']
+a kubelet declares its features in the status even while their gate is off:
+  kind: v1 Node
+  release: 35
+  subresource: status
+  stored: {}
+  write: &declared {status: {declaredFeatures: [Feature]}}
+  result: *declared
