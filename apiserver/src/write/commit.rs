@@ -85,7 +85,9 @@ impl<'a> Draft<'a> {
         self.prune_custom_resource()?;
         let mut encoded = self.encode().await?;
         // A no-op update is not written, so the `resourceVersion` does not change.
-        let unchanged = self.old.is_some_and(|old| self.objects.is_unchanged(&encoded, &old.object));
+        let unchanged = self
+            .old
+            .is_some_and(|old| self.objects.is_unchanged(&encoded, &old.object) && !self.is_new_claim(&old.object));
         let revision = if self.write.options.dry_run || unchanged {
             self.check_without_commit(observed).await
         } else {
