@@ -5,8 +5,10 @@ pub mod cpu_isolation;
 pub mod fairness;
 mod in_flight;
 pub mod large_responses;
+pub mod pacing;
 pub mod priority;
 pub mod shedding;
+pub mod throttle;
 pub mod transfer;
 
 use std::sync::Arc;

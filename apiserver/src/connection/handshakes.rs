@@ -1,7 +1,8 @@
 //! Limits the CPU time of TLS handshakes.
 //!
-//! The key exchange and the signature run on at most one thread for every two cores. A handshake joins their queue with
-//! a complete ClientHello, and does no I/O on such a thread, so a slow client delays nobody.
+//! The key exchange and the signature run on at most one thread per core, so busy workers keep half of the CPU time. A
+//! handshake joins their queue with a complete ClientHello, and does no I/O on such a thread, so a slow client delays
+//! nobody.
 
 mod queue;
 
@@ -53,7 +54,7 @@ impl Handshakes {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         // Waiting handshakes must not evict the connections that have completed theirs.
         let queue = Queue::new(UNAUTHENTICATED.capacity() / 4 * 3);
-        let state = Mutex::new(State { queue, spare_threads: (cores / 2).max(1) });
+        let state = Mutex::new(State { queue, spare_threads: cores });
         Arc::new(Handshakes { tls, hasher: RandomState::new(), state })
     }
 

@@ -17,6 +17,7 @@ use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::Reason;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_schema::Verb;
+use tokio::sync::SemaphorePermit;
 
 use super::{Stage, StageResult};
 
@@ -65,10 +66,7 @@ impl<N: Stage<Request>> Overload<N> {
 async fn admit(request: &Request) -> Result<(Permit<'_>, Option<Classification>), Overloaded> {
     let (app, parts, info, user, deadline) =
         (&request.app, request.parts(), request.info(), &request.user, request.deadline);
-    // After a restart, the watches of all nodes would fill the fair queues ahead of their statuses.
-    if info.verb == Verb::Watch && user.is_in(NODES) && !app.shedding.pace_watch(queue_deadline(deadline)).await {
-        return Err(Overloaded { retry_after_seconds: 1 });
-    }
+    let _paced = if user.is_in(NODES) { pace_node(request).await? } else { None };
     let work = |seats_max, metrics: &FlowMetrics| work::estimate(request, seats_max, metrics);
     let acquired = app.overload.acquire(&SeatRequest { parts, info, user, deadline, work: &work }).await;
     if let Some(classified) = &acquired.classification {
@@ -84,6 +82,16 @@ async fn admit(request: &Request) -> Result<(Permit<'_>, Option<Classification>)
         return Err(Overloaded { retry_after_seconds: 1 });
     }
     Ok((permit, acquired.classification))
+}
+
+/// Paces what all nodes send at once after a restart: watches, and while the front-end loads, all but heartbeats.
+async fn pace_node(request: &Request) -> Result<Option<SemaphorePermit<'_>>, Overloaded> {
+    let is_loading = || !request.app.can_authorize(&request.user);
+    if request.info().verb != Verb::Watch && (request.priority() == Priority::Critical || !is_loading()) {
+        return Ok(None);
+    }
+    let permit = request.app.shedding.pacer.wait(request.deadline, is_loading).await;
+    permit.map(Some).ok_or(Overloaded { retry_after_seconds: 1 })
 }
 
 /// Subjects a list or watch to the limits on large responses.

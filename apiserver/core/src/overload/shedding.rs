@@ -3,14 +3,17 @@
 //! While tasks wait long for a worker, requests of low priority pause before they execute, and are rejected if the delay
 //! persists. They keep their seats meanwhile, so the requests behind them wait in the fair queues.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::pacing::Pacer;
 use super::priority::Priority;
 
+const CONGESTION_DELAY: Duration = Duration::from_millis(15);
 /// A write passes through the run queue about six times, and must complete within a second.
 const WORKLOAD_DELAY_MAX: Duration = Duration::from_millis(75);
 const SYSTEM_DELAY_MAX: Duration = Duration::from_millis(150);
@@ -18,8 +21,6 @@ const PAUSE_MAX: Duration = Duration::from_secs(3);
 /// The rate at which rejected requests are told to return. Starting that many watches takes about a quarter of a core.
 const RETRIES_PER_CORE_SECOND: u32 = 750;
 pub const RETRY_AFTER_SECONDS_MAX: u32 = 30;
-/// So many watches of nodes start in one pass through a worker's run queue.
-const WATCH_STARTS_PER_CORE: usize = 8;
 
 pub struct Shedding {
     /// The lowest priority that executes.
@@ -27,7 +28,8 @@ pub struct Shedding {
     /// For each priority that is shed, when the last rejected request is due to return.
     last_retry: [Mutex<Instant>; 2],
     retry_interval: Duration,
-    watch_starts: Semaphore,
+    is_congested: AtomicBool,
+    pub pacer: Pacer,
 }
 
 impl Shedding {
@@ -36,18 +38,25 @@ impl Shedding {
             admitted: watch::Sender::default(),
             last_retry: [Instant::now(); 2].map(Mutex::new),
             retry_interval: Duration::from_secs(1) / RETRIES_PER_CORE_SECOND / cores as u32,
-            watch_starts: Semaphore::new(WATCH_STARTS_PER_CORE * cores),
+            is_congested: AtomicBool::new(false),
+            pacer: Pacer::new(cores),
         }
     }
 
     /// Records how long a task currently waits for a worker.
     pub fn record_delay(&self, delay: Duration) {
+        self.is_congested.store(delay > CONGESTION_DELAY, Ordering::Relaxed);
         let admitted = match delay {
             _ if delay > SYSTEM_DELAY_MAX => Priority::Critical,
             _ if delay > WORKLOAD_DELAY_MAX => Priority::System,
             _ => Priority::Workload,
         };
         self.admitted.send_if_modified(|current| std::mem::replace(current, admitted) != admitted);
+    }
+
+    /// Whether tasks wait for a worker, even if not long enough to shed requests.
+    pub(super) fn is_congested(&self) -> bool {
+        self.is_congested.load(Ordering::Relaxed)
     }
 
     pub fn is_active(&self) -> bool {
@@ -63,16 +72,6 @@ impl Shedding {
             metrics::counter!("kuorum_shed_requests_total").increment(1);
         }
         is_admitted
-    }
-
-    /// Lets a burst of watches start with the CPU time that other requests leave. Returns false at the deadline.
-    pub async fn pace_watch(&self, deadline: Instant) -> bool {
-        let Ok(_turn) = tokio::time::timeout_at(deadline, self.watch_starts.acquire()).await else {
-            metrics::counter!("kuorum_shed_requests_total").increment(1);
-            return false;
-        };
-        tokio::task::yield_now().await;
-        true
     }
 
     /// Returns the `Retry-After` for a rejected request. Each gets a later turn than the one before, so that a burst
@@ -93,17 +92,6 @@ impl Shedding {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[tokio::test]
-    async fn another_request_overtakes_a_burst_of_watches() {
-        let (shedding, deadline) = (std::sync::Arc::new(Shedding::new(1)), Instant::now() + Duration::from_secs(600));
-        let start =
-            |shedding: std::sync::Arc<Shedding>| tokio::spawn(async move { shedding.pace_watch(deadline).await });
-        let watches: Vec<_> = std::iter::repeat_n(shedding, 1000).map(start).collect();
-        tokio::spawn(tokio::task::yield_now()).await.unwrap();
-        assert!(watches.iter().filter(|watch| watch.is_finished()).count() < 100);
-        assert!(futures_util::future::join_all(watches).await.into_iter().all(Result::unwrap));
-    }
 
     #[tokio::test(start_paused = true)]
     async fn a_burst_of_rejections_returns_at_an_even_rate() {
