@@ -153,7 +153,7 @@ def rsa_serving_flags(pki: Path) -> list[str]:
     """Creates a cluster's CA, and a serving certificate with kubeadm's default key."""
     run(KUORUM, "pki", "init", "--dir", pki)
     run("openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", "-subj", "/CN=kube-apiserver",
-        "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE",
+        "-addext", "subjectAltName=IP:127.0.0.1,DNS:kubernetes", "-addext", "basicConstraints=CA:FALSE",
         "-CA", pki / "ca.crt", "-CAkey", pki / "ca.key", "-out", pki / "rsa.crt", "-keyout", pki / "rsa.key")
     return [f"--tls-cert-file={pki}/rsa.crt", f"--tls-private-key-file={pki}/rsa.key"]
 

@@ -1,6 +1,6 @@
 //! The `kubelets` scenario: a cluster whose size and rates are in the proportions of Kubernetes' official limits. With
 //! 5,000 nodes it has 150,000 Pods and 90,000 watches, and each second 500 Lease renewals, 300 status patches, 70
-//! TokenRequests, 50 Events and 20 new Pods. Beside the kubelets there are two controllers, a user and an administrator.
+//! TokenRequests, 50 Events and 20 new Pods. Beside the kubelets there are two controllers, a user and two administrators.
 //!
 //! All of them dial, retry, back off and list again as client-go does, but accept no compression. A request's latency
 //! includes client-go's retries, and it fails if its caller sees an error. The report's own figures are the writes'.
@@ -45,7 +45,7 @@ use controller::Controller;
 use heartbeat::Heartbeat;
 use identity::{ADMINISTRATORS, CONTROLLERS, ClientCa, Users};
 use kubelet::Kubelet;
-use phase::Role;
+use phase::{Operation, Role};
 use rest::Rest;
 use schedule::Schedule;
 use statistics::Statistics;
@@ -97,7 +97,11 @@ pub async fn run(
 
 async fn start_control_plane(client: &Client, cluster: &Cluster, users: &Users) -> Result<Vec<Thread>> {
     let rest = users.named(Role::Administrator, "kubernetes-admin", Some(ADMINISTRATORS))?;
-    let mut threads = vec![Thread::spawn(administrator::run(rest, cluster.namespace(0)))?];
+    let by_name = users.with_server_name(&rest, administrator::SERVER_NAME)?;
+    let mut threads = vec![
+        Thread::spawn(administrator::run(rest, cluster.namespace(0), Operation::Administer))?,
+        Thread::spawn(administrator::run(by_name, cluster.namespace(0), Operation::AdministerByName))?,
+    ];
     let client = &mut client.clone().with_header("accept", MEDIA_TYPE);
     for name in CONTROLLERS {
         let lease = Lease::create(client, "kube-system", &cluster.name(name)).await?;

@@ -68,6 +68,13 @@ impl Users {
         Ok(self.client(self.target.with_token(token)?, Role::Agent))
     }
 
+    /// Returns another client of the same user, which asks for the server by `name`.
+    pub fn with_server_name(&self, rest: &Rest, name: &'static str) -> Result<Rest> {
+        let mut target = rest.transport.target.clone();
+        target.server_name = name.try_into()?;
+        Ok(self.client(target, rest.transport.role))
+    }
+
     fn client(&self, target: Target, role: Role) -> Rest {
         let machine = if self.one_address { Machine::default() } else { Machine::separate() };
         Rest { transport: Transport::new(target, role, machine, self.statistics.clone()) }

@@ -33,8 +33,8 @@ const UNPROCESSED_RETRIES_MAX: u32 = 7;
 static NODE_DIALS: Semaphore = Semaphore::const_new(8192);
 
 pub struct Transport {
-    target: Target,
-    role: Role,
+    pub target: Target,
+    pub role: Role,
     pub machine: Machine,
     pub statistics: Arc<Statistics>,
     connection: Mutex<Option<Client>>,
