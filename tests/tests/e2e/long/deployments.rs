@@ -19,6 +19,11 @@ fn load_balancer() -> Result<()> {
 }
 
 #[test]
+fn storms() -> Result<()> {
+    isolated::python("deployments/test_storms.py")
+}
+
+#[test]
 fn prometheus_alerts() -> Result<()> {
     isolated::python("deployments/test_alerts.py")
 }
