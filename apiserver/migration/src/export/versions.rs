@@ -15,7 +15,7 @@ use kuorum_schema::features::Release;
 /// The version to export, by the prefix of the resource in the store.
 static OLDER_VERSIONS: LazyLock<HashMap<String, Arc<Kind>>> = LazyLock::new(|| {
     let registry = Registry::builtin().expect("the catalog has every built-in kind");
-    let predates_v1 = |kind: &Kind| kind.descriptor.since < registry.storage_of(kind).descriptor.since;
+    let predates_v1 = |kind: &Arc<Kind>| kind.descriptor.since < registry.storage_of(kind).descriptor.since;
     let older = registry.iter().filter(|kind| predates_v1(kind) && kind.descriptor.exists_in(Release::LATEST));
     older.map(|kind| (kind.storage_prefix.clone(), kind.clone())).collect()
 });
