@@ -1,8 +1,8 @@
 //! Old versions of the workload kinds, their autoscalers and their disruption budgets.
 
 use crate::untyped::{
-    child, existing, get, get_mut, int, is_set, items, items_mut, remove, set_default, set_default_if_empty,
-    set_default_text, text,
+    child, existing, get, get_mut, int, is_set, items, remove, set_default, set_default_if_empty, set_default_text,
+    text,
 };
 use kuorum_kinds::builtin::autoscaling_v1::convert_to_v2;
 use kuorum_schema::{Value, json};
