@@ -3,5 +3,7 @@
 //! Validation of a CRD uses them to check the schema and its defaults, and a custom kind to check its objects.
 
 pub mod cel;
+pub mod defaults;
+pub mod field_path;
 pub mod openapi;
 pub mod structural;

@@ -241,7 +241,7 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
                     && null_replacement(&json["additionalProperties"]).is_none(),
                 null_value: null_replacement(&json["additionalProperties"]),
             }),
-            Value::Bool(true) if json["properties"].is_null() => Node::Map(Map {
+            Value::Bool(_) if json["properties"].is_null() => Node::Map(Map {
                 values: TypeRef::Inline(any()),
                 map_type: map_type(json),
                 pointer_values: true,

@@ -6,6 +6,7 @@ mod cel_validation;
 mod crd;
 mod schema_validation;
 mod validate;
+mod version_validation;
 
 use crate::descriptor::{Deletion, ResourceDescriptor, Subresource};
 use crate::hooks::untyped;

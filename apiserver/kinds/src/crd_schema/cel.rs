@@ -1,14 +1,17 @@
 //! Evaluation of a schema's CEL rules (`x-kubernetes-validations`). Upstream: `schema/cel/validation.go`.
 
+use std::cell::LazyCell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kuorum_cel::check::Type;
 use kuorum_cel::{Budget, Error, Program, Schema, Value as Cel};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps, ValidationRule};
 use kuorum_schema::patch::gofmt::quote;
 
-use super::openapi::{NIL_PATH, SchemaNode, ValuePath};
+use super::field_path::{self, Notation};
+use super::openapi::{NIL_PATH, SchemaNode, ValuePath, is_type_meta};
 use super::structural::subschema;
 use crate::field::{ErrorKind, Errors, FieldError};
 use crate::path::Path;
@@ -19,9 +22,16 @@ const OBJECT_COST_MAX: u64 = 10_000_000;
 /// A longer `messageExpression` result is discarded.
 const MESSAGE_BYTES_MAX: usize = 5 * 1024;
 
+pub const NO_TYPE: &str = "failed to convert to declType for CEL validation rules";
+pub const NOT_A_CONDITION: &str = "cel expression must evaluate to a bool";
+
+type CompileRule = fn(&ValidationRule, &JSONSchemaProps, &Arc<Schema>) -> Result<Rule, String>;
+
 /// The CEL rules of one schema node and of its descendants that have rules.
 pub struct CelValidator {
-    rules: Vec<Rule>,
+    /// An error is reported for every value that the rule applies to.
+    rules: Vec<Result<Rule, String>>,
+    has_transition_rule: bool,
     /// The CEL type of values at this node.
     schema: Arc<Schema>,
     /// The schema's `type`, for error messages.
@@ -37,7 +47,7 @@ struct Rule {
     source: String,
     message: String,
     message_program: Option<Program>,
-    /// The path that errors are reported at, relative to the value, such as `.max`.
+    /// The path that errors are reported at, relative to the value, such as `limits[cpu]`.
     field_path: String,
     reason: ErrorKind,
     /// Whether the rule references `oldSelf`.
@@ -63,56 +73,64 @@ pub fn rules_skipped_error() -> FieldError {
 impl CelValidator {
     /// Compiles the rules of a root schema. Returns `None` if it has none.
     pub fn compile(schema: &JSONSchemaProps) -> Option<CelValidator> {
-        Self::compile_node(schema, None, true)
+        has_rules(schema).then(|| Self::compile_node(schema, Schema::from_openapi(schema, true), Rule::compile))
     }
 
-    /// `types` is this node's CEL type, if it was already derived from an enclosing schema.
-    fn compile_node(schema: &JSONSchemaProps, types: Option<Arc<Schema>>, root: bool) -> Option<CelValidator> {
-        if !has_rules(schema) {
-            return None;
-        }
-        let rules: Vec<&ValidationRule> = own_rules(schema).collect();
-        // Types are derived only for nodes that have rules.
-        let types = if rules.is_empty() { types } else { types.or_else(|| Schema::from_openapi(schema, root)) };
-        let inner = types.as_ref().and_then(|types| types.inner().cloned());
-        let compile_child = |child: &Value| Self::compile_node(subschema(child)?, inner.clone(), false).map(Box::new);
-        let property = |(name, schema): (&str, &JSONSchemaProps)| {
-            let types = types.as_ref().and_then(|types| types.field(name).cloned());
-            Some((name.to_owned(), Self::compile_node(schema, types, false)?))
+    /// `types` is `None` if CEL has no type for this node.
+    fn compile_node(schema: &JSONSchemaProps, types: Option<Arc<Schema>>, compile: CompileRule) -> CelValidator {
+        let element = |child: &Value| {
+            let child = subschema(child).filter(|child| has_rules(child))?;
+            Some(Box::new(Self::compile_node(child, types.as_ref().and_then(|types| types.inner().cloned()), compile)))
         };
-        let properties = schema.properties().iter().filter_map(property).collect();
-        let (additional, items) = (compile_child(schema.additional_properties()), compile_child(schema.items()));
-        let types = types.filter(|_| !rules.is_empty()).unwrap_or_else(Schema::dynamic);
-        Some(CelValidator {
-            rules: rules.into_iter().filter_map(|rule| Rule::compile(rule, &types)).collect(),
-            schema: types,
+        let property = |(name, child): (&str, &JSONSchemaProps)| {
+            let types = types.as_ref()?.field(name).cloned().or_else(|| Schema::from_openapi(child, false))?;
+            Some((name.to_owned(), Self::compile_node(child, Some(types), compile)))
+        };
+        let rules: Vec<_> = match &types {
+            Some(types) => own_rules(schema)
+                .filter(|rule| !rule.rule().trim().is_empty())
+                .map(|rule| compile(rule, schema, types).map_err(|error| format!("rule compile error: {error}")))
+                .collect(),
+            None => own_rules(schema)
+                .take(1)
+                .map(|_| Err(format!("rule compiler initialization error: {NO_TYPE}")))
+                .collect(),
+        };
+        CelValidator {
             kind: schema.r#type().to_owned(),
-            properties,
-            additional,
-            items,
-        })
+            properties: schema.properties().iter().filter(|(_, child)| has_rules(child)).filter_map(property).collect(),
+            additional: element(schema.additional_properties()),
+            items: element(schema.items()),
+            // Only the types of nodes that have rules stay in memory.
+            schema: types.filter(|_| !rules.is_empty()).unwrap_or_else(Schema::dynamic),
+            has_transition_rule: rules.iter().flatten().any(|rule| rule.is_transition),
+            rules,
+        }
     }
 
     /// Validates an object. Failures in parts that are unchanged from `old` are ratcheted, except for transition rules.
-    pub fn validate(&self, node: &SchemaNode, new: &Value, old: Option<&Value>) -> Errors {
-        CelEvaluation::run(self, CorrelatedValue { node, new, old, in_unchanged: false }, None, false)
+    pub fn validate(&self, node: &SchemaNode, new: &Value, old: Option<&Value>, errors: &mut Errors) {
+        CelEvaluation::run(self, CorrelatedValue { node, new, old, is_unchanged: Some(&|| false) }, None, errors);
     }
 
-    /// Validates a schema's default value, which is at `path`.
-    pub fn validate_default(schema: &JSONSchemaProps, default: &Value, path: &Path) -> Errors {
-        let Some(validator) = Self::compile_node(schema, None, false) else { return Errors::new() };
-        // The node is used only for correlation, and there is no old value.
-        CelEvaluation::run(
-            &validator,
-            CorrelatedValue { node: &SchemaNode::default(), new: default, old: None, in_unchanged: false },
-            Some(path),
-            false,
-        )
-    }
-
-    /// Returns the ratcheted failures, those in unchanged parts.
-    pub fn validate_unchanged(&self, node: &SchemaNode, new: &Value, old: &Value) -> Errors {
-        CelEvaluation::run(self, CorrelatedValue { node, new, old: Some(old), in_unchanged: false }, None, true)
+    /// Validates a schema's default, which is at `path`, as an unchanged value and then as a new one.
+    pub fn validate_default(schema: &JSONSchemaProps, node: &SchemaNode, path: &Path) -> Errors {
+        let (new, mut errors) = (schema.default(), Errors::new());
+        if !has_rules(schema) {
+            return errors;
+        }
+        let validator = Self::compile_node(schema, Schema::from_openapi(schema, false), Rule::check_and_compile);
+        for old in [Some(new), None] {
+            if errors.is_empty() {
+                CelEvaluation::run(
+                    &validator,
+                    CorrelatedValue { node, new, old, is_unchanged: None },
+                    Some(path),
+                    &mut errors,
+                );
+            }
+        }
+        errors
     }
 }
 
@@ -129,20 +147,28 @@ fn has_rules(schema: &JSONSchemaProps) -> bool {
 }
 
 impl Rule {
-    /// Returns `None` for an invalid rule, which CRD validation has already rejected.
-    fn compile(rule: &ValidationRule, schema: &Arc<Schema>) -> Option<Rule> {
+    /// Compiles a rule that CRD validation has not checked yet.
+    fn check_and_compile(rule: &ValidationRule, schema: &JSONSchemaProps, types: &Arc<Schema>) -> Result<Rule, String> {
+        match kuorum_cel::Rule::check(rule.rule(), types, rule.optional_old_self().unwrap_or(false))?.returns {
+            Type::Bool => Self::compile(rule, schema, types),
+            _ => Err(NOT_A_CONDITION.into()),
+        }
+    }
+
+    fn compile(rule: &ValidationRule, schema: &JSONSchemaProps, types: &Arc<Schema>) -> Result<Rule, String> {
         let optional_old = rule.optional_old_self().unwrap_or(false);
-        let program = |source: &str| Program::parse_rule(source, schema, optional_old).ok();
-        let message_expression = rule.message_expression();
-        let message_program = Some(message_expression).filter(|source| !source.is_empty()).and_then(program);
+        let program = |source: &str| Program::parse_rule(source, types, optional_old);
+        let message_expression = Some(rule.message_expression()).filter(|source| !source.is_empty());
+        let message_program = message_expression.and_then(|source| program(source).ok());
         let program = program(rule.rule())?;
-        Some(Rule {
+        let field = field_path::resolve(schema, rule.field_path(), Notation::DotsOrBrackets);
+        Ok(Rule {
             is_transition: program.uses("oldSelf"),
             program,
             source: rule.rule().trim().to_owned(),
             message: rule.message().trim().to_owned(),
             message_program,
-            field_path: rule.field_path().to_owned(),
+            field_path: field.map(|(_, path)| path).unwrap_or_default(),
             reason: match rule.reason().unwrap_or_default() {
                 "FieldValueForbidden" => ErrorKind::Forbidden,
                 "FieldValueRequired" => ErrorKind::Required,
@@ -165,30 +191,21 @@ struct CorrelatedValue<'a> {
     node: &'a SchemaNode,
     new: &'a Value,
     old: Option<&'a Value>,
-    /// Whether an enclosing value is unchanged. This is the only way to ratchet an item of a list without keys, which
-    /// has no old value. Upstream: `shouldRatchetError`.
-    in_unchanged: bool,
+    /// Tells whether the nearest value that has an old one is unchanged, or is `None` where nothing is ratcheted. An
+    /// item of a list without keys has no old value. Upstream: `shouldRatchetError`.
+    is_unchanged: Option<&'a dyn Fn() -> bool>,
 }
 
-/// The state of one evaluation pass over an object.
-struct CelEvaluation {
+/// The state of the evaluation of one object.
+struct CelEvaluation<'e> {
     budget_left: u64,
-    /// Whether to evaluate only the ratcheted rules instead of the others.
-    only_ratcheted: bool,
-    errors: Errors,
+    errors: &'e mut Errors,
 }
 
-impl CelEvaluation {
-    fn run(
-        validator: &CelValidator,
-        correlated: CorrelatedValue<'_>,
-        field_path: ValuePath<'_>,
-        only_ratcheted: bool,
-    ) -> Errors {
-        let mut evaluation = CelEvaluation { budget_left: OBJECT_COST_MAX, only_ratcheted, errors: Errors::new() };
+impl CelEvaluation<'_> {
+    fn run(validator: &CelValidator, correlated: CorrelatedValue<'_>, field_path: ValuePath<'_>, errors: &mut Errors) {
         // Errors found before the budget ran out are kept.
-        let _ = evaluation.validate_node(validator, correlated, field_path);
-        evaluation.errors
+        let _ = CelEvaluation { budget_left: OBJECT_COST_MAX, errors }.validate_node(validator, correlated, field_path);
     }
 
     fn validate_node(
@@ -197,15 +214,20 @@ impl CelEvaluation {
         correlated: CorrelatedValue<'_>,
         field_path: ValuePath<'_>,
     ) -> Result<(), Error> {
-        let CorrelatedValue { node, new, old, in_unchanged } = correlated;
+        let CorrelatedValue { node, new, old, is_unchanged } = correlated;
         if new.is_null() {
             return Ok(());
         }
-        let in_unchanged = in_unchanged || old.is_some_and(|old| node.is_unchanged(new, old));
+        // Values are compared only once a rule has failed.
+        let compared = LazyCell::new(|| old.is_some_and(|old| node.is_unchanged(new, old)));
+        let compare: &dyn Fn() -> bool = &|| *compared;
+        let is_unchanged = if old.is_some() && is_unchanged.is_some() { Some(compare) } else { is_unchanged };
         for rule in &validator.rules {
-            // Transition rules are never ratcheted.
-            if (in_unchanged && !rule.is_transition) == self.only_ratcheted {
-                self.evaluate_rule(validator, rule, new, old, field_path)?;
+            match rule {
+                Ok(rule) => {
+                    self.evaluate_rule(validator, rule, CorrelatedValue { node, new, old, is_unchanged }, field_path)?
+                }
+                Err(cause) => self.errors.push(unevaluated_error(validator, field_path, cause)),
             }
         }
         let root = Path::new("");
@@ -215,7 +237,7 @@ impl CelEvaluation {
                 let Some(items) = &validator.items else { return Ok(()) };
                 let before = node.old_items(old);
                 for (i, new) in values.iter().enumerate() {
-                    let correlated = CorrelatedValue { node: node.item(), new, old: before.get(new), in_unchanged };
+                    let correlated = CorrelatedValue { node: node.item(), new, old: before.get(new), is_unchanged };
                     self.validate_node(items, correlated, Some(&path.index(i)))?;
                 }
             }
@@ -225,7 +247,7 @@ impl CelEvaluation {
                         node: node.member(name),
                         new,
                         old: old.and_then(|old| old.get(name)),
-                        in_unchanged,
+                        is_unchanged: is_unchanged.filter(|_| !is_type_meta(field_path, name)),
                     };
                     if let Some(property) = validator.properties.get(name.as_str()) {
                         let path = field_path.map_or_else(|| Path::new(name), |field_path| field_path.child(name));
@@ -253,13 +275,12 @@ impl CelEvaluation {
         &mut self,
         validator: &CelValidator,
         rule: &Rule,
-        new: &Value,
-        old: Option<&Value>,
+        CorrelatedValue { new, old, is_unchanged, .. }: CorrelatedValue<'_>,
         field_path: ValuePath<'_>,
     ) -> Result<(), Error> {
         let before = old.filter(|old| !old.is_null()).map(|old| Cel::from_json(old, &validator.schema));
         let mut variables = vec![("self", Cel::from_json(new, &validator.schema))];
-        match (rule.is_transition, rule.optional_old, before) {
+        match (rule.is_transition, rule.optional_old, before.clone()) {
             (false, ..) => {}
             (true, true, before) => variables.push(("oldSelf", Cel::optional(before))),
             (true, false, Some(before)) => variables.push(("oldSelf", before)),
@@ -270,12 +291,19 @@ impl CelEvaluation {
         if result.as_ref().is_ok_and(|value| value.as_bool() == Some(true)) {
             return Ok(());
         }
-        let field_name = field_path.map_or_else(|| NIL_PATH.to_owned(), Path::to_string);
-        let invalid = |cause: String| FieldError::invalid(&field_name, &validator.kind.as_str().into(), &cause);
+        // A message sees the plain old value, and only beside a transition rule.
+        variables.truncate(1);
+        variables.extend(before.filter(|_| validator.has_transition_rule).map(|before| ("oldSelf", before)));
+        let invalid = |cause: String| unevaluated_error(validator, field_path, &cause);
         let cause = match result {
             Ok(_) => match self.message(rule, &variables) {
                 Ok(message) => {
-                    self.errors.push(rule_error(rule, new, &field_name, field_path.is_none(), message));
+                    let error = rule_error(validator, rule, new, field_path, message);
+                    if !rule.is_transition && is_unchanged.is_some_and(|is_unchanged| is_unchanged()) {
+                        self.errors.ratcheted.get_or_insert_default().push(error);
+                    } else {
+                        self.errors.push(error);
+                    }
                     return Ok(());
                 }
                 Err(_) if self.budget_left == 0 => format!("messageExpression evaluation {OUT_OF_BUDGET}"),
@@ -321,14 +349,30 @@ fn evaluation_failure(rule: &Rule, cause: &str) -> String {
     format!("{cause} evaluating rule: {}", rule.name())
 }
 
-fn rule_error(rule: &Rule, value: &Value, field_name: &str, root: bool, message: String) -> FieldError {
-    let field = match (rule.field_path.as_str(), root) {
-        ("", _) => field_name.to_owned(),
-        (relative_path, true) => relative_path.trim_start_matches('.').to_owned(),
-        (relative_path, false) => format!("{field_name}{relative_path}"),
+/// Reports a rule that gave no result. Such an error is never ratcheted.
+fn unevaluated_error(validator: &CelValidator, path: ValuePath<'_>, cause: &str) -> FieldError {
+    FieldError::invalid(
+        path.map_or_else(|| NIL_PATH.to_owned(), Path::to_string),
+        &validator.kind.as_str().into(),
+        cause,
+    )
+}
+
+fn rule_error(
+    validator: &CelValidator,
+    rule: &Rule,
+    value: &Value,
+    path: ValuePath<'_>,
+    message: String,
+) -> FieldError {
+    let field = match (path, rule.field_path.as_str()) {
+        (None, "") => NIL_PATH.to_owned(),
+        (None, relative) => relative.to_owned(),
+        (Some(path), "") => path.to_string(),
+        (Some(path), relative) => format!("{path}.{relative}"),
     };
     // Objects and lists are too long to include in a message.
-    let is_scalar = !value.is_object() && !value.is_array();
+    let is_scalar = !matches!(validator.kind.as_str(), "object" | "array");
     match rule.reason {
         ErrorKind::Forbidden => FieldError::forbidden(field, &message),
         ErrorKind::Required => FieldError::required(field, &message),
@@ -340,84 +384,4 @@ fn rule_error(rule: &Rule, value: &Value, field_name: &str, root: bool, message:
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use kuorum_schema::json;
-
-    fn rules(a_schema: Value) -> (CelValidator, SchemaNode) {
-        let schema = json!({"type": "object", "properties": {"spec": {"type": "object", "properties": {
-            "a": a_schema, "b": {"type": "integer"}}}}});
-        (
-            CelValidator::compile(JSONSchemaProps::of(&schema)).unwrap(),
-            SchemaNode::compile(JSONSchemaProps::of(&schema)),
-        )
-    }
-
-    fn check(a_schema: &Value, new: Value, old: Option<Value>) -> Vec<String> {
-        let object = |a: Value| json!({"spec": {"a": a}});
-        let (rules, node) = rules(a_schema.clone());
-        let errors = rules.validate(&node, &object(new), old.map(object).as_ref());
-        errors.iter().map(FieldError::full_message).collect()
-    }
-
-    #[test]
-    fn failed_rules_use_their_message_and_reason() {
-        let with = |rule: Value| json!({"type": "integer", "x-kubernetes-validations": [rule]});
-        for (rule, msg) in [
-            (json!({"rule": "self < 5"}), "spec.a: Invalid value: 7: failed rule: self < 5"),
-            (json!({"rule": "self < 5", "message": " too much "}), "spec.a: Invalid value: 7: too much"),
-            (
-                json!({"rule": "self < 5", "messageExpression": "'got ' + string(self)"}),
-                "spec.a: Invalid value: 7: got 7",
-            ),
-            (json!({"rule": "self < 5", "message": "m", "messageExpression": "' '"}), "spec.a: Invalid value: 7: m"),
-            (json!({"rule": "self < 5", "reason": "FieldValueForbidden"}), "spec.a: Forbidden: failed rule: self < 5"),
-            (
-                json!({"rule": "self / 0 == 1"}),
-                r#"spec.a: Invalid value: "integer": division by zero evaluating rule: self / 0 == 1"#,
-            ),
-        ] {
-            assert_eq!(check(&with(rule.clone()), json!(7), None), [msg], "{rule}");
-        }
-    }
-
-    #[test]
-    fn transition_rules_compare_with_old_self() {
-        let none: [&str; 0] = [];
-        let frozen = json!({"type": "string", "x-kubernetes-validations": [{"rule": "self == oldSelf"}]});
-        assert_eq!(check(&frozen, json!("x"), None), none);
-        assert_eq!(check(&frozen, json!("x"), Some(json!("x"))), none);
-        assert_eq!(check(&frozen, json!("y"), Some(json!("x"))).len(), 1);
-        let once = json!({"type": "string", "x-kubernetes-validations": [
-            {"rule": "oldSelf.hasValue() || self == 'first'", "optionalOldSelf": true}]});
-        assert_eq!(check(&once, json!("x"), None).len(), 1);
-        let keyed = json!({"type": "array", "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["k"],
-            "items": {"type": "object", "properties": {"k": {"type": "string"}, "v": {"type": "integer"}},
-                "x-kubernetes-validations": [{"rule": "self.v >= oldSelf.v", "message": "less", "fieldPath": ".v"}]}});
-        let errors = check(&keyed, json!([{"k": "n", "v": 0}, {"k": "a", "v": 1}]), Some(json!([{"k": "a", "v": 2}])));
-        assert_eq!(errors, ["spec.a[1].v: Invalid value: less"]);
-    }
-
-    #[test]
-    fn ratcheted_failures_become_warnings() {
-        let schema = json!({"type": "integer", "x-kubernetes-validations": [{"rule": "self < 5", "message": "much"}]});
-        let (rules, node) = rules(schema);
-        let (old, new) = (json!({"spec": {"a": 7, "b": 1}}), json!({"spec": {"a": 7, "b": 2}}));
-        assert!(rules.validate(&node, &new, Some(&old)).is_empty());
-        assert_eq!(rules.validate_unchanged(&node, &new, &old)[0].full_message(), "spec.a: Invalid value: 7: much");
-    }
-
-    #[test]
-    fn message_expressions_count_toward_the_object_budget() {
-        // Each message costs 900,000 or 1,100,000. The limits are 1,000,000 per call and 10,000,000 per object.
-        let errors = |length: usize| {
-            let rule = json!({"rule": "false", "messageExpression": format!("string(self.contains('{}'))", "b".repeat(length))});
-            let list = json!({"type": "array", "items": {"type": "string", "x-kubernetes-validations": [rule]}});
-            check(&list, json!(vec!["a".repeat(10_000); 20]), None)
-        };
-        let (within, above) = (errors(9_000), errors(11_000));
-        assert_eq!((within.len(), above.len()), (12, 1));
-        assert!(within[11].ends_with(&format!("messageExpression evaluation {OUT_OF_BUDGET}")), "{}", within[11]);
-        assert!(above[0].contains("call cost exceeds limit for messageExpression: \"string("));
-    }
-}
+mod tests;

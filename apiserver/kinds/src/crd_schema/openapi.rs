@@ -21,8 +21,9 @@ use regex::Regex;
 use super::structural::subschema;
 use crate::field::Errors;
 use crate::path::Path;
-pub use check::{NIL_PATH, ValuePath};
+pub use check::{NIL_PATH, SchemaValidator, ValuePath};
 use numbers::NumberConstraints;
+pub use ratcheting::is_type_meta;
 
 /// One node of a compiled schema.
 #[derive(Default)]
@@ -30,8 +31,9 @@ pub struct SchemaNode {
     /// The allowed types: usually one, two for int-or-string, or none if any type is allowed.
     types: Vec<String>,
     nullable: bool,
-    /// The schema's `format`, or empty if it is unrecognized.
     format: String,
+    /// Whether the format applies to the type.
+    has_known_format: bool,
     numbers: NumberConstraints,
     length: Bounds,
     pattern: Option<Pattern>,
@@ -42,6 +44,8 @@ pub struct SchemaNode {
     properties: BTreeMap<String, SchemaNode>,
     /// The schema of `additionalProperties`.
     additional: Option<Box<SchemaNode>>,
+    /// Whether `additionalProperties` is `false`.
+    closed: bool,
     items: Option<Box<SchemaNode>>,
     all_of: Vec<SchemaNode>,
     any_of: Vec<SchemaNode>,
@@ -88,11 +92,10 @@ impl SchemaNode {
             "" => Vec::new(),
             name => vec![name.to_owned()],
         };
-        let format = schema.format();
-        let is_known_format = formats::validator(format).is_some() || numbers::is_format(format);
         SchemaNode {
-            numbers: NumberConstraints::compile(schema, &types, format),
-            format: if is_known_format { format.to_owned() } else { String::new() },
+            numbers: NumberConstraints::compile(schema),
+            format: schema.format().to_owned(),
+            has_known_format: is_known_format(if let [one] = types.as_slice() { one } else { "" }, schema.format()),
             types,
             nullable: schema.nullable(),
             length: bounds(schema.min_length(), schema.max_length()),
@@ -107,6 +110,7 @@ impl SchemaNode {
                 .map(|(name, property)| (name.to_owned(), SchemaNode::compile(property)))
                 .collect(),
             additional: compile_child(schema.additional_properties()),
+            closed: schema.additional_properties().as_bool() == Some(false),
             items: compile_child(schema.items()),
             all_of: compile_each(schema.all_of()),
             any_of: compile_each(schema.any_of()),
@@ -147,17 +151,6 @@ impl SchemaNode {
         self.properties.get(name)
     }
 
-    /// Validates a value located at `base` (empty for the root). Errors in parts that are unchanged from `old` are
-    /// ratcheted, so that objects stay updatable after their schema is tightened.
-    pub fn validate(&self, value: &Value, old: Option<&Value>, base: &str) -> Errors {
-        let errors = check::run(self, value, None, base);
-        match old {
-            // Most updates are valid, so compare with `old` only after a failure.
-            Some(_) if !errors.is_empty() => check::run(self, value, old, base),
-            _ => errors,
-        }
-    }
-
     /// Reports duplicate items in set and map lists. Upstream: `ValidateListSetsAndMaps`.
     pub fn validate_lists(&self, value: &Value) -> Errors {
         let mut errors = Errors::new();
@@ -170,6 +163,14 @@ impl SchemaNode {
         let mut errors = Errors::new();
         embedded::validate(self, value, field_path, features, &mut errors);
         errors
+    }
+}
+
+/// Returns whether values of a type are validated against a format. Upstream: `GetUnrecognizedFormats`.
+pub fn is_known_format(kind: &str, format: &str) -> bool {
+    match kind {
+        "" | "string" => formats::validator(format).is_some(),
+        _ => matches!((kind, format), ("integer", "int32" | "int64") | ("number", "float" | "double")),
     }
 }
 

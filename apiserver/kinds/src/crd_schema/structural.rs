@@ -49,11 +49,11 @@ pub fn validate(schema: &Props, path: &Path) -> Errors {
 /// Returns the reason that a schema cannot be converted to a structural one, if any. Upstream: `NewStructural`.
 pub fn conversion_error(schema: &Props) -> Option<String> {
     for (key, display_name) in UNSUPPORTED {
-        if schema[key].is_set() {
+        if schema[key].is_set() || (key == Props::ADDITIONAL_ITEMS && is_specified(schema, key)) {
             return Some(format!("OpenAPIV3Schema '{display_name}' is not supported"));
         }
     }
-    if schema.items().is_array() {
+    if has_tuple_items(schema) {
         return Some("OpenAPIV3Schema 'items' must be a schema, but is an array".to_owned());
     }
     if schema.x_kubernetes_preserve_unknown_fields() == Some(false) {
@@ -79,9 +79,27 @@ pub fn subschema(value: &Value) -> Option<&Props> {
 /// Yields the schemas that are directly nested in `schema`.
 pub fn subschemas(schema: &Props) -> impl Iterator<Item = &Props> {
     let combined = combinators(schema).into_iter().flat_map(|(_, list)| list);
-    let single =
-        [Props::NOT, Props::ITEMS, Props::ADDITIONAL_PROPERTIES].into_iter().filter_map(|key| subschema(&schema[key]));
-    combined.chain(single).chain(schema.properties().iter().map(|(_, property)| property))
+    let properties = schema.properties().iter().map(|(_, property)| property);
+    subschema(schema.items())
+        .into_iter()
+        .chain(combined)
+        .chain(subschema(schema.not()))
+        .chain(properties)
+        .chain(subschema(schema.additional_properties()))
+}
+
+/// Returns whether `test` holds for `schema` or for a schema at any depth within it. Upstream: `SchemaHas`.
+pub fn contains(schema: &Props, test: fn(&Props) -> bool) -> bool {
+    test(schema) || subschemas(schema).any(|inner| contains(inner, test))
+}
+
+pub fn has_tuple_items(schema: &Props) -> bool {
+    schema.items().is_array() && schema.items().is_set()
+}
+
+/// Returns whether a keyword differs from the zero value of its Go field. Decoding has dropped those that do not.
+pub fn is_specified(schema: &Props, keyword: Name) -> bool {
+    !schema[keyword].is_null()
 }
 
 fn combinators(schema: &Props) -> [(&'static str, Items<'_, &Props>); 3] {
@@ -91,7 +109,7 @@ fn combinators(schema: &Props) -> [(&'static str, Items<'_, &Props>); 3] {
 /// Upstream: `validateStructuralInvariants`.
 fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut Errors) {
     let (kind, item, additional) = (schema.r#type(), schema.items(), schema.additional_properties());
-    if kind == "array" && item.is_null() {
+    if kind == "array" && !item.is_object() {
         errors.push(FieldError::required(path.child(Props::ITEMS), "must be specified"));
     }
     if let Some(item) = subschema(item) {
@@ -172,7 +190,7 @@ fn constrains_only_names(metadata: &Props) -> bool {
             if *key == Props::PROPERTIES {
                 return metadata.properties().keys().all(|name| name == "name" || name == "generateName");
             }
-            *key == Props::TYPE || *key == Props::DEFAULT || *value == false || !value.is_set()
+            *key == Props::TYPE || *key == Props::DEFAULT || value.is_null()
         })
     })
 }
@@ -225,7 +243,8 @@ fn validate_nested_value_validation(schema: &Props, skip_any: bool, path: &Path,
         ("must be undefined to be structural", &[Props::DEFAULT, Props::ADDITIONAL_PROPERTIES, LIST_TYPE, MAP_TYPE]),
         ("must be false to be structural", &[Props::NULLABLE, EMBEDDED, INT_OR_STRING, PRESERVE]),
     ] {
-        for key in keys.iter().filter(|key| schema[key].is_set() && schema[key] != false) {
+        let is_closed = |key: Name| key == Props::ADDITIONAL_PROPERTIES && schema[key] == false;
+        for key in keys.iter().filter(|key| is_specified(schema, **key) && !is_closed(**key)) {
             errors.push(FieldError::forbidden(path.child(key), detail));
         }
     }
@@ -305,7 +324,7 @@ mod tests {
                 vec!["x-kubernetes-preserve-unknown-fields: Invalid value: true: must be false if"],
             ),
             (
-                json!({"type": "object", "not": {"default": 1, "nullable": true, "additionalProperties": false}}),
+                json!({"type": "object", "not": {"default": false, "nullable": true, "additionalProperties": false}}),
                 vec!["s.not.default: Forbidden: must be undefined", "s.not.nullable: Forbidden: must be false"],
             ),
             (

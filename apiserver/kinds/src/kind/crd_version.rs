@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::value::name;
-use kuorum_schema::{Schema, Value, Verb, custom};
+use kuorum_schema::{Value, Verb, custom};
 
 use super::Kind;
 use crate::crd::columns::{self, PrinterColumn};
@@ -98,7 +98,7 @@ impl CrdVersion {
     pub fn prune_and_default(&self, object: &mut Value) {
         let stored_version = PartialObjectMetadata::of(object).api_version().rsplit('/').next().unwrap_or_default();
         if let Some(schema) = self.crd.schema(stored_version) {
-            prune(object, schema);
+            custom::prune_stored(object, schema);
             custom::apply_defaults(object, schema);
         }
     }
@@ -120,9 +120,6 @@ impl CrdVersion {
 pub fn prepare_update(descriptor: &ResourceDescriptor, new: &mut Value, old: &Value, context: &Context) {
     if context.subresource == "status" {
         let requested = std::mem::replace(new, old.clone());
-        for name in [name::API_VERSION, name::KIND] {
-            new.set_member(name, requested[name].clone());
-        }
         copy_status(new, &requested);
         return;
     }
@@ -149,13 +146,5 @@ fn copy_status(object: &mut Value, from: &Value) {
 /// Converts an object with the `None` strategy: sets `apiVersion` and prunes fields unknown to `to`.
 pub fn convert(object: &mut Value, to: &Kind) {
     object.set_member(name::API_VERSION, to.api_version.as_str().into());
-    prune(object, &to.schema);
-}
-
-fn prune(object: &mut Value, schema: &Schema) {
-    match custom::prune(object, schema) {
-        Ok(pruned) => *object = pruned,
-        // Stored objects were decoded successfully before.
-        Err(_) => debug_assert!(false, "a stored object has malformed metadata"),
-    }
+    custom::prune_stored(object, &to.schema);
 }

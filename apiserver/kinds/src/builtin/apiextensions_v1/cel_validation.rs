@@ -1,5 +1,6 @@
 //! Validation of a CRD's `x-kubernetes-validations`: syntax, types and estimated CEL cost.
 
+use std::cell::LazyCell;
 use std::sync::Arc;
 
 use kuorum_cel::check::Type;
@@ -10,8 +11,10 @@ use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::value::Name;
 
-use crate::crd_schema::structural::{RULES, subschema};
-use crate::field::{Errors, FieldError};
+use crate::crd_schema::cel::{NO_TYPE, NOT_A_CONDITION};
+use crate::crd_schema::field_path::{self, Notation};
+use crate::crd_schema::structural::{RULES, conversion_error, subschema};
+use crate::field::{Errors, FieldError, as_json};
 use crate::path::Path;
 
 const REASONS: [&str; 4] = ["FieldValueDuplicate", "FieldValueForbidden", "FieldValueInvalid", "FieldValueRequired"];
@@ -26,6 +29,7 @@ const REPORTED_COST_MIN: u64 = SCHEMA_COST_MAX / 100;
 /// Validates the fields of one schema's rules without compiling them.
 pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
     let list = path.child(RULES);
+    let is_convertible = LazyCell::new(|| conversion_error(schema).is_none());
     for (i, rule) in schema.x_kubernetes_validations().iter().enumerate() {
         let path = list.index(i);
         let (source, message) = (rule.rule().trim(), rule.message());
@@ -34,9 +38,9 @@ pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
             errors.push(FieldError::required(path.child(ValidationRule::RULE), "rule is not specified"));
         } else if !message.is_empty() && message.trim().is_empty() {
             errors.push(invalid(ValidationRule::MESSAGE, "must be non-empty if specified"));
-        } else if message.trim().contains('\n') {
+        } else if message.trim().contains(['\n', '\r']) {
             errors.push(invalid(ValidationRule::MESSAGE, "must not contain line breaks"));
-        } else if source.contains('\n') && message.is_empty() {
+        } else if source.contains(['\n', '\r']) && message.is_empty() {
             let detail = "message must be specified if rule contains line breaks";
             errors.push(FieldError::required(path.child(ValidationRule::MESSAGE), detail));
         }
@@ -45,8 +49,9 @@ pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
             let detail = "messageExpression must be non-empty if specified";
             errors.push(FieldError::required(path.child(ValidationRule::MESSAGE_EXPRESSION), detail));
         }
-        let reason = rule.reason().unwrap_or_default();
-        if !reason.is_empty() && !REASONS.contains(&reason) {
+        if let Some(reason) = rule.reason()
+            && !REASONS.contains(&reason)
+        {
             errors.push(FieldError::not_supported(path.child(ValidationRule::REASON), &reason.into(), &REASONS));
         }
         let field = rule.field_path();
@@ -56,31 +61,10 @@ pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
         if field.contains(['\n', '\r']) {
             errors.push(invalid(ValidationRule::FIELD_PATH, "must not contain line breaks"));
         }
-        if !field.is_empty() && resolve_field_path(schema, field).is_err() {
+        if field_path::resolve(schema, field, Notation::DotsOrBrackets).is_err() && *is_convertible {
             errors.push(invalid(ValidationRule::FIELD_PATH, "must be a valid path"));
         }
     }
-}
-
-/// Returns the schema of the field at `path` (`.a.b` or `.a['b']`). Upstream: `ValidFieldPath`.
-pub fn resolve_field_path<'s>(schema: &'s Props, path: &str) -> Result<&'s Props, String> {
-    let (mut current, mut rest) = (schema, path);
-    while !rest.is_empty() {
-        let name = if let Some(quoted) = rest.strip_prefix("['") {
-            let (name, after) = quoted.split_once("']").ok_or_else(|| format!("unterminated string in {path}"))?;
-            rest = after;
-            name
-        } else if let Some(plain) = rest.strip_prefix('.') {
-            let end = plain.find(['.', '[']).unwrap_or(plain.len());
-            rest = &plain[end..];
-            &plain[..end]
-        } else {
-            return Err(format!("expected [ or . but got: {rest}"));
-        };
-        let field = current.properties().get(name).or_else(|| subschema(current.additional_properties()));
-        current = field.ok_or("does not refer to a valid field")?;
-    }
-    Ok(current)
 }
 
 /// Compiles and cost-checks all rules of a structural schema. Rules are skipped wherever `schema_errors` holds an error
@@ -94,7 +78,12 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
     checker.check_schema(
         schema,
         path,
-        &CelContext { root: true, max_cardinality: Some(1), correlation: Correlation::Correlatable, types: None },
+        &CelContext {
+            root: true,
+            max_cardinality: Some(1),
+            correlation: Correlation::Correlatable,
+            types: Types::Underived,
+        },
     );
     let RuleChecker { total, mut expensive, .. } = checker;
     if total <= SCHEMA_COST_MAX {
@@ -130,16 +119,37 @@ struct CelContext {
     /// Maximum number of values at this position in one object, if the schema bounds it.
     max_cardinality: Option<u64>,
     correlation: Correlation,
-    /// The CEL type of this subschema, if it was already derived from an enclosing schema.
-    types: Option<Arc<Schema>>,
+    types: Types,
 }
+
+/// The CEL type of a subschema. One that is derived for a schema with rules covers its subschemas too.
+#[derive(Clone)]
+enum Types {
+    Underived,
+    Derived(Arc<Schema>),
+    /// There is none, for this reason.
+    Missing(&'static str),
+}
+
+const UNCONVERTIBLE: &str = "internal error: failed to construct type information for x-kubernetes-validations rules: \
+                             unable to convert structural schema to CEL declarations";
 
 /// Whether a value can be correlated with its old value, as `oldSelf` requires.
 #[derive(Clone)]
 enum Correlation {
     Correlatable,
-    /// Inside a list without map keys. Holds the path of that list.
+    /// Inside a list without map keys, or an object of an unknown map type. Holds the path of the outermost one.
     Uncorrelatable(String),
+}
+
+impl Correlation {
+    /// Returns the correlation of the elements of the value at `path`.
+    fn within(&self, path: &Path, is_correlatable: bool) -> Correlation {
+        match self {
+            Correlation::Correlatable if !is_correlatable => Correlation::Uncorrelatable(path.to_string()),
+            inherited => inherited.clone(),
+        }
+    }
 }
 
 struct RuleChecker<'e> {
@@ -154,51 +164,58 @@ struct RuleChecker<'e> {
 impl RuleChecker<'_> {
     fn check_schema(&mut self, schema: &Props, path: &Path, context: &CelContext) {
         let rules = schema.x_kubernetes_validations();
-        // The types derived for a schema also cover all of its subschemas.
-        let derive = || if rules.is_empty() { None } else { (self.derive_types)(schema, context.root) };
-        let types = context.types.clone().or_else(derive);
-        let child_context = |limit: Option<i64>, correlation: Correlation, types: Option<Arc<Schema>>| {
-            let max_len = limit.map(|max_len| u64::try_from(max_len).unwrap_or(0));
-            let max_cardinality =
-                context.max_cardinality.zip(max_len).map(|(count, max_len)| count.saturating_mul(max_len));
-            CelContext { root: false, max_cardinality, correlation, types }
+        let types = match &context.types {
+            Types::Underived if !rules.is_empty() => self.derive(schema, context.root),
+            inherited => inherited.clone(),
         };
-        let inner = types.as_ref().and_then(|types| types.inner().cloned());
-        if let Some(additional) = subschema(schema.additional_properties()) {
-            let context = child_context(schema.max_properties(), context.correlation.clone(), inner.clone());
-            self.check_schema(additional, &path.child(Props::ADDITIONAL_PROPERTIES), &context);
-        }
-        let properties = path.child(Props::PROPERTIES);
-        for (name, property) in schema.properties().iter() {
-            let types = types.as_ref().and_then(|types| types.field(name).cloned());
-            let context = CelContext {
-                root: false,
-                max_cardinality: context.max_cardinality,
-                correlation: context.correlation.clone(),
-                types,
-            };
-            self.check_schema(property, &properties.key(name), &context);
-        }
-        if let Some(item) = subschema(schema.items()) {
-            let correlation = match (&context.correlation, schema.x_kubernetes_list_type().unwrap_or_default()) {
-                (Correlation::Correlatable, "map") => Correlation::Correlatable,
-                (Correlation::Correlatable, _) => Correlation::Uncorrelatable(path.to_string()),
-                (inherited, _) => inherited.clone(),
-            };
-            self.check_schema(item, &path.child(Props::ITEMS), &child_context(schema.max_items(), correlation, inner));
-        }
+        self.check_subschemas(schema, &types, path, context);
         if rules.is_empty() || self.has_errors_under(path) {
             return;
         }
         let list = path.child(RULES);
-        let Some(types) = types else {
-            let cause = "internal error: failed to construct type information for x-kubernetes-validations rules: unable to \
-                       convert structural schema to CEL declarations";
-            self.errors.push(FieldError::internal(list, cause));
-            return;
+        match types {
+            Types::Derived(types) => {
+                rules.iter().enumerate().for_each(|(i, rule)| self.check_rule(rule, &types, &list.index(i), context))
+            }
+            Types::Missing(cause) => self.errors.push(FieldError::internal(list, cause)),
+            Types::Underived => {}
+        }
+    }
+
+    fn derive(&self, schema: &Props, root: bool) -> Types {
+        (self.derive_types)(schema, root).map_or(Types::Missing(UNCONVERTIBLE), Types::Derived)
+    }
+
+    fn check_subschemas(&mut self, schema: &Props, types: &Types, path: &Path, context: &CelContext) {
+        let max_cardinality =
+            context.max_cardinality.zip(max_elements(schema)).map(|(count, each)| count.saturating_mul(each));
+        let child = |types: Types, is_correlatable: bool| CelContext {
+            root: false,
+            max_cardinality,
+            correlation: context.correlation.within(path, is_correlatable),
+            types,
         };
-        for (i, rule) in rules.iter().enumerate() {
-            self.check_rule(rule, &types, &list.index(i), context);
+        let element = || match types {
+            Types::Derived(types) => types.inner().cloned().map_or(Types::Missing(NO_TYPE), Types::Derived),
+            inherited => inherited.clone(),
+        };
+        if let Some(additional) = subschema(schema.additional_properties()) {
+            self.check_schema(additional, &path.child(Props::ADDITIONAL_PROPERTIES), &child(element(), true));
+        }
+        let properties = path.child(Props::PROPERTIES);
+        let has_known_map_type = matches!(schema.x_kubernetes_map_type(), None | Some("granular" | "atomic"));
+        for (name, property) in schema.properties().iter() {
+            let types = match types {
+                Types::Derived(types) => {
+                    types.field(name).cloned().map_or_else(|| self.derive(property, false), Types::Derived)
+                }
+                inherited => inherited.clone(),
+            };
+            self.check_schema(property, &properties.key(name), &child(types, has_known_map_type));
+        }
+        if let Some(item) = subschema(schema.items()) {
+            let context = child(element(), schema.x_kubernetes_list_type() == Some("map"));
+            self.check_schema(item, &path.child(Props::ITEMS), &context);
         }
     }
 
@@ -228,7 +245,7 @@ impl RuleChecker<'_> {
                 self.record_cost("estimated rule cost", cost.saturating_mul(count), &path.child(ValidationRule::RULE));
                 self.check_message_expression(rule.message_expression(), types, optional, path, &invalid);
             }
-            Ok(_) => self.errors.push(invalid("rule", "cel expression must evaluate to a bool")),
+            Ok(_) => self.errors.push(invalid("rule", NOT_A_CONDITION)),
         }
         match (uses_old, &context.correlation) {
             (true, Correlation::Uncorrelatable(list)) => {
@@ -284,11 +301,19 @@ impl RuleChecker<'_> {
     }
 }
 
+/// Returns how often each subschema can occur in one value, if that is bounded. Upstream: `extractMaxElements`.
+fn max_elements(schema: &Props) -> Option<u64> {
+    let limit = match schema.r#type() {
+        "array" => schema.max_items()?,
+        "object" if !schema.additional_properties().is_null() => schema.max_properties()?,
+        _ => 1,
+    };
+    Some(u64::try_from(limit).unwrap_or(0))
+}
+
 /// Formats a rule as the JSON encoding of Go's `ValidationRule`.
 fn format_rule(rule: &ValidationRule) -> String {
-    let text = |text: &str| {
-        Value::from(text).to_string().replace('<', "\\u003c").replace('>', "\\u003e").replace('&', "\\u0026")
-    };
+    let text = |text: &str| as_json(&text.into());
     format!(
         r#"{{"Rule":{},"Message":{},"MessageExpression":{},"Reason":{},"FieldPath":{},"OptionalOldSelf":{}}}"#,
         text(rule.rule()),

@@ -3,14 +3,15 @@
 use std::collections::BTreeSet;
 
 use kuorum_schema::api::apiextensions_v1::{
-    CustomResourceConversion, CustomResourceDefinition as Crd, CustomResourceDefinitionStatus, JSONSchemaProps as Props,
+    CustomResourceConversion, CustomResourceDefinition as Crd, JSONSchemaProps as Props,
 };
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
-use kuorum_schema::{Value, formats, object};
+use kuorum_schema::{Value, object};
 
 use super::validate;
-use crate::crd_schema::structural;
+use crate::crd_schema::openapi::is_known_format;
+use crate::crd_schema::{defaults, structural};
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::{Context, Hooks, untyped};
 use crate::table::{self, CREATED_AT, NAME, TablePrinter};
@@ -23,6 +24,7 @@ pub const HOOKS: Hooks<Crd> = Hooks {
     validate_update: Some(validate::update),
     warnings: Some(|new, old| new_warnings(new, old, format_warning)),
     allow_any_finalizer: true,
+    validates_create_metadata: false,
     ..Hooks::NONE
 };
 
@@ -47,7 +49,18 @@ const LATER_HOOKS: Hooks<Crd> = Hooks {
     ..Hooks::NONE
 };
 
+/// Earlier releases warn only about the formats of strings.
+const EARLIER_HOOKS: Hooks<Crd> = Hooks {
+    warnings: Some(|new, old| {
+        new_warnings(new, old, |schema| format_warning(schema).filter(|_| schema.r#type() == "string"))
+    }),
+    ..Hooks::NONE
+};
+
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.has(Change::CRD_NUMERIC_FORMATS) {
+        descriptor.hooks.warnings = untyped!(EARLIER_HOOKS).warnings;
+    }
     if features.has(Change::CRD_COLUMNS) {
         descriptor.hooks.table = untyped!(LATER_HOOKS).table;
     }
@@ -79,10 +92,7 @@ fn cells(crd: &Crd) -> Vec<Value> {
 /// Upstream: `SetDefaults_CustomResourceDefinition`.
 fn default(crd: &mut Crd) {
     if crd.status().stored_versions().is_empty() {
-        let stored = storage_versions(crd);
-        if let (Some(status), false) = (crd.status_mut().existing(), stored.is_empty()) {
-            status.stored_versions_mut().set(stored);
-        }
+        add_stored_version(crd);
     }
     let spec = crd.spec_mut().or_insert();
     let names = spec.names_mut().or_insert();
@@ -93,20 +103,20 @@ fn default(crd: &mut Crd) {
     }
     // Only an absent `conversion` is defaulted. An empty one keeps its missing strategy.
     spec.conversion_mut().set_default(object!(CustomResourceConversion { STRATEGY: "None" }));
-    if let Some(service) = spec
-        .conversion_mut()
-        .existing()
-        .and_then(|conversion| conversion.webhook_mut().existing())
-        .and_then(|webhook| webhook.client_config_mut().existing())
-        .and_then(|client| client.service_mut().existing())
-    {
+    let conversion = spec.conversion_mut().or_insert();
+    // The internal type has only the fields of `webhook`, so an empty one gets lost.
+    if !conversion.webhook().is_set() {
+        conversion.webhook_mut().remove();
+    }
+    let client = conversion.webhook_mut().existing().and_then(|webhook| webhook.client_config_mut().existing());
+    if let Some(service) = client.and_then(|client| client.service_mut().existing()) {
         service.port_mut().set_default(443);
     }
 }
 
 fn prepare_create(crd: &mut Crd, _: &Context) {
-    let status = object!(CustomResourceDefinitionStatus { STORED_VERSIONS: storage_versions(crd) });
-    crd.status_mut().set(status);
+    add_stored_version(crd);
+    prune_defaults(crd);
 }
 
 /// Returns a warning about one subschema, if it deserves one.
@@ -132,7 +142,7 @@ fn collect_warnings(schema: &Props, check: SchemaCheck, found: &mut BTreeSet<Str
 /// Unrecognized formats are allowed but not enforced.
 fn format_warning(schema: &Props) -> Option<String> {
     let format = schema.format();
-    let is_unknown = !format.is_empty() && schema.r#type() == "string" && formats::validator(format).is_none();
+    let is_unknown = !format.is_empty() && !is_known_format(schema.r#type(), format);
     is_unknown.then(|| format!("unrecognized format {format:?}"))
 }
 
@@ -153,18 +163,27 @@ fn prepare_update(new: &mut Crd, _: &Crd, context: &Context) {
     if context.subresource == "status" {
         return;
     }
-    let mut stored = new.status().stored_versions().as_slice().to_vec();
-    for version in storage_versions(new) {
-        if !stored.contains(&version) {
-            stored.push(version);
-        }
-    }
-    new.status_mut().or_insert().stored_versions_mut().set(stored);
+    add_stored_version(new);
+    prune_defaults(new);
 }
 
-fn storage_versions(crd: &Crd) -> Vec<Value> {
-    let stored = crd.spec().versions().iter().filter(|version| version.storage() && !version.name().is_empty());
-    stored.map(|version| version.name().into()).collect()
+fn add_stored_version(crd: &mut Crd) {
+    let Some(storage) = crd.spec().versions().iter().find(|version| version.storage()) else { return };
+    let (name, mut stored) = (Value::from(storage.name()), crd.status().stored_versions().as_slice().to_vec());
+    if !stored.contains(&name) {
+        stored.push(name);
+        crd.status_mut().or_insert().stored_versions_mut().set(stored);
+    }
+}
+
+fn prune_defaults(crd: &mut Crd) {
+    for version in crd.spec_mut().or_insert().versions_mut().items() {
+        if let Some(schema) =
+            version.schema_mut().existing().and_then(|schema| schema.open_apiv3_schema_mut().existing())
+        {
+            defaults::prune_metadata(schema);
+        }
+    }
 }
 
 #[cfg(test)]
@@ -202,6 +221,40 @@ mod tests {
             let mut crd = json!({"spec": {"conversion": conversion}});
             default(Crd::of_mut(&mut crd));
             assert_eq!(crd["spec"]["conversion"], expected);
+        }
+    }
+
+    fn defaulted(versions: Value) -> Value {
+        let mut crd = json!({"metadata": {"name": "things.example.com"}, "spec": {"group": "example.com",
+            "scope": "Cluster", "names": {"plural": "things", "kind": "Thing"}, "versions": versions}});
+        default(Crd::of_mut(&mut crd));
+        crd
+    }
+
+    #[test]
+    fn one_mistake_can_have_several_causes() {
+        let schema = json!({"type": "object", "properties": {"a": {"type": "boolean", "default": false}}});
+        let version = json!({"name": "v1", "storage": true, "schema": {"openAPIV3Schema": schema}});
+        let mut preserving = defaulted(json!([version]));
+        preserving["spec"]["preserveUnknownFields"] = true.into();
+        let selectable = json!({"name": "v2", "selectableFields": [{"jsonPath": ".a"}]});
+        for (crd, expected) in [
+            (defaulted(json!([version, version])), "spec.versions spec.versions status.storedVersions"),
+            (preserving, "spec.preserveUnknownFields spec.preserveUnknownFields"),
+            (
+                defaulted(json!([version, selectable])),
+                "spec.versions[1].schema.openAPIV3Schema spec.versions[1].selectableFields",
+            ),
+        ] {
+            let errors = validate::create(Crd::of(&crd), &Context::default());
+            assert_eq!(errors.into_iter().map(|error| error.field).collect::<Vec<_>>().join(" "), expected);
+        }
+    }
+
+    #[test]
+    fn a_format_is_recognized_only_on_its_type() {
+        for (kind, format, warns) in [("integer", "float", true), ("", "int32", true), ("number", "float", false)] {
+            assert_eq!(format_warning(Props::of(&json!({"type": kind, "format": format}))).is_some(), warns);
         }
     }
 }

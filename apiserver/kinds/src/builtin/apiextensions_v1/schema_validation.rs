@@ -9,15 +9,14 @@ use kuorum_schema::features::Features;
 use kuorum_schema::value::{Key, Name};
 
 use super::cel_validation;
-use crate::crd_schema::cel::CelValidator;
-use crate::crd_schema::openapi::SchemaNode;
+use crate::crd_schema::defaults;
 use crate::crd_schema::structural::{
-    self, EMBEDDED, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, require_type, subschema,
+    self, EMBEDDED, LIST_KEYS, LIST_TYPE, MAP_TYPE, PRESERVE, RULES, has_tuple_items, is_specified, require_type,
+    subschema,
 };
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
-use crate::validators::one_of;
 
 const TYPES: [&str; 6] = ["array", "boolean", "integer", "number", "object", "string"];
 /// OpenAPI keywords that CRDs do not support.
@@ -56,22 +55,8 @@ const AT_ROOT_WITH_STATUS: [(Name, &str); 22] = [
     (RULES, "XValidations"),
 ];
 
-/// Whether an earlier write already accepted a schema's CEL rules, in which case they are not recompiled.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum CelRules {
-    New,
-    Accepted,
-}
-
 /// Validates the schema at `path`. Upstream: `validateCustomResourceDefinitionValidation`.
-pub fn validate(
-    schema: &Props,
-    with_status: bool,
-    rules: CelRules,
-    features: Features,
-    path: &Path,
-    errors: &mut Errors,
-) {
+pub fn validate(schema: &Props, with_status: bool, features: Features, path: &Path, errors: &mut Errors) {
     let error_count = errors.len();
     if with_status {
         validate_root_with_status(schema, path, errors);
@@ -82,13 +67,13 @@ pub fn validate(
     let conversion_error = structural::conversion_error(schema);
     let mut schema_errors = if conversion_error.is_none() { structural::validate(schema, path) } else { Errors::new() };
     if conversion_error.is_none() && schema_errors.is_empty() {
-        validate_defaults(schema, SchemaPosition::ROOT, features, path, &mut schema_errors);
+        defaults::validate(schema, features, path, &mut schema_errors);
     }
     let is_structural = conversion_error.is_none() && schema_errors.is_empty();
     errors.append(&mut schema_errors);
     validate_openapi_schema(schema, SchemaPosition::ROOT, path, &mut schema_errors);
     let mut cel_errors = Errors::new();
-    if is_structural && rules == CelRules::New {
+    if is_structural {
         cel_validation::validate(schema, features, path, &schema_errors, &mut cel_errors);
     }
     errors.append(&mut schema_errors);
@@ -128,74 +113,30 @@ impl SchemaPosition {
     }
 }
 
-/// Validates each default against its own schema. Upstream: `ValidateDefaults`.
-fn validate_defaults(schema: &Props, position: SchemaPosition, features: Features, path: &Path, errors: &mut Errors) {
-    let default = schema.default();
-    if !default.is_null() {
-        let field_path = path.child(Props::DEFAULT);
-        if !position.in_meta && has_unknown_fields(default, schema) {
-            errors.push(FieldError::invalid(field_path, default, "must not have unknown fields"));
-        }
-        let compiled = SchemaNode::compile(schema);
-        let mut default_errors = if position.in_meta {
-            Errors::new()
-        } else {
-            compiled.validate_embedded(default, Some(&field_path), features)
-        };
-        if default_errors.is_empty() {
-            default_errors = compiled.validate(default, None, &field_path.to_string());
-        }
-        if default_errors.is_empty() {
-            default_errors = CelValidator::validate_default(schema, default, &field_path);
-        }
-        errors.append(&mut default_errors);
-    }
-    if let Some(item) = subschema(schema.items()) {
-        validate_defaults(
-            item,
-            SchemaPosition { root: false, ..position },
-            features,
-            &path.child(Props::ITEMS),
-            errors,
-        );
-    }
-    let properties = path.child(Props::PROPERTIES);
-    for (name, inner) in schema.properties().iter() {
-        validate_defaults(inner, position.property(schema, name), features, &properties.key(name), errors);
-    }
-}
-
-/// Returns whether pruning would remove anything from `value`.
-fn has_unknown_fields(value: &Value, schema: &Props) -> bool {
-    match (value, subschema(schema.items())) {
-        (Value::Array(list), Some(item)) => list.iter().any(|value| has_unknown_fields(value, item)),
-        (Value::Object(members), _) => members.iter().any(|(name, value)| {
-            let is_meta_field =
-                schema.x_kubernetes_embedded_resource() && matches!(name.as_str(), "apiVersion" | "kind" | "metadata");
-            match (schema.properties().get(name), schema.additional_properties()) {
-                _ if is_meta_field => false,
-                (Some(inner), _) => has_unknown_fields(value, inner),
-                (None, inner @ Value::Object(_)) => has_unknown_fields(value, Props::of(inner)),
-                (None, Value::Bool(true)) => false,
-                _ => schema.x_kubernetes_preserve_unknown_fields() != Some(true),
-            }
-        }),
-        _ => false,
-    }
-}
-
-fn validate_root_with_status(schema: &Props, path: &Path, errors: &mut Errors) {
+pub fn validate_root_with_status(schema: &Props, path: &Path, errors: &mut Errors) {
     let kind = schema.r#type();
-    if !kind.is_empty() && kind != "object" {
+    // Only the first offending keyword is reported.
+    let precedes_type = [Props::ID, Props::SCHEMA_, Props::REF_].into_iter().any(|key| is_specified(schema, key));
+    if !kind.is_empty() && kind != "object" && !precedes_type {
         let detail =
             "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";
         errors.push(FieldError::invalid(path.child(Props::TYPE), &kind.into(), detail));
         return;
     }
     let allowed = |key: &Key| AT_ROOT_WITH_STATUS.iter().any(|(keyword, _)| key == keyword);
-    let is_used =
-        |key: &Key, value: &Value| value.is_set() && (*value != false || *key == Props::ADDITIONAL_PROPERTIES);
-    if schema.as_object().into_iter().flatten().any(|(key, value)| !allowed(key) && is_used(key, value)) {
+    let is_sent_empty = [
+        Props::PATTERN_PROPERTIES,
+        Props::DEPENDENCIES,
+        Props::DEFINITIONS,
+        Props::ENUM,
+        Props::ALL_OF,
+        Props::ONE_OF,
+        Props::ANY_OF,
+        LIST_KEYS,
+    ]
+    .into_iter()
+    .any(|key| !schema.as_sent(key).is_null());
+    if is_sent_empty || schema.as_object().into_iter().flatten().any(|(key, _)| !allowed(key)) {
         let names = AT_ROOT_WITH_STATUS.map(|(_, name)| name).join(" ");
         let detail =
             format!("only [{names}] fields are allowed at the root of the schema if the status subresource is enabled");
@@ -227,19 +168,29 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
     if schema.not().is_object() {
         validate_openapi_schema(schema.not(), child, &path.child(Props::NOT), errors);
     }
-    for key in [Props::ALL_OF, Props::ONE_OF, Props::ANY_OF, Props::ITEMS] {
+    for key in [Props::ALL_OF, Props::ONE_OF, Props::ANY_OF, Props::DEFINITIONS, Props::ITEMS, Props::DEPENDENCIES] {
         let list = path.child(key);
-        for (i, inner) in Items::<&Props>::of(&schema[key]).iter().enumerate() {
-            validate_openapi_schema(inner, child, &list.index(i), errors);
+        match &schema[key] {
+            Value::Array(schemas) => {
+                for (i, inner) in schemas.iter().enumerate() {
+                    validate_openapi_schema(Props::of(inner), child, &list.index(i), errors);
+                }
+            }
+            item @ Value::Object(_) if key == Props::ITEMS => {
+                validate_openapi_schema(Props::of(item), child, &list, errors)
+            }
+            Value::Object(schemas) => {
+                for (name, inner) in schemas {
+                    validate_openapi_schema(Props::of(inner), child, &list.key(name), errors);
+                }
+            }
+            _ => {}
         }
-    }
-    if let Some(item) = subschema(schema.items()) {
-        validate_openapi_schema(item, child, &path.child(Props::ITEMS), errors);
     }
     if schema.x_kubernetes_preserve_unknown_fields() == Some(false) {
         errors.push(FieldError::invalid(path.child(PRESERVE), &false.into(), "must be true or undefined"));
     }
-    if schema[MAP_TYPE].is_set() {
+    if is_specified(schema, MAP_TYPE) {
         require_type(schema, "object", "must be object if x-kubernetes-map-type is specified", path, errors);
         one_of(schema, MAP_TYPE, &["atomic", "granular"], path, errors);
     }
@@ -247,18 +198,25 @@ fn validate_openapi_schema(schema: &Props, position: SchemaPosition, path: &Path
     cel_validation::validate_rule_fields(schema, path, errors);
 }
 
+/// Unlike the enumerations of other kinds, those of a CRD print as plain strings.
+pub fn one_of(object: &Value, key: Name, allowed: &[&str], path: &Path, errors: &mut Errors) {
+    if !object[key].as_str().is_some_and(|value| allowed.contains(&value)) {
+        errors.push(FieldError::not_supported_plain(path.child(key), &object[key], allowed));
+    }
+}
+
 /// Validates a schema's own keywords without recursing. Upstream: `specStandardValidatorV3.validate`.
 fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, errors: &mut Errors) {
     let kind = schema.r#type();
     if !kind.is_empty() && !TYPES.contains(&kind) {
-        errors.push(FieldError::not_supported(path.child(Props::TYPE), &kind.into(), &TYPES));
+        errors.push(FieldError::not_supported_plain(path.child(Props::TYPE), &kind.into(), &TYPES));
     }
     if !position.no_default_reason.is_empty() && !schema.default().is_null() {
         let detail = format!("must not be set {}", position.no_default_reason);
         errors.push(FieldError::forbidden(path.child(Props::DEFAULT), &detail));
     }
     for key in UNSUPPORTED {
-        if !schema[key].is_null() && schema[key] != "" {
+        if is_specified(schema, key) || (key == Props::DEPENDENCIES && !schema.as_sent(key).is_null()) {
             errors.push(FieldError::forbidden(path.child(key), &format!("{key} is not supported")));
         }
     }
@@ -266,7 +224,7 @@ fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, erro
         let detail = "type cannot be set to null, use nullable as an alternative";
         errors.push(FieldError::forbidden(path.child(Props::TYPE), detail));
     }
-    if schema.items().is_array() {
+    if has_tuple_items(schema) {
         errors.push(FieldError::forbidden(path.child(Props::ITEMS), "items must be a schema object and not an array"));
     }
     if position.in_meta && schema.x_kubernetes_embedded_resource() {
@@ -287,7 +245,7 @@ fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, erro
 fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
     let (list_type, keys) = (schema.x_kubernetes_list_type().unwrap_or_default(), schema.x_kubernetes_list_map_keys());
     let (item, items_path) = (Props::of(schema.items()), path.child(Props::ITEMS));
-    if !list_type.is_empty() {
+    if is_specified(schema, LIST_TYPE) {
         require_type(schema, "array", "must be array if x-kubernetes-list-type is specified", path, errors);
         if list_type == "set" && schema.r#type() == "array" {
             validate_set_items(item, &items_path, errors);
@@ -297,7 +255,7 @@ fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
     if !keys.is_empty() && list_type != "map" {
         let (field_path, detail) = (path.child(LIST_TYPE), "must be map if x-kubernetes-list-map-keys is non-empty");
         errors.push(match list_type {
-            "" => FieldError::required(field_path, detail),
+            _ if !is_specified(schema, LIST_TYPE) => FieldError::required(field_path, detail),
             list_type => FieldError::invalid(field_path, &list_type.into(), detail),
         });
     }
@@ -319,7 +277,7 @@ fn validate_set_items(item: &Props, path: &Path, errors: &mut Errors) {
         "object" => (MAP_TYPE, "granular"),
         _ => return,
     };
-    let topology = item[extension].as_str().filter(|given| !given.is_empty()).unwrap_or(default_type);
+    let topology = item[extension].as_str().unwrap_or(default_type);
     if topology != "atomic" {
         // kube-apiserver reports the list type even for maps.
         let detail = "must be atomic as item of a list with x-kubernetes-list-type=set";
@@ -336,6 +294,14 @@ fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors:
     if item.is_null() {
         errors.push(FieldError::required(items_path, "must have a schema if x-kubernetes-list-type is map"));
         return;
+    }
+    if item.is_array() {
+        let detail = "must only have a single schema if x-kubernetes-list-type is map";
+        return errors.push(FieldError::invalid_rendered(
+            items_path,
+            &internal::render("JSONSchemaPropsOrArray", item),
+            detail,
+        ));
     }
     let kind = item.r#type();
     if kind != "object" {
@@ -391,7 +357,7 @@ mod tests {
 
     fn error_messages(schema: &Value, with_status: bool) -> Vec<String> {
         let mut errors = Errors::new();
-        validate(Props::of(schema), with_status, CelRules::New, Features::default(), &Path::new("s"), &mut errors);
+        validate(Props::of(schema), with_status, Features::default(), &Path::new("s"), &mut errors);
         errors.iter().map(FieldError::full_message).collect()
     }
 
@@ -430,6 +396,11 @@ mod tests {
                 json!({"type": "object", "properties": {"kind": {"type": "string", "default": "K"}}}),
                 &["s.properties[kind].default: Forbidden: must not be set in top-level kind"],
             ),
+            (with_property(json!({"type": "string", "$ref": ""})), &["$ref is not supported"]),
+            (
+                json!({"type": "object", MAP_TYPE: "", "properties": {"a": {"type": "string", RULES: [{"rule": "self == oldSelf"}]}}}),
+                &["Unsupported value", "uncorrelatable portion of the schema within s"],
+            ),
             // Structural errors are reported before OpenAPI errors.
             (with_property(json!({"uniqueItems": true})), &["a].type: Required value", "a].uniqueItems: Forbidden"]),
         ] {
@@ -446,7 +417,7 @@ mod tests {
     fn status_subresource_restricts_root_keywords() {
         for (more, expected) in [
             (json!({"description": "d", "required": ["spec"]}), ""),
-            (json!({"nullable": false}), ""),
+            (json!({"title": "t"}), ""),
             (json!({"maxProperties": 3}), "only [Description Type Format "),
         ] {
             let mut schema = json!({"type": "object", "properties": {"spec": {"type": "object"}}});

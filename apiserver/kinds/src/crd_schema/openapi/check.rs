@@ -2,21 +2,16 @@
 
 use std::collections::HashSet;
 
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::formats;
+use kuorum_schema::gofmt::quote;
 use kuorum_schema::{Map, Value};
 
+use super::ratcheting::is_type_meta;
 use super::{Pattern, SchemaNode};
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-
-/// Validates a value, ratcheting errors in parts that are unchanged from `old`.
-pub fn run(node: &SchemaNode, value: &Value, old: Option<&Value>, base: &str) -> Errors {
-    let mut errors = SchemaValidator { base }.check_ratcheted(node, value, old, None).errors;
-    // Several schemas of an `allOf` can report the same error.
-    let mut seen = HashSet::new();
-    errors.retain(|error| seen.insert(error.full_message()));
-    errors
-}
 
 /// The result of validating a value.
 #[derive(Default)]
@@ -46,9 +41,43 @@ pub type ValuePath<'a> = Option<&'a Path<'a>>;
 pub struct SchemaValidator<'a> {
     /// The path of the validated root within the object.
     base: &'a str,
+    /// Whether numbers must fit their type and format.
+    pub(super) checks_ranges: bool,
+    /// For a default, upstream keeps unknown formats and ignores `x-kubernetes-int-or-string`.
+    is_default: bool,
 }
 
-impl SchemaValidator<'_> {
+impl<'a> SchemaValidator<'a> {
+    /// Returns a validator for the part of an object at `base`, which is empty for the root.
+    pub fn new(base: &'a str, features: Features) -> Self {
+        SchemaValidator { base, checks_ranges: features.has(Change::CRD_NUMERIC_FORMATS), is_default: false }
+    }
+
+    pub fn for_default(base: &'a str, features: Features) -> Self {
+        SchemaValidator { is_default: true, ..Self::new(base, features) }
+    }
+
+    /// Errors in parts that are unchanged from `old` are ratcheted, so that objects stay updatable after their schema
+    /// is tightened.
+    pub fn validate(&self, node: &SchemaNode, value: &Value, old: Option<&Value>) -> Errors {
+        let mut errors = self.check_node(node, value, None, None).errors;
+        // Most updates are valid, so compare with `old` only after a failure.
+        if !errors.is_empty() && old.is_some() {
+            errors = self.check_ratcheted(node, value, old, None).errors;
+        }
+        // Several schemas of an `allOf` can report the same error.
+        let mut seen = HashSet::new();
+        errors.retain(|error| seen.insert(error.full_message()));
+        errors
+    }
+
+    /// Returns the format that is in force, or an empty string.
+    fn format<'n>(&self, node: &'n SchemaNode) -> &'n str {
+        let is_known =
+            if self.checks_ranges { node.has_known_format } else { formats::validator(&node.format).is_some() };
+        if is_known || self.is_default { &node.format } else { "" }
+    }
+
     /// Returns the path as it appears in the message.
     pub fn name(&self, field_path: ValuePath<'_>) -> String {
         field_path.map(Path::to_string).unwrap_or_default()
@@ -60,7 +89,7 @@ impl SchemaValidator<'_> {
             ("", name) if name.is_empty() => NIL_PATH.to_owned(),
             ("", name) => name,
             (base, name) if name.is_empty() => base.to_owned(),
-            (base, name) => format!("{base}.{name}"),
+            (base, name) => format!("{base}.{}", name.strip_prefix('.').unwrap_or(&name)),
         }
     }
 
@@ -75,7 +104,7 @@ impl SchemaValidator<'_> {
     }
 
     fn wrong_type(&self, field_path: ValuePath<'_>, expected: &str, actual: &str) -> FieldError {
-        let detail = format!("{} in body must be of type {expected}: {actual:?}", self.name(field_path));
+        let detail = format!("{} in body must be of type {expected}: {}", self.name(field_path), quote(actual));
         FieldError::type_invalid(self.field(field_path), &actual.into(), &detail)
     }
 
@@ -106,8 +135,8 @@ impl SchemaValidator<'_> {
             result.merge(self.check_enum(node, value, field_path));
             return result;
         }
-        result.checks += usize::from(!node.types.is_empty()) + 1;
-        result.merge(self.check_combinators(node, value, old, field_path));
+        result.checks += 1;
+        result.merge(self.check_combinators(node, value, field_path));
         match value {
             Value::String(text) => {
                 result.checks += 1;
@@ -136,11 +165,13 @@ impl SchemaValidator<'_> {
 
     fn check_type(&self, node: &SchemaNode, value: &Value, field_path: ValuePath<'_>) -> CheckResult {
         let mut result = CheckResult::default();
-        let has = |name: &str| node.types.iter().any(|allowed_type| allowed_type == name);
+        let types = if self.is_default && node.types.len() > 1 { &[] } else { node.types.as_slice() };
+        let expected_format = self.format(node);
+        let has = |name: &str| types.iter().any(|allowed_type| allowed_type == name);
         let (name, format) = match value {
             Value::Null => {
-                if !node.types.is_empty() && !node.nullable {
-                    result.push(self.wrong_type(field_path, &node.types.join(","), "null"));
+                if !types.is_empty() && !node.nullable {
+                    result.push(self.wrong_type(field_path, &types.join(","), "null"));
                 }
                 return result;
             }
@@ -151,45 +182,40 @@ impl SchemaValidator<'_> {
             Value::Number(number) if number.is_i64() => ("integer", "int64"),
             Value::Number(_) => ("number", "float64"),
         };
-        if node.types.is_empty() {
+        if types.is_empty() && expected_format.is_empty() {
             return result;
         }
-        result.checks += 1;
         let textual = matches!(value, Value::String(_) | Value::Array(_));
         let numeric = has("number") || has("integer");
         let fits = has(name)
             || (name == "integer" && has("number"))
             || (name == "number" && has("integer") && super::numbers::is_whole(value.as_f64().unwrap_or_default()));
-        match (node.format.as_str(), textual) {
+        match (expected_format, textual) {
             // A string with a format is checked only against that format.
             (expected, true) if !expected.is_empty() && !numeric => {}
             (expected, false) if !expected.is_empty() && !fits && expected != format => {
                 result.push(self.wrong_type(field_path, expected, format));
             }
-            _ if !fits => result.push(self.wrong_type(field_path, &node.types.join(","), name)),
+            _ if !fits => result.push(self.wrong_type(field_path, &types.join(","), name)),
             _ => {}
         }
+        result.checks += 1 + usize::from(result.errors.is_empty());
         result
     }
 
-    fn check_combinators(
-        &self,
-        node: &SchemaNode,
-        value: &Value,
-        old: Option<&Value>,
-        field_path: ValuePath<'_>,
-    ) -> CheckResult {
+    /// Nothing within a combinator is ratcheted on its own.
+    fn check_combinators(&self, node: &SchemaNode, value: &Value, field_path: ValuePath<'_>) -> CheckResult {
         let mut result = CheckResult { checks: 1, ..CheckResult::default() };
-        let quoted = || format!("{:?}", self.name(field_path));
+        let quoted = || quote(&self.name(field_path));
         if !node.any_of.is_empty() {
-            let (valid, best_result) = self.check_alternatives(&node.any_of, value, old, field_path, 1);
+            let (valid, best_result) = self.check_alternatives(&node.any_of, value, field_path, 1);
             if valid == 0 {
                 result.push(self.root_error(&format!("{} must validate at least one schema (anyOf)", quoted())));
             }
             result.merge(best_result);
         }
         if !node.one_of.is_empty() {
-            let (valid, best_result) = self.check_alternatives(&node.one_of, value, old, field_path, usize::MAX);
+            let (valid, best_result) = self.check_alternatives(&node.one_of, value, field_path, usize::MAX);
             if valid != 1 {
                 let cause = match valid {
                     0 => "Found none valid".to_owned(),
@@ -205,7 +231,7 @@ impl SchemaValidator<'_> {
         if !node.all_of.is_empty() {
             let mut valid = 0;
             for part in &node.all_of {
-                let part_result = self.check_node(part, value, old, field_path);
+                let part_result = self.check_node(part, value, None, field_path);
                 valid += usize::from(part_result.errors.is_empty());
                 result.merge(part_result);
             }
@@ -215,7 +241,7 @@ impl SchemaValidator<'_> {
             }
         }
         if let Some(not) = &node.not
-            && self.check_node(not, value, old, field_path).errors.is_empty()
+            && self.check_node(not, value, None, field_path).errors.is_empty()
         {
             result.push(self.root_error(&format!("{} must not validate the schema (not)", quoted())));
         }
@@ -228,14 +254,13 @@ impl SchemaValidator<'_> {
         &self,
         nodes: &[SchemaNode],
         value: &Value,
-        old: Option<&Value>,
         field_path: ValuePath<'_>,
         enough: usize,
     ) -> (usize, CheckResult) {
         let mut valid = 0;
         let mut closest: Option<CheckResult> = None;
         for node in nodes {
-            let result = self.check_node(node, value, old, field_path);
+            let result = self.check_node(node, value, None, field_path);
             if result.errors.is_empty() {
                 valid += 1;
                 if valid == 1 {
@@ -269,7 +294,7 @@ impl SchemaValidator<'_> {
     }
 
     fn check_format(&self, node: &SchemaNode, text: &str, field_path: ValuePath<'_>) -> Option<FieldError> {
-        let check = formats::validator(&node.format)?;
+        let check = formats::validator(self.format(node))?;
         (!check(text)).then(|| self.wrong_type(field_path, &node.format, text))
     }
 
@@ -277,14 +302,20 @@ impl SchemaValidator<'_> {
         let mut result = CheckResult::default();
         let same = |allowed: &Value| match (allowed, value) {
             (_, Value::Null) => false,
+            // Go converts the value to the type of the allowed one, which truncates a fraction and makes a character of an integer.
+            (Value::Number(a), Value::Number(b)) if a.is_i64() => {
+                a.as_i64() == b.as_i64().or(b.as_f64().map(|b| b as i64))
+            }
             (Value::Number(a), Value::Number(b)) => a.as_f64() == b.as_f64(),
+            (Value::String(a), Value::Number(b)) => b.as_u64().is_some_and(|code| a.chars().map(u64::from).eq([code])),
             _ => allowed == value,
         };
         if !node.allowed.is_empty() && !node.allowed.iter().any(same) {
-            let format_value = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+            let format_value =
+                |value: &Value| value.as_str().map_or_else(|| crate::field::as_json(value), str::to_owned);
             let names: Vec<String> = node.allowed.iter().map(format_value).collect();
             let names: Vec<&str> = names.iter().map(String::as_str).collect();
-            result.push(FieldError::not_supported(self.field(field_path), value, &names));
+            result.push(FieldError::not_supported_plain(self.field(field_path), value, &names));
         }
         result
     }
@@ -333,24 +364,26 @@ impl SchemaValidator<'_> {
         if let Some(max) = node.properties_count.max.filter(|max| count > *max) {
             result.push(too_many(self.field(field_path), count, max));
         }
-        let mut member = |schema: &SchemaNode, name: &str, value: &Value| {
-            if result.errors.is_full() {
-                return;
+        let mut member = |schema: &SchemaNode, name: &str, value: &Value, path: Path| {
+            if !result.errors.is_full() {
+                let before = old.filter(|_| !is_type_meta(field_path, name)).and_then(|old| old.get(name));
+                result.merge(self.check_ratcheted(schema, value, before, Some(&path)));
             }
-            let before = old.and_then(|old| old.get(name));
-            let path = field_path.map_or_else(|| Path::new(name), |field_path| field_path.child(name));
-            result.merge(self.check_ratcheted(schema, value, before, Some(&path)));
         };
-        if let Some(schema) = &node.additional {
-            for (name, value) in members.iter().filter(|(name, _)| !node.properties.contains_key(name.as_str())) {
-                member(schema, name, value);
-            }
-        }
-        // Iterate over the members, which are usually fewer. Both maps are sorted by name.
+        let root = Path::new("");
+        // Iterate over the members, which are usually fewer than the properties.
         for (name, value) in members {
             if let Some(schema) = node.properties.get(name.as_str()) {
-                member(schema, name, value);
+                member(schema, name, value, field_path.map_or_else(|| Path::new(name), |path| path.child(name)));
+            } else if let Some(schema) = &node.additional {
+                member(schema, name, value, field_path.unwrap_or(&root).child(name));
             }
+        }
+        if node.closed && node.properties.is_empty() {
+            result.errors.extend(members.keys().map(|key| {
+                let detail = format!("{}.{key} in body is a forbidden property", self.name(field_path));
+                FieldError::invalid(self.field(field_path), &key.as_str().into(), &detail)
+            }));
         }
         for name in node.required.iter().filter(|name| !members.contains_key(*name)) {
             let path = field_path.map_or_else(|| Path::new(name), |field_path| field_path.child(name));

@@ -36,7 +36,10 @@ pub fn validate(node: &SchemaNode, value: &Value, field_path: ValuePath<'_>, fea
 
 /// Upstream: `validateEmbeddedResource`.
 fn validate_embedded_resource(members: &Map, field_path: &Path, features: Features, errors: &mut Errors) {
-    for key in [name::API_VERSION, name::KIND] {
+    let mut keys = [name::API_VERSION, name::KIND];
+    // Missing fields are reported first.
+    keys.sort_by_key(|key| members.contains_key(*key));
+    for key in keys {
         let path = field_path.child(key);
         let msg = match members.get(key) {
             None => {

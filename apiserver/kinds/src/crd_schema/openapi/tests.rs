@@ -4,7 +4,7 @@ use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
 use kuorum_schema::features::Features;
 use kuorum_schema::{Value, json};
 
-use super::SchemaNode;
+use super::{SchemaNode, SchemaValidator};
 use crate::field::{ErrorKind, FieldError};
 
 fn compile(schema: &Value) -> SchemaNode {
@@ -13,7 +13,11 @@ fn compile(schema: &Value) -> SchemaNode {
 
 fn check(schema: Value, value: Value) -> Vec<String> {
     let schema = json!({"type": "object", "properties": {"a": schema}});
-    compile(&schema).validate(&json!({"a": value}), None, "").iter().map(FieldError::full_message).collect()
+    SchemaValidator::new("", Features::default())
+        .validate(&compile(&schema), &json!({"a": value}), None)
+        .iter()
+        .map(FieldError::full_message)
+        .collect()
 }
 
 #[test]
@@ -57,6 +61,24 @@ fn values_are_validated_with_upstream_messages() {
             &["a: Invalid value: 1: a in body should be less than 1"],
         ),
         (json!({"type": "number", "multipleOf": 0.1}), json!(0.3), &none),
+        (json!({"type": "number", "multipleOf": 0.01}), json!(0.29), &none),
+        (
+            json!({"type": "number", "multipleOf": 0.5}),
+            json!(2),
+            &["a: Invalid value: 0: factor MultipleOf declared for a must be positive: 0"],
+        ),
+        (
+            json!({"type": "integer", "maximum": 3_000_000}),
+            json!(3_000_001),
+            &["a: Invalid value: 3000001: a in body should be less than or equal to 3000000"],
+        ),
+        (json!({"type": "number", "format": "float"}), json!(3.402_823_5e38), &none),
+        (json!({"type": "integer", "format": "uint32"}), json!(-1), &none),
+        (
+            json!({"type": "object", "additionalProperties": false}),
+            json!({"k": 1}),
+            &["a: Invalid value: \"k\": a.k in body is a forbidden property"],
+        ),
         (json!({"type": "integer"}), json!(2.0), &none),
         (
             json!({"type": "integer", "format": "int32"}),
@@ -134,7 +156,7 @@ fn errors_in_unchanged_values_are_ratcheted() {
         "list": {"type": "array", "items": {"maximum": 1}}}}));
     let old = json!({"a": 5, "b": 1, "map": [{"k": "x", "v": 5}], "list": [5]});
     let fields = |new: Value| {
-        let errors = schema.validate(&new, Some(&old), "");
+        let errors = SchemaValidator::new("", Features::default()).validate(&schema, &new, Some(&old));
         errors.into_iter().map(|error| error.field).collect::<Vec<String>>()
     };
     let none: [&str; 0] = [];
@@ -146,7 +168,7 @@ fn errors_in_unchanged_values_are_ratcheted() {
 #[test]
 fn error_paths_include_the_base() {
     let schema = compile(&json!({"type": "object", "properties": {"n": {"type": "integer"}}}));
-    let errors = schema.validate(&json!({"n": "x"}), None, "status");
+    let errors = SchemaValidator::new("status", Features::default()).validate(&schema, &json!({"n": "x"}), None);
     assert_eq!(
         errors[0].full_message(),
         r#"status.n: Invalid value: "string": n in body must be of type integer: "string""#
@@ -186,7 +208,7 @@ fn embedded_resources_need_a_type_and_valid_metadata() {
 fn ratcheting_ignores_order_only_in_map_lists() {
     let list = |kind: &str| {
         json!({"type": "array", "maxItems": 1, "x-kubernetes-list-type": kind, "x-kubernetes-list-map-keys": ["k"],
-            "items": {"type": "object"}})
+            "items": {"type": "object", "properties": {"k": {}, "v": {}}}})
     };
     let (a, b, changed) = (json!({"k": "a"}), json!({"k": "b"}), json!({"k": "b", "v": 1}));
     for (kind, new, valid) in [
@@ -200,7 +222,11 @@ fn ratcheting_ignores_order_only_in_map_lists() {
     ] {
         // The error of the enclosing object is ratcheted with that of the list.
         let schema = compile(&json!({"type": "object", "required": ["x"], "properties": {"l": list(kind)}}));
-        let errors = schema.validate(&json!({"l": new}), Some(&json!({"l": [a, b]})), "");
+        let errors = SchemaValidator::new("", Features::default()).validate(
+            &schema,
+            &json!({"l": new}),
+            Some(&json!({"l": [a, b]})),
+        );
         assert_eq!(errors.len(), if valid { 0 } else { 2 }, "{kind} {new}");
     }
 }
@@ -224,4 +250,18 @@ fn each_error_of_a_long_list_is_reported_once() {
     assert_eq!(check(schema.clone(), json!(vec![0; 300])).len(), 600);
     let truncated = check(schema, json!(vec![0; 20_000]));
     assert!(truncated.len() <= 1001 && truncated.iter().any(|error| error.contains("further errors are omitted")));
+}
+
+#[test]
+fn the_type_undeclared_members_and_combinators_are_not_ratcheted() {
+    let object = |count: i64| json!({"apiVersion": "b/v2", "free": {"x": 1}, "count": count});
+    for schema in [
+        json!({"properties": {"apiVersion": {"enum": ["b/v1"]}}}),
+        json!({"properties": {"free": {"required": ["y"]}}}),
+        json!({"allOf": [{"properties": {"free": {"properties": {"x": {"minimum": 2}}}}}]}),
+    ] {
+        let errors =
+            SchemaValidator::new("", Features::default()).validate(&compile(&schema), &object(2), Some(&object(1)));
+        assert!(!errors.is_empty(), "{schema}");
+    }
 }

@@ -1,39 +1,36 @@
 //! Validation and warnings for custom resources. Upstream: `registry/customresource/validator.go`.
 
-use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::value::name;
+use kuorum_schema::{Value, gofmt};
 
 use super::CrdVersion;
 use crate::crd::fields::FieldPath;
 use crate::crd_schema::cel;
+use crate::crd_schema::openapi::SchemaValidator;
 use crate::descriptor::Scope;
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, name_is_dns_subdomain};
 use crate::hooks::Context;
 use crate::kind::Kind;
 use crate::metadata;
+use crate::path::Path;
 
 impl CrdVersion {
     /// [`Kind::validate_create`] for custom resources.
     pub fn validate_create(&self, kind: &Kind, object: &Value, context: &Context) -> Errors {
         let mut errors = validate_type_meta(kind, object);
-        if !errors.is_empty() {
-            return errors;
+        if errors.is_empty() {
+            let (meta, namespaced) = (metadata::object_meta(object), kind.descriptor.scope == Scope::Namespaced);
+            metadata::validate_at(
+                meta,
+                &Path::METADATA,
+                namespaced,
+                name_is_dns_subdomain,
+                context.features,
+                &mut errors,
+            );
+            self.validate_values(object, None, context, &mut errors);
         }
-        let namespaced = kind.descriptor.scope == Scope::Namespaced;
-        let meta = PartialObjectMetadata::of(object).metadata();
-        let path = crate::path::Path::METADATA;
-        metadata::validate_at(
-            meta,
-            &path,
-            namespaced,
-            crate::field::name_is_dns_subdomain,
-            context.features,
-            &mut errors,
-        );
-        errors.append(&mut self.compiled().openapi.validate(object, None, ""));
-        self.validate_scale_spec(object, &mut errors);
-        self.validate_scale_status(object, &mut errors);
         errors.append(&mut self.compiled().openapi.validate_embedded(object, None, context.features));
         errors.append(&mut self.compiled().openapi.validate_lists(object));
         self.evaluate_cel_rules(object, None, &mut errors);
@@ -44,21 +41,17 @@ impl CrdVersion {
     pub fn validate_update(&self, kind: &Kind, new: &Value, old: &Value, context: &Context) -> Errors {
         let mut errors = Errors::new();
         metadata::validate_generic(new, kind.descriptor.scope == Scope::Namespaced, context.features, &mut errors);
+        let mut update_errors = Errors::new();
+        metadata::validate_update(new, old, context.features, &mut update_errors);
+        errors.extend(update_errors.iter().cloned());
         let mut type_errors = validate_type_meta(kind, new);
-        if !type_errors.is_empty() {
-            errors.append(&mut type_errors);
-            return errors;
+        if type_errors.is_empty() {
+            // Upstream validates the change of metadata twice.
+            errors.append(&mut update_errors);
+            self.validate_values(new, Some(old), context, &mut errors);
         }
-        metadata::validate_update(new, old, context.features, &mut errors);
-        if context.subresource == "status" {
-            if let (Some(status), Some(rules)) = (new.get(name::STATUS), self.compiled().openapi.property("status")) {
-                errors.append(&mut rules.validate(status, old.get(name::STATUS), "status"));
-            }
-            self.validate_scale_status(new, &mut errors);
-        } else {
-            errors.append(&mut self.compiled().openapi.validate(new, Some(old), ""));
-            self.validate_scale_spec(new, &mut errors);
-            self.validate_scale_status(new, &mut errors);
+        errors.append(&mut type_errors);
+        if context.subresource != "status" {
             errors.append(&mut self.compiled().openapi.validate_embedded(new, None, context.features));
         }
         // Duplicates are tolerated if the old object already had some.
@@ -76,82 +69,77 @@ impl CrdVersion {
         if errors.iter().any(cel::is_blocking) {
             errors.push(cel::rules_skipped_error());
         } else {
-            errors.append(&mut expressions.validate(&self.compiled().openapi, new, old));
+            expressions.validate(&self.compiled().openapi, new, old, errors);
         }
     }
 
-    /// Returns ratcheted CEL failures as warnings, unless the rules were skipped, and finalizer warnings for a valid
-    /// object.
-    pub fn warnings(&self, new: &Value, old: Option<&Value>, errors: &[FieldError]) -> Vec<String> {
-        let mut warnings = match (&self.compiled().cel, old) {
-            (Some(expressions), Some(old)) if !errors.contains(&cel::rules_skipped_error()) => expressions
-                .validate_unchanged(&self.compiled().openapi, new, old)
-                .iter()
-                .map(FieldError::full_message)
-                .collect(),
-            _ => Vec::new(),
-        };
-        if errors.is_empty() {
-            warnings.extend(metadata::finalizer_warnings(new, old));
-        }
-        warnings
+    /// Returns ratcheted CEL failures as warnings, and finalizer warnings for a valid object.
+    pub fn warnings(&self, new: &Value, old: Option<&Value>, errors: &Errors) -> Vec<String> {
+        let ratcheted = errors.ratcheted.iter().flat_map(|ratcheted| ratcheted.iter());
+        let finalizers = if errors.is_empty() { metadata::finalizer_warnings(new, old) } else { Vec::new() };
+        ratcheted.map(FieldError::full_message).chain(finalizers).collect()
     }
 
-    fn validate_scale_spec(&self, object: &Value, errors: &mut Errors) {
-        if let Some(scale) = &self.scale {
-            validate_replicas(&scale.replicas, object, errors);
+    /// Validates what the request may change against the OpenAPI schema and the needs of the scale subresource.
+    fn validate_values(&self, new: &Value, old: Option<&Value>, context: &Context, errors: &mut Errors) {
+        let root = &self.compiled().openapi;
+        if context.subresource != "status" {
+            errors.append(&mut SchemaValidator::new("", context.features).validate(root, new, old));
+            errors.extend(self.scale.as_ref().and_then(|scale| replicas_error(&scale.replicas, new)));
+        } else if let (Some(status), Some(node)) = (new.get(name::STATUS), root.property("status")) {
+            // A null status counts as unchanged from an absent one.
+            let old = old.map(|old| &old[name::STATUS]);
+            errors.append(&mut SchemaValidator::new("status", context.features).validate(node, status, old));
         }
-    }
-
-    fn validate_scale_status(&self, object: &Value, errors: &mut Errors) {
         let Some(scale) = &self.scale else { return };
-        validate_replicas(&scale.status_replicas, object, errors);
+        errors.extend(replicas_error(&scale.status_replicas, new));
         if let Some(path) = &scale.selector
-            && let Some(selector) = path.get(object).filter(|selector| !selector.is_string())
+            && let Err(detail) = typed_field(path, new, "string")
         {
-            errors.push(FieldError::invalid(path.to_string(), &"".into(), &accessor_error(path, selector, "string")));
+            errors.push(FieldError::invalid(path.to_string(), &"".into(), &detail));
         }
     }
 }
 
 /// Requires a replica count to be a non-negative int32.
-fn validate_replicas(path: &FieldPath, object: &Value, errors: &mut Errors) {
-    let Some(value) = path.get(object) else { return };
-    let msg = match value.as_i64() {
-        None => accessor_error(path, value, "int64"),
-        Some(count) if count < 0 => "should be a non-negative integer".to_owned(),
-        Some(count) if count > i64::from(i32::MAX) => format!("should be less than or equal to {}", i32::MAX),
-        Some(_) => return,
+fn replicas_error(path: &FieldPath, object: &Value) -> Option<FieldError> {
+    let (count, detail) = match typed_field(path, object, "int64").map(|count| count.and_then(Value::as_i64)) {
+        Err(detail) => (0, detail),
+        Ok(Some(count @ ..0)) => (count, "should be a non-negative integer".to_owned()),
+        Ok(Some(count)) if count > i64::from(i32::MAX) => {
+            (count, format!("should be less than or equal to {}", i32::MAX))
+        }
+        Ok(_) => return None,
     };
-    let rendered = value.as_i64().unwrap_or(0);
-    errors.push(FieldError::invalid(path.to_string(), &rendered.into(), &msg));
+    Some(FieldError::invalid(path.to_string(), &count.into(), &detail))
 }
 
-fn accessor_error(path: &FieldPath, actual: &Value, expected: &str) -> String {
-    let (rendered, kind) = match actual {
-        Value::Null => ("<nil>".to_owned(), "<nil>"),
-        Value::Bool(value) => (value.to_string(), "bool"),
-        Value::Number(number) => (number.to_string(), if number.is_i64() { "int64" } else { "float64" }),
-        Value::String(text) => (text.to_string(), "string"),
-        Value::Array(_) => (actual.to_string(), "[]interface {}"),
-        Value::Object(_) => (actual.to_string(), "map[string]interface {}"),
+/// Returns a field that must have a given Go type, if it is present. Upstream: `NestedInt64`, `NestedString`.
+fn typed_field<'v>(path: &FieldPath, mut value: &'v Value, go_type: &str) -> Result<Option<&'v Value>, String> {
+    let mismatch = |names: &[String], value: &Value, expected: &str| {
+        let (path, actual) = (names.join("."), if value.is_null() { "<nil>" } else { gofmt::type_name(value) });
+        format!(".{path} accessor error: {} is of the type {actual}, expected {expected}", gofmt::format_value(value))
     };
-    format!("{path} accessor error: {rendered} is of the type {kind}, expected {expected}")
+    for (depth, name) in path.names().iter().enumerate() {
+        value = match value.get(name) {
+            Some(member) => member,
+            None if value.is_object() || value.is_null() => return Ok(None),
+            None => return Err(mismatch(&path.names()[..=depth], value, "map[string]interface{}")),
+        };
+    }
+    if gofmt::type_name(value) == go_type { Ok(Some(value)) } else { Err(mismatch(path.names(), value, go_type)) }
 }
 
-/// Requires `kind` and `apiVersion` to match. A mismatch ends validation. Upstream: `ValidateTypeMeta`.
+/// Requires `kind` and `apiVersion` to match. Upstream: `ValidateTypeMeta`.
 fn validate_type_meta(kind: &Kind, object: &Value) -> Errors {
     // An apply or a mutation can add such a key, which would then fail an export to etcd.
     if let Some(key) = metadata::mistyped_type_meta(object) {
         return FieldError::invalid(key, &object[key], "must be a string").into();
     }
     let object = PartialObjectMetadata::of(object);
-    for (key, given, expected) in
-        [("kind", object.kind(), kind.descriptor.kind), ("apiVersion", object.api_version(), kind.api_version.as_str())]
-    {
-        if given != expected {
-            return FieldError::invalid(key, &given.into(), &format!("must be {expected}")).into();
-        }
-    }
-    Errors::new()
+    [("kind", object.kind(), kind.descriptor.kind), ("apiVersion", object.api_version(), kind.api_version.as_str())]
+        .into_iter()
+        .filter(|(_, given, expected)| given != expected)
+        .map(|(key, given, expected)| FieldError::invalid(key, &given.into(), &format!("must be {expected}")))
+        .collect()
 }
