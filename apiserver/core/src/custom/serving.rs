@@ -104,6 +104,11 @@ impl CrdReconciler<'_> {
             return Ok(());
         }
         self.load(next.values().flatten().flat_map(|served| &served.kinds)).await?;
+        for (name, served) in &mut next {
+            if let (Some(served), Some(Some(object))) = (served, changed.objects.get(name)) {
+                self.hide_built_in_versions(served, object);
+            }
+        }
         let mut groups: HashSet<&'static str> = HashSet::new();
         let mut replaced = Vec::new();
         for (name, served) in next {
@@ -166,6 +171,30 @@ impl CrdReconciler<'_> {
             resource.wait_loaded(deadline).await?;
         }
         Ok(())
+    }
+
+    /// Stops serving a CRD in the group versions that are built in, which upstream never routes to custom resources. A
+    /// CRD that has objects keeps all its versions, so that they stay reachable.
+    fn hide_built_in_versions(&self, served: &mut ServedCrd, object: &Arc<Object>) {
+        let kinds = self.app.kinds.load();
+        let descriptors = served.kinds.iter().map(|kind| &kind.descriptor);
+        let hidden: Vec<&str> = descriptors
+            .filter(|custom| {
+                kinds.registry.version_kinds(custom.group, custom.version).any(|kind| kind.custom.is_none())
+            })
+            .map(|custom| custom.version)
+            .collect();
+        let mut resources = served.kinds.iter().filter_map(|kind| self.app.store.resource(&kind.storage_prefix));
+        if hidden.is_empty() || resources.any(|resource| !resource.snapshot().is_empty()) {
+            return;
+        }
+        let mut crd = object.value();
+        for version in CustomResourceDefinition::of_mut(&mut crd).spec_mut().or_insert().versions_mut().items() {
+            if hidden.contains(&version.name()) {
+                version.served_mut().set(false);
+            }
+        }
+        served.kinds = custom::build_kinds(&crd, object.shared_json(), served.parsed_crd());
     }
 
     /// Rebuilds the given groups and publishes the new registry and its documents.

@@ -2,7 +2,7 @@
 
 use kuorum_schema::json;
 
-use super::{CRDS, WIDGETS, create_crd, widget, widget_crd};
+use super::{APPLY, CRDS, WIDGETS, create_crd, widget, widget_crd};
 use crate::harness::{MERGE, Server};
 
 #[tokio::test]
@@ -72,4 +72,57 @@ async fn a_custom_kind_does_not_take_the_openapi_name_of_a_built_in_type() {
     assert_eq!(spec("io.k8s.api.core.v1.Pod_v2")["type"], "boolean");
     let get = &document["paths"]["/apis/core.api.k8s.io/v1/namespaces/{namespace}/pods/{name}"]["get"];
     assert_eq!(get["responses"]["200"]["schema"]["$ref"], "#/definitions/io.k8s.api.core.v1.Pod_v2");
+}
+
+#[tokio::test]
+async fn a_built_in_group_version_hides_a_crd_without_objects() {
+    let server = Server::start().await;
+    let mut crd = widget_crd(json!({"type": "object"}));
+    crd["metadata"] =
+        json!({"name": "widgets.node.k8s.io", "annotations": {"api-approved.kubernetes.io": "unapproved"}});
+    crd["spec"]["group"] = json!("node.k8s.io");
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    crd["spec"]["versions"].as_array_mut().unwrap().push(json!({"name": "v9", "served": true, "schema": schema}));
+    create_crd(&server, &crd).await;
+    server.get("/apis/node.k8s.io/v1/widgets").await.is(404);
+    assert!(!server.get("/apis/node.k8s.io/v1").await.is(200).json().to_string().contains("widgets"));
+
+    let object = json!({"apiVersion": "node.k8s.io/v9", "kind": "Widget", "metadata": {"name": "a"}});
+    server.post("/apis/node.k8s.io/v9/namespaces/default/widgets", &object).await.is(201);
+    let only_v1 = json!({"spec": {"versions": [crd["spec"]["versions"][0]]}});
+    server.patch(&format!("{CRDS}/widgets.node.k8s.io"), MERGE, &only_v1).await.is(200);
+    server.get("/apis/node.k8s.io/v1/namespaces/default/widgets/a").await.is(200);
+}
+
+#[tokio::test]
+async fn a_null_status_is_accepted() {
+    let server = Server::start().await;
+    let mut crd = widget_crd(json!({"type": "object"}));
+    crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"] = json!({"type": "object"});
+    create_crd(&server, &crd).await;
+    let mut object = widget("a", json!({}));
+    server.post(WIDGETS, &object).await.is(201);
+    object["status"] = json!(null);
+    server.patch(&format!("{WIDGETS}/a/status?fieldManager=m"), APPLY, &object).await.is(200);
+
+    let cleared = server.patch(&format!("{CRDS}/widgets.example.com/status"), MERGE, &json!({"status": null})).await;
+    assert_eq!(cleared.is(200).json()["status"]["storedVersions"], json!(["v1"]));
+}
+
+#[tokio::test]
+async fn a_mistyped_object_is_still_checked_by_its_rules_and_scale_paths() {
+    let server = Server::start().await;
+    let mut crd = widget_crd(json!({"type": "object", "x-kubernetes-validations": [{"rule": "false"}]}));
+    crd["spec"]["versions"][0]["subresources"]["scale"] =
+        json!({"specReplicasPath": ".spec.n", "statusReplicasPath": ".status.n"});
+    create_crd(&server, &crd).await;
+    let mut gadget = widget("a", json!({}));
+    gadget["kind"] = json!("Gadget");
+    for (object, expected) in [
+        (gadget, "must be Widget, spec: Invalid value: failed rule"),
+        (widget("a", json!([7])), ".spec.n accessor error: [7] is of the type []interface {}"),
+    ] {
+        let message = server.post(WIDGETS, &object).await.is(422).message();
+        assert!(message.contains(expected), "{message}");
+    }
 }
