@@ -123,6 +123,13 @@ impl<'a> Draft<'a> {
         Ok(())
     }
 
+    /// kube-apiserver stores a new claim without its default phase. The first update adds it, and so is never a no-op.
+    fn is_new_claim(&self, old: &Object) -> bool {
+        let descriptor = &self.write.request.kind.descriptor;
+        (descriptor.group, descriptor.plural) == ("", "persistentvolumeclaims")
+            && old.create_revision() == old.revision()
+    }
+
     async fn store(&mut self, encoded: &mut EncodedObject, mut transaction: Transaction) -> Result<u64, AttemptError> {
         let request = self.write.request;
         let old = self.old.map(|old| &*old.object);

@@ -49,3 +49,14 @@ async fn the_scale_of_a_custom_resource_needs_replicas_but_ignores_a_patched_uid
     server.patch(&path, MERGE, &json!({})).await.is(400);
     server.patch(&path, MERGE, &json!({"metadata": {"uid": "other"}, "spec": {"replicas": 0}})).await.is(200);
 }
+
+#[tokio::test]
+async fn the_first_update_of_a_claim_is_always_written() {
+    const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
+    let (server, path) = (start().await, format!("{CLAIMS}/a"));
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    let created = server.post(CLAIMS, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(201).json();
+    let updated = server.put(&path, &created).await.is(200).json();
+    assert_ne!(updated["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
+    assert_eq!(server.put(&path, &updated).await.is(200).json(), updated);
+}
