@@ -21,6 +21,7 @@ MASKS = [
         (r"10(?<!\w10)\.0\.\d+\.\d+\b", "10.0.0.0"),  # Cluster IPs.
         (r"3(?<!\w3)[0-2]\d{3}\b", "30000"),  # Node ports.
         (r"0x(?<!\w0x)[0-9a-f]{9,12}\b", "POINTER"),
+        (r"selfType\d+", "selfType"),  # The name of a CEL type, which ends in the nanoseconds of the clock.
         (r'(in scheme \\*")k8s.io/kubernetes/', r"\1"),  # Depends on how kube-apiserver was built.
     ]
 ]
