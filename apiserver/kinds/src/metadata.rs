@@ -53,6 +53,13 @@ pub fn object_meta_mut(object: &mut Value) -> &mut ObjectMeta {
     PartialObjectMetadata::of_mut(object).metadata_mut().or_insert()
 }
 
+/// Removes an annotation. If it was the only one, the map goes too, so that no field manager owns it.
+pub fn remove_annotation(meta: &mut ObjectMeta, key: &str) {
+    if meta.annotations_mut().remove_key(key).is_some() && meta.annotations().is_empty() {
+        meta.annotations_mut().remove();
+    }
+}
+
 /// Returns the key of an `apiVersion` or `kind`, in any case, that is not a string. kube-apiserver cannot decode an
 /// object that has one.
 pub fn mistyped_type_meta(object: &Value) -> Option<&str> {

@@ -14,6 +14,7 @@ use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::changes::Change;
 use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, strategic};
@@ -100,9 +101,10 @@ fn check_convertible(
     old: &Value,
 ) -> Result<(), ApiError> {
     let Err(mut message) = request.kind.check_convertible(new, old) else { return Ok(()) };
-    if matches!(patch, PatchBody::Apply(_)) {
-        let (info, kind) = (request.info, request.kind);
-        let object = format!("{}/{}; {}, Kind={}", info.namespace, info.name(), kind.api_version, kind.descriptor.kind);
+    if let PatchBody::Apply(config) = patch {
+        let (meta, kind) = (object_meta(&config.object), request.kind);
+        let object =
+            format!("{}/{}; {}, Kind={}", meta.namespace(), meta.name(), kind.api_version, kind.descriptor.kind);
         message = format!("failed to convert to unversioned ({object}): {message}");
     }
     Err(patch_error(PatchError::Internal(message)))

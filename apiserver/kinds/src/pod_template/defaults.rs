@@ -7,6 +7,7 @@ use kuorum_schema::api::core_v1::{
 use kuorum_schema::api::meta_v1::ObjectMeta;
 
 use super::{image, resources, volumes};
+use crate::metadata::remove_annotation;
 use crate::pod_template::{CONTAINER_LISTS, container_list_mut};
 
 /// The annotations that preceded the init container fields.
@@ -20,7 +21,7 @@ const INIT_CONTAINER_ANNOTATIONS: [&str; 4] = [
 /// Drops the annotations of a pod or template that fields have replaced.
 pub fn drop_init_container_annotations(meta: &mut ObjectMeta) {
     for key in INIT_CONTAINER_ANNOTATIONS {
-        meta.annotations_mut().remove_key(key);
+        remove_annotation(meta, key);
     }
 }
 

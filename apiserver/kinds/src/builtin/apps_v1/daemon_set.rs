@@ -70,11 +70,9 @@ const TABLE: TablePrinter<DaemonSet> = TablePrinter::new(
     },
 );
 
-/// Upstream's conversion always writes the annotation, so a missing value means 0.
+/// Upstream's conversion always writes the annotation, in canonical form. A missing value means 0.
 fn default_template_generation(daemon_set: &mut DaemonSet) {
-    if !daemon_set.metadata().annotations().contains_key(TEMPLATE_GENERATION) {
-        set_template_generation(daemon_set, 0);
-    }
+    set_template_generation(daemon_set, template_generation(daemon_set));
 }
 
 /// Upstream: `SetDefaults_DaemonSet`.

@@ -8,6 +8,7 @@ use super::workload;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
+use crate::metadata::remove_annotation;
 use crate::path::Path;
 use crate::pod_template::defaults;
 use crate::pod_template::validate::Options;
@@ -90,10 +91,10 @@ fn rollback_revision(deployment: &Deployment) -> Result<Option<i64>, String> {
 }
 
 fn set_rollback_revision(deployment: &mut Deployment, revision: Option<i64>) {
-    let annotations = deployment.metadata_mut().or_insert().annotations_mut();
+    let meta = deployment.metadata_mut().or_insert();
     match revision {
-        Some(revision) => annotations.insert(ROLLBACK_TO, revision.to_string()),
-        None => drop(annotations.remove_key(ROLLBACK_TO)),
+        Some(revision) => meta.annotations_mut().insert(ROLLBACK_TO, revision.to_string()),
+        None => remove_annotation(meta, ROLLBACK_TO),
     }
 }
 

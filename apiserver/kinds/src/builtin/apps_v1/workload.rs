@@ -50,7 +50,7 @@ pub fn validate_template_labels(selector: &LabelSelector, template: &PodTemplate
 }
 
 pub fn unselected_template(template: &PodTemplateSpec) -> FieldError {
-    let labels = template.metadata().as_sent(ObjectMeta::LABELS);
+    let labels = template.as_sent(PodTemplateSpec::METADATA).as_sent(ObjectMeta::LABELS);
     FieldError::invalid("spec.template.metadata.labels", labels, "`selector` does not match template `labels`")
 }
 

@@ -10,6 +10,7 @@ use kuorum_schema::{Value, json, object};
 use super::validate;
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::Hooks;
+use crate::metadata::remove_annotation;
 use crate::table::{self, AGE, Column, NAME, TablePrinter};
 
 pub const HOOKS: Hooks<Hpa> = Hooks {
@@ -137,12 +138,8 @@ const ROUND_TRIP_ANNOTATIONS: [&str; 6] = [
 /// Upstream: `DropRoundTripHorizontalPodAutoscalerAnnotations`.
 pub fn drop_round_trip_annotations(hpa: &mut Hpa) {
     let Some(meta) = hpa.metadata_mut().existing() else { return };
-    let mut dropped = false;
     for key in ROUND_TRIP_ANNOTATIONS {
-        dropped |= meta.annotations_mut().remove_key(key).is_some();
-    }
-    if dropped && meta.annotations().is_empty() {
-        meta.annotations_mut().remove();
+        remove_annotation(meta, key);
     }
 }
 

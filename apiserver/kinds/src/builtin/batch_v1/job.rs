@@ -146,7 +146,7 @@ fn prepare_create(job: &mut Job, context: &Context) {
     };
     // A Job without its own labels inherits those of its template, including the generated ones.
     // If the template has none either, upstream adds them after validation, so a bad name is not reported for them.
-    let is_validated = job.spec().template().metadata().as_sent(ObjectMeta::LABELS).is_object();
+    let is_validated = job.spec().template().as_sent(Job::METADATA).as_sent(ObjectMeta::LABELS).is_object();
     if !context.had_labels && (is_validated || names::validate_label_value(&name).is_empty()) {
         add(job.metadata_mut().or_insert());
     }

@@ -91,6 +91,7 @@ fn the_tolerations_annotation_is_decoded_like_go() {
         create(&merged(pod(json!({})), &meta), Features::default())
     };
     annotated("null").unwrap();
+    annotated(r#"[{"KEY": "a"}]"#).unwrap();
     assert_rejected(annotated("x"), "invalid character 'x' looking for beginning of value");
     assert_rejected(annotated("[1]"), "cannot unmarshal number into Go value of type core.Toleration");
 }

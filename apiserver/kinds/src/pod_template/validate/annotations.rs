@@ -3,7 +3,7 @@
 use std::cell::LazyCell;
 
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, SeccompProfile};
+use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, SeccompProfile, Toleration};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::features::Gate;
 use kuorum_schema::patch::gofmt::quote;
@@ -83,7 +83,20 @@ fn parse_tolerations(text: &str) -> Result<Value, String> {
         Value::Object(_) => return Err("json: cannot unmarshal object into Go value of type []core.Toleration".into()),
         _ => check(text, "[]core.Toleration")?,
     }
-    Ok(list)
+    Ok(Items::<&Value>::of(&list).iter().map(with_canonical_keys).collect())
+}
+
+/// Go's decoder matches the names of fields in any case.
+fn with_canonical_keys(toleration: &Value) -> Value {
+    let fields =
+        [Toleration::KEY, Toleration::OPERATOR, Toleration::VALUE, Toleration::EFFECT, Toleration::TOLERATION_SECONDS];
+    let mut canonical = Value::Null;
+    for (key, value) in toleration.as_object().into_iter().flatten() {
+        if let Some(field) = fields.iter().find(|field| key.eq_ignore_ascii_case(field.as_str())) {
+            canonical[*field] = value.clone();
+        }
+    }
+    canonical
 }
 
 /// Matches a 32-bit integer without a plus sign or leading zeros.

@@ -17,6 +17,7 @@ use kuorum_schema::api::core_v1::{
     RBDVolumeSource, ScaleIOVolumeSource, SecretVolumeSource, StorageOSVolumeSource, Volume,
     VsphereVirtualDiskVolumeSource,
 };
+use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::names;
 use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::Name;
@@ -315,6 +316,7 @@ fn validate_ephemeral(source: &EphemeralVolumeSource, path: &Path, errors: &mut 
         errors.push(FieldError::required(path, ""));
         return;
     }
-    metadata::validate_template(template.metadata(), &path.child(PersistentVolumeClaimTemplate::METADATA), errors);
+    let meta = ObjectMeta::of(template.as_sent(PersistentVolumeClaimTemplate::METADATA));
+    metadata::validate_template(meta, &path.child(PersistentVolumeClaimTemplate::METADATA), errors);
     claim_spec::validate(template.spec(), &path.child(PersistentVolumeClaimTemplate::SPEC), errors);
 }

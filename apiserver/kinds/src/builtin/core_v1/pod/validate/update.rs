@@ -144,8 +144,10 @@ fn reset_mutable_fields(spec: &mut PodSpec, before: &PodSpec) {
         for (container, old) in container_list_mut(spec, list).zip(container_list(before, list)) {
             container.image_mut().copy_from(old);
             // Upstream's defaulting allocates the requests even if the limits are empty, which the diff shows.
-            if container.resources().as_sent(ResourceRequirements::LIMITS).is_object() {
-                container.resources_mut().or_insert().requests_mut().set_default(Map::new());
+            let mut resources = container.as_sent(Container::RESOURCES).clone();
+            if resources.as_sent(ResourceRequirements::LIMITS).is_object() {
+                ResourceRequirements::of_mut(&mut resources).requests_mut().set_default(Map::new());
+                container.resources_mut().set(resources);
             }
         }
     }
