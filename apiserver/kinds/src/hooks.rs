@@ -94,6 +94,8 @@ pub struct Hooks<T = Value> {
     /// Validation that runs before the kind's metadata validation.
     pub validate_first: Option<ValidateHook<T>>,
     pub validate_create: Option<fn(&T, &Context) -> Errors>,
+    /// Replaces `validate_create` in [`Pass::ObjectCreate`], where the rules tolerate what `old` already has.
+    pub revalidate: Option<fn(&T, &T, &Context) -> Errors>,
     /// Validates `(new, old)`. Upstream: `ValidateUpdate`.
     pub validate_update: Option<fn(&T, &T, &Context) -> Errors>,
     /// Converts in place from the storage version (HPA v2 to v1, core Event to events.k8s.io).
@@ -157,6 +159,7 @@ impl<T> Hooks<T> {
         desired_state_changed: None,
         validate_first: None,
         validate_create: None,
+        revalidate: None,
         validate_update: None,
         from_storage: None,
         to_storage: None,

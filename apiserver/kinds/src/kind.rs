@@ -252,9 +252,10 @@ impl Kind {
                     metadata::validate_update(new, old, context.features, &mut errors);
                     self.validate_finalizers(new, &mut errors);
                 }
-                Pass::ObjectCreate => {
-                    errors.extend(hooks.validate_create.into_iter().flat_map(|check| check(new, context)))
-                }
+                Pass::ObjectCreate => match hooks.revalidate {
+                    Some(check) => errors.extend(check(new, old, context)),
+                    None => errors.extend(hooks.validate_create.into_iter().flat_map(|check| check(new, context))),
+                },
                 Pass::ObjectUpdate => {
                     errors.extend(hooks.validate_update.into_iter().flat_map(|check| check(new, old, context)));
                 }

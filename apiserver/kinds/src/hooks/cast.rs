@@ -20,6 +20,7 @@ macro_rules! untyped {
                 desired_state_changed: wrap!($hooks.desired_state_changed, |new, old| (typed(new), typed(old))),
                 validate_first: wrap!($hooks.validate_first, |new, old, context| (typed(new), old.map(typed), context)),
                 validate_create: wrap!($hooks.validate_create, |new, context| (typed(new), context)),
+                revalidate: wrap!($hooks.revalidate, |new, old, context| (typed(new), typed(old), context)),
                 validate_update: wrap!($hooks.validate_update, |new, old, context| (typed(new), typed(old), context)),
                 warnings: wrap!($hooks.warnings, |new, old| (typed(new), old.map(typed))),
                 conversion_error: wrap!($hooks.conversion_error, |object| (typed(object))),

@@ -24,6 +24,7 @@ pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Val
     let mut value = TokenReview::of(review).status().present().map_or_else(|| json!({}), ToValue::to_value);
     let status = TokenReviewStatus::of_mut(&mut value);
     status.authenticated_mut().remove();
+    // For a blank token, upstream reports the anonymous user as authenticated. Callers take that for a valid token.
     let Some(token) = as_bearer_token(token) else { return Ok(value) };
     match request.app.authenticator.tokens.review(token, &requested).await {
         Ok(identity) => {

@@ -22,9 +22,10 @@ pub const HOOKS: Hooks<PersistentVolume> = Hooks {
     prepare_update: Some(prepare_update),
     warnings: Some(warnings),
     validate_create: Some(validate::create),
+    revalidate: Some(validate::revalidate),
     validate_update: Some(validate::update),
     table: Some(TABLE),
-    update_passes: &[Pass::MetadataCreate],
+    update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataCreate],
     ..Hooks::NONE
 };
 

@@ -21,10 +21,11 @@ pub const HOOKS: Hooks<PersistentVolumeClaim> = Hooks {
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate::create),
+    revalidate: Some(validate::revalidate),
     validate_update: Some(validate::update),
     warnings: Some(warnings),
     table: Some(TABLE),
-    update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
+    update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate, Pass::ObjectCreate],
     validates_twice_until: Some(Change::SINGLE_UPDATE_VALIDATION),
     ..Hooks::NONE
 };

@@ -27,6 +27,7 @@ pub const HOOKS: Hooks<NetworkPolicy> = Hooks {
     default: Some(default),
     desired_state_changed: Some(|new, old| !identical_field(new, old, NetworkPolicy::SPEC)),
     validate_create: Some(|policy, context| validate(policy, NetworkPolicy::of(&Value::Null), context.features)),
+    revalidate: Some(|new, old, context| validate(new, old, context.features)),
     validate_update: Some(|new, old, context| validate(new, old, context.features)),
     warnings: Some(|policy, _| warnings(policy)),
     table: Some(TABLE),

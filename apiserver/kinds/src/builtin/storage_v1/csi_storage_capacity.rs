@@ -16,9 +16,10 @@ use crate::{internal, label_selector};
 
 pub const HOOKS: Hooks<CSIStorageCapacity> = Hooks {
     validate_create: Some(|capacity, _| validate(capacity, false)),
+    revalidate: Some(|new, old, _| validate(new, label_selector::has_invalid_value(old.node_topology()))),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
-    update_passes: &[Pass::MetadataCreate, Pass::ObjectUpdate, Pass::MetadataUpdate],
+    update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
     ..Hooks::NONE
 };
 
@@ -67,7 +68,7 @@ fn validate(capacity: &CSIStorageCapacity, any_value: bool) -> Errors {
 
 /// Upstream: `ValidateCSIStorageCapacityUpdate`.
 fn validate_update(new: &CSIStorageCapacity, old: &CSIStorageCapacity, _: &Context) -> Errors {
-    let mut errors = validate(new, label_selector::has_invalid_value(old.node_topology()));
+    let mut errors = Errors::new();
     let topology = new.node_topology();
     if !equal_field(new, old, CSIStorageCapacity::NODE_TOPOLOGY) {
         let rendered = internal::render("LabelSelector", topology);

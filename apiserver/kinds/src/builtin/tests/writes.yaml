@@ -60,6 +60,7 @@ a claim with a data source cannot move it to another namespace:
   write: {spec: {dataSourceRef: {namespace: other}}}
   errors: [may not be specified when dataSourceRef.namespace, spec is immutable]
 the group of a data source is not checked once a claim has one:
+  release: 34
   kind: v1 PersistentVolumeClaim
   stored: *cloned
   write: {spec: {dataSource: {apiGroup: _}, dataSourceRef: {apiGroup: _, namespace: ''}}}
@@ -223,10 +224,9 @@ the name prefix of an APIService must be its name too:
 
 # Devices
 
-an update without changes keeps the generation of a DeviceClass:
+the name prefix of a DeviceClass is not checked:
   kind: resource.k8s.io/v1 DeviceClass
-  stored: {metadata: {generateName: _}, spec: {config: [{opaque: {driver: d, parameters: {a: 1}}}]}}
-  result: {metadata: {generation: 1}}
+  write: {metadata: {generateName: _}}
 a dropped attribute bumps the generation of a ResourceSlice:
   kind: resource.k8s.io/v1 ResourceSlice
   stored: &slice

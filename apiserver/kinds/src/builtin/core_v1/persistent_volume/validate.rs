@@ -11,7 +11,7 @@ use kuorum_schema::names;
 use kuorum_schema::value::{Name, ToValue};
 
 use crate::equality::{equal, equal_field};
-use crate::field::{Errors, FieldError, name_is_dns_subdomain};
+use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::node_labels;
 use crate::path::Path;
@@ -65,9 +65,14 @@ const MOUNT_OPTIONS: [Name; 13] = [
 pub const MOUNT_OPTIONS_ANNOTATION: &str = "volume.beta.kubernetes.io/mount-options";
 
 /// Upstream: `ValidatePersistentVolume`.
-pub fn create(volume: &PersistentVolume, _: &Context) -> Errors {
+pub fn create(volume: &PersistentVolume, context: &Context) -> Errors {
+    revalidate(volume, PersistentVolume::of(&Value::Null), context)
+}
+
+/// Like [`create`], but tolerates invalid label values in the node affinity if `old` has any.
+pub fn revalidate(volume: &PersistentVolume, old: &PersistentVolume, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    validate_spec(volume, PersistentVolume::of(&Value::Null), &mut errors);
+    validate_spec(volume, old, &mut errors);
     validate_mount_options(volume, &mut errors);
     errors
 }
@@ -76,18 +81,7 @@ pub fn create(volume: &PersistentVolume, _: &Context) -> Errors {
 pub fn update(new: &PersistentVolume, old: &PersistentVolume, context: &Context) -> Errors {
     let mut errors = Errors::new();
     if context.subresource.is_empty() {
-        validate_spec(new, old, &mut errors);
-        validate_mount_options(new, &mut errors);
         // kube-apiserver validates the whole volume a second time on update.
-        metadata::validate_at(
-            new.metadata(),
-            &Path::METADATA,
-            false,
-            name_is_dns_subdomain,
-            context.features,
-            &mut errors,
-        );
-        metadata::validate_standard_finalizers(new.metadata(), &mut errors);
         validate_spec(new, old, &mut errors);
         validate_immutable_fields(new, old, context.features, &mut errors);
     }

@@ -30,6 +30,13 @@ pub fn create(claim: &PersistentVolumeClaim, _: &Context) -> Errors {
     errors
 }
 
+/// Like [`create`], with the tolerances that `old` needs.
+pub fn revalidate(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, _: &Context) -> Errors {
+    let mut errors = Errors::new();
+    claim_spec::validate_update(new.spec(), old.spec(), &Path::SPEC, &mut errors);
+    errors
+}
+
 /// Upstream: `ValidatePersistentVolumeClaimUpdate`.
 pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context: &Context) -> Errors {
     let mut errors = Errors::new();
@@ -37,7 +44,6 @@ pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context:
         validate_status(new, &mut errors);
         return errors;
     }
-    claim_spec::validate_update(new.spec(), old.spec(), &Path::SPEC, &mut errors);
     validate_spec_update(new, old, &mut errors);
     errors
 }
