@@ -10,6 +10,7 @@ use kuorum_apiserver_core::objects::wait_loaded;
 use kuorum_apiserver_core::request::negotiate::{Accept, Format, Offer, Views};
 use kuorum_apiserver_core::response::{HandlerResponse, respond};
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_schema::features::Gate;
 use kuorum_schema::json;
 
 use super::zpages;
@@ -75,10 +76,13 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
     Ok(HandlerResponse(respond::with_bytes(StatusCode::OK, out, Format::Json.content_type())))
 }
 
-/// `/api` and `/apis`: the lists of versions and groups, or aggregated discovery. Like kube-apiserver, accepts any
-/// method.
+/// `/api` and `/apis`: the lists of versions and groups, or aggregated discovery. As in kube-apiserver, `/apis`
+/// accepts any method.
 pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
     let path = request.info().path.trim_end_matches('/');
+    if path == "/api" && request.parts().method != Method::GET {
+        return Err(ApiError::method_not_allowed());
+    }
     let headers = &request.parts().headers;
     let pretty = request.query().get("pretty");
     custom::wait_for_discovery(&request).await?;
@@ -120,7 +124,9 @@ pub async fn group(request: Request) -> Result<HandlerResponse, ApiError> {
     if !is_group && request.parts().method != Method::GET {
         return Err(ApiError::method_not_allowed());
     }
-    let accept = Accept::negotiate(&request.parts().headers, request.query().get("pretty"), Offer::DOCUMENT)?;
+    let offer =
+        Offer { cbor: !is_group && request.app.features().enabled(Gate::CBORServingAndStorage), ..Offer::DOCUMENT };
+    let accept = Accept::negotiate(&request.parts().headers, request.query().get("pretty"), offer)?;
     Ok(HandlerResponse(respond::json(StatusCode::OK, body.to_vec(), &accept)))
 }
 

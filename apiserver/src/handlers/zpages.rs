@@ -45,7 +45,7 @@ pub async fn statusz(request: Request) -> Result<HandlerResponse, ApiError> {
     let (start_time, uptime) = (Timestamp { seconds: started, nanos: 0 }.to_rfc3339(), (unix_now() - started).max(0));
     let (release, version) = (features.release().to_string(), git_version(features.release()));
     let version = version.trim_start_matches('v');
-    let mut paths = vec!["/healthz", "/livez", "/metrics", "/readyz", "/ui/", "/version"];
+    let mut paths = vec!["/healthz", "/livez", "/metrics", "/readyz", STATUSZ.path, "/ui/", "/version"];
     if features.enabled(FLAGZ.gate) {
         paths.insert(0, FLAGZ.path);
     }

@@ -177,3 +177,10 @@ async fn binding_checks_the_pod_name_and_uid() {
     assert_eq!(bound["spec"]["nodeName"], "n");
     assert_eq!(bound["status"]["nominatedNodeName"], Value::Null);
 }
+
+#[tokio::test]
+async fn only_the_list_of_groups_accepts_any_method() {
+    let server = Server::start().await;
+    server.call("POST", "/api", None).await.is(405);
+    server.call("POST", "/apis", None).await.is(200);
+}

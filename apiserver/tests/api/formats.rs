@@ -132,6 +132,9 @@ async fn cbor_requires_its_feature_gate() {
     assert_eq!(cbor::decode(&created.body).unwrap(), server.get(&path).await.is(200).json());
     let list = get_with_headers(&server, CONFIG_MAPS, &[("accept", CBOR)]).await.is(200);
     assert_eq!(cbor::decode(&list.body).unwrap()["kind"], "ConfigMapList");
+    let resources = get_with_headers(&server, "/apis/batch/v1", &[("accept", CBOR)]).await.is(200);
+    assert_eq!(cbor::decode(&resources.body).unwrap()["kind"], "APIResourceList");
+    get_with_headers(&server, "/apis/batch", &[("accept", CBOR)]).await.is(406);
 
     let mut configuration = Vec::new();
     let applied = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"applied": "1"}});
@@ -204,4 +207,16 @@ async fn a_watch_over_websocket() {
     }
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();
+}
+
+#[tokio::test]
+async fn an_empty_table_has_null_rows_if_its_kind_has_no_printer() {
+    let server = Server::start().await;
+    let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
+    let rows = async |path: &str| get_with_headers(&server, path, &accept).await.is(200).json()["rows"].clone();
+    let ranges = "/api/v1/namespaces/default/limitranges";
+    assert_eq!(rows("/api/v1/pods").await, json!([]));
+    assert!(rows(ranges).await.is_null());
+    server.post(ranges, &json!({"metadata": {"name": "a"}})).await.is(201);
+    assert_eq!(rows(ranges).await[0]["cells"][0], "a");
 }

@@ -136,6 +136,7 @@ impl ListEncoder {
         while self.state != EncoderState::Done && out.bytes() < limit {
             let first = self.state == EncoderState::First;
             let (renderer, verbatim, now_unix) = (&self.renderer, &self.verbatim, self.now_unix);
+            let opens_array = first && self.is_null_if_empty();
             let has_item = self.items.visit_next(|object| {
                 if let Some(VerbatimItems { stored_prefix, head }) = verbatim
                     && object.partial_json().starts_with(stored_prefix.as_bytes())
@@ -143,11 +144,10 @@ impl ListEncoder {
                     out.copied().extend_from_slice(&head.as_bytes()[usize::from(first)..]);
                     return object.for_each_json_piece(stored_prefix.len(), |piece| out.push(piece));
                 }
-                let separator: &[u8] = match (first, renderer.view()) {
+                let separator: &[u8] = match (first, opens_array) {
                     (false, _) => b",",
-                    // An empty metadata list is `null`, like a nil slice in Go.
-                    (true, View::PartialObjectMetadata | View::PartialObjectMetadataList) => b"[",
-                    (true, _) => b"",
+                    (true, true) => b"[",
+                    (true, false) => b"",
                 };
                 out.copied().extend_from_slice(separator);
                 renderer.write_item(object, now_unix, out.copied());
@@ -168,7 +168,12 @@ impl ListEncoder {
         let (kind, api_version) = match self.renderer.view() {
             View::Table => {
                 let kind = Some(&**self.renderer.kind());
-                return table::write_head_with_metadata(self.renderer.view_version(), &meta, kind, out);
+                table::write_head_with_metadata(self.renderer.view_version(), &meta, kind, out);
+                if self.is_null_if_empty() {
+                    // The first row opens the array.
+                    out.pop();
+                }
+                return;
             }
             View::Object => (self.renderer.kind().descriptor.list_kind(), &*self.renderer.kind().api_version),
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
@@ -192,7 +197,16 @@ impl ListEncoder {
     }
 
     fn write_trailer(&self, empty: bool, out: &mut Vec<u8>) {
-        let partial = matches!(self.renderer.view(), View::PartialObjectMetadata | View::PartialObjectMetadataList);
-        out.extend_from_slice(if partial && empty { b"null}" } else { b"]}" });
+        out.extend_from_slice(if empty && self.is_null_if_empty() { b"null}" } else { b"]}" });
+    }
+
+    /// Whether upstream appends the items to a nil slice, as it does for metadata and for kinds without a printer.
+    fn is_null_if_empty(&self) -> bool {
+        let kind = self.renderer.kind();
+        match self.renderer.view() {
+            View::Object => false,
+            View::Table => kind.custom.is_none() && kind.descriptor.hooks.table.is_none(),
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => true,
+        }
     }
 }
