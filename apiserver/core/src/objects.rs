@@ -291,7 +291,8 @@ pub fn store_error(error: StoreError) -> ApiError {
     match &error {
         StoreError::Unavailable(_) => ApiError::unavailable(error.to_string(), 1),
         StoreError::Overloaded(_) => ApiError::too_many_requests(error.to_string(), 1),
-        StoreError::OutcomeUnknown(_) | StoreError::Deadline => ApiError::timeout(error.to_string()),
+        StoreError::Deadline => ApiError::deadline_exceeded(),
+        StoreError::OutcomeUnknown(_) => ApiError::timeout(error.to_string()),
         StoreError::TooLarge(_) => ApiError::too_large(error.to_string()),
         StoreError::NoSpace(_) => ApiError::no_space(),
         StoreError::OverPrefixQuota(reason) => ApiError::over_prefix_quota(reason),

@@ -304,6 +304,11 @@ impl ApiError {
         Self::new(StatusCode::GATEWAY_TIMEOUT, "Timeout", message)
     }
 
+    /// 504 for a request whose deadline has passed.
+    pub fn deadline_exceeded() -> Self {
+        Self::timeout("Timeout: request did not complete within the allotted timeout").with_details(Default::default())
+    }
+
     /// 504 for a version that this server has not reached yet, with its machine-readable cause.
     pub fn version_too_large(requested: u64, current: u64) -> Self {
         Self::new(

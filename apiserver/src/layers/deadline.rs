@@ -43,10 +43,9 @@ impl<N: Stage<Request>> Stage<Request> for Deadline<N> {
             response.extensions_mut().get_or_insert_default::<SendLimits>();
             return Ok(response);
         }
-        let result = tokio::time::timeout_at(request.deadline, work).await.unwrap_or_else(|_| {
-            Err(ApiError::timeout("request did not complete within the allotted timeout")
-                .with_details(Default::default()))
-        });
+        let result = tokio::time::timeout_at(request.deadline, work)
+            .await
+            .unwrap_or_else(|_| Err(ApiError::deadline_exceeded()));
         if result.is_err() && request.deadline <= Instant::now() {
             request.mark_terminated();
         }
