@@ -80,7 +80,7 @@ def run_suites(args: argparse.Namespace, suites: list[str], gates: str, seed: in
         with servers(args, gates, seed, OLD in suites) as pair:
             for suite in suites:
                 report.add(Run(suite, gates, seed, args.suites[suite], args.cases, args.shrink, args.confirm).on(pair))
-    except SetupError as error:
+    except (SetupError, OSError) as error:
         report.failures.append(f"the servers for `--gates {gates} --seeds {seed}`: {error}")
     return report
 

@@ -1,8 +1,8 @@
 """Finds the suites, and runs the cases of one."""
 
-import http.client
 import importlib
 import pkgutil
+import traceback
 from contextlib import closing
 from dataclasses import dataclass
 from random import Random
@@ -61,8 +61,8 @@ class Run:
     def _case(self, suite: Suite, case: int, report: Report) -> list[Exchange]:
         try:
             return list(suite.case(Random(f"{self.seed}/{case}")))
-        except (SetupError, OSError, http.client.HTTPException) as error:
-            report.failures.append(f"`{self._arguments(case)}`: {error}")
+        except Exception:  # noqa: BLE001 - One unforeseen response must not discard the results of a long run.
+            report.failures.append(f"`{self._arguments(case)}`: {traceback.format_exc(limit=-2)}")
             return []
 
     def _recurs(self, suite: Suite, case: int, name: str, report: Report) -> bool:
