@@ -187,6 +187,13 @@ pub fn struct_as_json<T: Struct>(value: &T) -> String {
     String::from_utf8(json).unwrap_or_default()
 }
 
+/// Formats a `RawExtension`, which keeps the text that it was sent with.
+pub fn as_raw_json(value: &Value) -> String {
+    let mut json = Vec::new();
+    codec::print_verbatim(value, &mut json);
+    String::from_utf8(json).unwrap_or_default()
+}
+
 /// The default name rule: an RFC 1123 subdomain of at most 253 characters. Upstream: `NameIsDNSSubdomain`.
 pub fn name_is_dns_subdomain(name: &str, prefix: bool) -> Vec<String> {
     kuorum_schema::names::validate_dns1123_subdomain(&if prefix { mask_trailing_dash(name) } else { name.into() })

@@ -11,7 +11,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::value::Name;
 
-use crate::field::as_json;
+use crate::field::{as_json, as_raw_json};
 use crate::metadata::object_meta;
 
 /// A Go struct, with its fields in order.
@@ -38,6 +38,8 @@ enum GoType {
     /// An int-or-string, which is 0 if unset.
     Any,
     Map,
+    /// A `RawExtension`.
+    Raw,
     /// The fields of `metav1.ObjectMeta`, inlined into the parent.
     Metadata,
     Pointer(Box<GoType>),
@@ -151,6 +153,7 @@ impl Printer {
                 self.write_fields(name, value, parent, &mut first);
                 self.close_bracket('}', !first);
             }
+            (GoType::Raw, _) => self.out.push_str(&as_raw_json(value)),
             (GoType::Text, Value::Null) => self.out.push_str("\"\""),
             (GoType::Integer | GoType::Any, Value::Null) => self.out.push('0'),
             (GoType::Boolean, Value::Null) => self.out.push_str("false"),
@@ -303,6 +306,7 @@ fn parse_type(text: &'static str) -> GoType {
         "quantity" => GoType::Quantity,
         "any" => GoType::Any,
         "map" => GoType::Map,
+        "raw" => GoType::Raw,
         name => GoType::Struct(name),
     }
 }

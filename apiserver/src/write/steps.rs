@@ -105,10 +105,13 @@ impl<'a> Draft<'a> {
 
     /// Checks that an update's `resourceVersion`, if set, is current. Some kinds require it to be set.
     pub fn check_resource_version(&mut self) -> Result<(), ApiError> {
-        let Some(old) = self.old else { return Ok(()) };
-        let (descriptor, name, revision) = (&self.write.request.kind.descriptor, self.name(), old.object.revision());
+        if self.write.intent == WriteIntent::Create {
+            return Ok(());
+        }
         let text = object_meta(&self.object).resource_version();
         let requested = if text.is_empty() { 0 } else { parse_uint(text).map_err(ApiError::plain_500)? };
+        let Some(old) = self.old else { return Ok(()) };
+        let (descriptor, name, revision) = (&self.write.request.kind.descriptor, self.name(), old.object.revision());
         if requested == 0 && !descriptor.unconditional_update {
             let error = FieldError::invalid("metadata.resourceVersion", &0.into(), "must be specified for an update");
             return Err(ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]));

@@ -15,6 +15,8 @@ async fn only_a_post_wipes_the_grace_period() {
     let applied = server.apply(&format!("{CONFIG_MAPS}/a"), "tool", &object).await.is(201).json();
     assert_eq!(applied["metadata"]["deletionGracePeriodSeconds"], 5);
     assert_ne!(applied["metadata"]["resourceVersion"], "1");
+    object["metadata"] = json!({"name": "b", "resourceVersion": "x"});
+    server.apply(&format!("{CONFIG_MAPS}/b"), "tool", &object).await.is(500);
 }
 
 #[tokio::test]

@@ -3,7 +3,7 @@
 use kuorum_schema::Value;
 use kuorum_schema::api::apps_v1::ControllerRevision;
 
-use crate::field::{Errors, FieldError};
+use crate::field::{Errors, FieldError, as_raw_json};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::Pass;
 use crate::path::Path;
@@ -72,7 +72,8 @@ fn validate_update(new: &ControllerRevision, old: &ControllerRevision, _: &Conte
     let mut errors = Errors::new();
     validate_revision(new, &mut errors);
     if new.data() != old.data() {
-        errors.push(FieldError::invalid(Path::root(ControllerRevision::DATA), new.data(), "field is immutable"));
+        let data = as_raw_json(new.data());
+        errors.push(FieldError::invalid_rendered(Path::root(ControllerRevision::DATA), &data, "field is immutable"));
     }
     errors
 }
