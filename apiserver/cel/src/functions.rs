@@ -123,7 +123,7 @@ fn format_truncated(value: &Value<'_>, bytes_left: usize) -> String {
         Value::Type(name) => (*name).to_owned(),
         Value::Optional(None) => "optional.none()".to_owned(),
         Value::Optional(Some(value)) => format!("optional.of({})", format_truncated(value, bytes_left)),
-        Value::Quantity(quantity) => quantity.canonical(),
+        Value::Quantity(quantity, _) => quantity.canonical(),
         Value::Url(url) => url.to_string(),
         Value::Ip(address) => address.to_string(),
         Value::Cidr(cidr) => cidr.to_string(),

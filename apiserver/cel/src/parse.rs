@@ -78,10 +78,12 @@ fn detailed_syntax_error(source: &str) -> Option<String> {
         return None;
     }
     let errors = cel::parser::Parser::default().enable_optional_syntax(true).parse(source).err()?.errors;
-    let errors = errors.iter().take(EXPLAINED_ERRORS_MAX);
+    // That parser also reports the gaps that a syntax error leaves in its tree.
+    let is_gap = |message: &str| message.starts_with("Incomplete ") || message.starts_with("No `");
+    let errors = errors.iter().filter(|error| !is_gap(&error.msg)).take(EXPLAINED_ERRORS_MAX);
     let lines: Vec<String> =
         errors.map(|error| format_error(source, byte_offset(source, error.pos), &reword(&error.msg))).collect();
-    Some(lines.join("\n"))
+    (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
 /// Converts a line and a column in characters, which both count from one.

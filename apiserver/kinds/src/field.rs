@@ -139,7 +139,8 @@ impl FieldError {
     }
 
     pub fn too_long(field: impl Into<String>, max_bytes: usize) -> Self {
-        Self::with_summary(ErrorKind::TooLong, field, "Too long", &format!("may not be more than {max_bytes} bytes"))
+        let noun = if max_bytes == 1 { "byte" } else { "bytes" };
+        Self::with_summary(ErrorKind::TooLong, field, "Too long", &format!("may not be more than {max_bytes} {noun}"))
     }
 
     pub fn too_many(field: impl Into<String>, actual: usize, max: usize) -> Self {

@@ -25,6 +25,8 @@ const PRESERVE_UNKNOWN_FIELDS: &str = "x-kubernetes-preserve-unknown-fields";
 
 /// The Go type that marks `x-kubernetes-int-or-string`. Unlike other untyped values, it preserves no fields.
 pub(crate) const INT_OR_STRING: &str = "intstr.IntOrString";
+/// The Go type that marks a string with a format other than `byte`, for which server-side apply takes any scalar.
+pub(crate) const FORMATTED_STRING: &str = "strfmt.Format";
 
 /// Compiles a custom resource's `openAPIV3Schema` and adds `apiVersion`, `kind` and `metadata`.
 ///
@@ -266,7 +268,9 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
         _ => return any(),
     };
     let enum_values = strings(&json["enum"]).map(|value| (value.to_owned().into(), Releases::ALL)).collect();
-    Arc::new(Schema { node, go_type: Text::Borrowed("interface {}"), enum_values })
+    let is_formatted = json["type"] == "string" && json["format"].as_str().is_some_and(|format| format != "byte");
+    let go_type = Text::Borrowed(if is_formatted { FORMATTED_STRING } else { "interface {}" });
+    Arc::new(Schema { node, go_type, enum_values })
 }
 
 /// A list that preserves unknown fields preserves those of its items.
@@ -431,5 +435,15 @@ mod tests {
             "port": {"x-kubernetes-int-or-string": true}}}));
         let pruned = prune(&json!({"list": [{"a": 1}], "port": {"a": 1}}), &schema).unwrap();
         assert_eq!(pruned, json!({"list": [{"a": 1}], "port": {}}));
+    }
+
+    #[test]
+    fn map_keys_are_in_brackets_only_on_the_way_to_embedded_metadata() {
+        let resource = json!({"type": "object", "x-kubernetes-embedded-resource": true});
+        let map = json!({"type": "object", "additionalProperties": resource});
+        let schema = compile("example.com", "v1", "Widget", &json!({"properties": {"m": map}}));
+        let decoded = decode_json(br#"{"m":{"k":{"kind":null,"metadata":{"x":1},"y":1}}}"#, &schema).unwrap();
+        assert_eq!(decoded.strict_errors, [r#"unknown field "m.k.y""#, r#"unknown field "m[k].metadata.x""#]);
+        assert_eq!(decoded.malformed.unwrap(), "m[k].kind: Invalid value: null: must be a string");
     }
 }

@@ -74,7 +74,7 @@ pub(super) fn argument_cost(cost: Cost, args: &[&Value<'_>], budget: &Budget) ->
         Cost::Concat => scaled(length(0) + length(1), TRAVERSAL_COST),
         Cost::Equal => match args.first() {
             Some(
-                Value::Quantity(_)
+                Value::Quantity(..)
                 | Value::Ip(_)
                 | Value::Cidr(_)
                 | Value::Format(_)

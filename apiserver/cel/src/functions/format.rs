@@ -211,7 +211,7 @@ fn format_scientific(number: f64) -> String {
 fn format_string(value: &Value<'_>) -> Result<String, String> {
     match value {
         Value::List(_) | Value::Map(_) => format_element(value),
-        Value::Quantity(_)
+        Value::Quantity(..)
         | Value::Url(_)
         | Value::Ip(_)
         | Value::Cidr(_)

@@ -8,8 +8,8 @@ use crate::error::Error;
 use crate::value::{EvalResult, List, Value};
 
 pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
-    if let Some(Value::Quantity(quantity)) = call.target {
-        return quantity_method(quantity, call.function, call.arguments);
+    if let Some(Value::Quantity(quantity, is_whole)) = call.target {
+        return quantity_method(quantity, *is_whole, call.function, call.arguments);
     }
     Some(match (call.target, call.function, call.arguments) {
         (None, "int", [value]) => to_int(value),
@@ -26,13 +26,13 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
             },
             _ => Err(Error::no_overload()),
         },
-        (None, "sign", [Value::Quantity(quantity)]) => Ok(Value::Int(quantity.sign().into())),
+        (None, "sign", [Value::Quantity(quantity, _)]) => Ok(Value::Int(quantity.sign().into())),
         (None, "dyn", [value]) => Ok(value.clone()),
         (None, "type", [value]) => Ok(Value::Type(value.type_name())),
         (None, "isQuantity", [Value::String(text)]) => Ok(Value::Bool(Quantity::parse(text).is_ok())),
-        (None, "quantity", [Value::String(text)]) => {
-            Quantity::parse(text).map(Value::Quantity).map_err(|reason| Error::new(reason.to_string()))
-        }
+        (None, "quantity", [Value::String(text)]) => Quantity::parse(text)
+            .map(|quantity| Value::Quantity(quantity, is_whole_in_go(text)))
+            .map_err(|reason| Error::new(reason.to_string())),
         (None, function, arguments) => math(function.strip_prefix("math.")?, arguments, call.budget)?,
         _ => return None,
     })
@@ -140,25 +140,47 @@ fn shift_offset(by: i64) -> Result<Option<u32>, Error> {
     Ok(u32::try_from(by).ok().filter(|by| *by < 64))
 }
 
-fn quantity_method<'a>(quantity: &Quantity, function: &str, arguments: &[Value<'a>]) -> Option<EvalResult<'a>> {
+/// Returns whether `ParseQuantity` gives a valid text an int64 form without decimal places. That depends on the spelling:
+/// `1.5k` has one, but `1000m` and `1.5Gi` do not.
+fn is_whole_in_go(text: &str) -> bool {
+    let text = text.trim_start_matches(['+', '-', '0']);
+    let (number, suffix) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    let digits = whole.len().max(1) + fraction.len();
+    if let Some(power) = ["Ki", "Mi", "Gi", "Ti", "Pi", "Ei"].iter().position(|binary| *binary == suffix) {
+        return fraction.is_empty() && digits + 3 * (power + 1) < 15;
+    }
+    let named = ["", "k", "M", "G", "T", "P", "E"].iter().position(|decimal| *decimal == suffix);
+    let exponent = named.map(|power| 3 * power).or_else(|| suffix.get(1..)?.parse::<usize>().ok());
+    digits <= 18 && exponent.is_some_and(|exponent| exponent >= fraction.len())
+}
+
+fn quantity_method<'a>(
+    quantity: &Quantity,
+    is_whole: bool,
+    function: &str,
+    arguments: &[Value<'a>],
+) -> Option<EvalResult<'a>> {
     let operand = |value: &Value<'a>| match value {
-        Value::Quantity(other) => Some(*other),
+        Value::Quantity(other, _) => Some(*other),
         Value::Int(number) => Some(Quantity::from_i64(*number, Format::DecimalSi)),
         _ => None,
     };
+    let integer = quantity.as_i64().filter(|_| is_whole);
+    let stays_whole = is_whole && !matches!(arguments, [Value::Quantity(_, false)]);
     Some(Ok(match (function, arguments) {
         ("sign", []) => Value::Int(quantity.sign().into()),
-        ("isInteger", []) => Value::Bool(quantity.as_i64().is_some()),
-        ("asInteger", []) => match quantity.as_i64() {
+        ("isInteger", []) => Value::Bool(integer.is_some()),
+        ("asInteger", []) => match integer {
             Some(whole) => Value::Int(whole),
             None => return Some(Err(Error::new("cannot convert value to integer"))),
         },
         ("asApproximateFloat", []) => Value::Double(quantity.as_f64()),
-        ("add", [other]) => Value::Quantity(*quantity + operand(other)?),
-        ("sub", [other]) => Value::Quantity(*quantity - operand(other)?),
-        ("isLessThan", [Value::Quantity(other)]) => Value::Bool(quantity < other),
-        ("isGreaterThan", [Value::Quantity(other)]) => Value::Bool(quantity > other),
-        ("compareTo", [Value::Quantity(other)]) => Value::Int(quantity.cmp(other) as i64),
+        ("add", [other]) => Value::Quantity(*quantity + operand(other)?, stays_whole),
+        ("sub", [other]) => Value::Quantity(*quantity - operand(other)?, stays_whole),
+        ("isLessThan", [Value::Quantity(other, _)]) => Value::Bool(quantity < other),
+        ("isGreaterThan", [Value::Quantity(other, _)]) => Value::Bool(quantity > other),
+        ("compareTo", [Value::Quantity(other, _)]) => Value::Int(quantity.cmp(other) as i64),
         _ => return None,
     }))
 }
@@ -177,4 +199,15 @@ pub(super) fn sum<'a>(list: &List<'a>) -> EvalResult<'a> {
             _ => Err(Error::no_overload()),
         }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_whole_in_go;
+
+    #[test]
+    fn the_spelling_decides_whether_a_quantity_is_an_integer() {
+        assert!(["0", "-7", "1.5k", "2.5e1", "64Gi"].into_iter().all(is_whole_in_go));
+        assert!(!["1.0", "1000m", "10e-1", "1.5Gi", "1Pi"].into_iter().any(is_whole_in_go));
+    }
 }

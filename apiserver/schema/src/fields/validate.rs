@@ -126,6 +126,9 @@ impl<'v> TypeValidator<'v> {
                 let Value::Array(items) = value else { return self.type_error("list", value) };
                 self.validate_items(typed, TypeUse::new(list.items()), items, preserve);
             }
+            Node::Scalar(_) if *typed.schema.go_type == *crate::custom::FORMATTED_STRING => {
+                self.validate_any_scalar(value)
+            }
             Node::Scalar(kind) => self.validate_scalar(*kind, value),
             Node::IntOrString => self.validate_any_scalar(value),
             Node::Any(AnyKind::FieldsV1) if !value.is_object() => self.type_error("map", value),

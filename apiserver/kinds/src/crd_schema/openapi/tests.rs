@@ -49,6 +49,7 @@ fn values_are_validated_with_upstream_messages() {
             &[r#"a: Invalid value: "x": a in body must be of type ipv4: "x""#],
         ),
         (json!({"type": "string", "format": "unheard-of"}), json!("x"), &none),
+        (json!({"maxLength": 1}), json!("ab"), &["a: Too long: may not be more than 1 byte"]),
         (json!({"type": "number"}), json!(1), &none),
         (
             json!({"type": "number", "minimum": 0.5}),

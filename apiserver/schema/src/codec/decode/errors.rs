@@ -44,7 +44,7 @@ impl Decoder<'_, '_> {
         self.malformed = Some(if self.path.is_empty() {
             detail
         } else {
-            format!("{}: Invalid value: {}: {detail}", self.path_to(name), abbreviate(&value.to_string()))
+            format!("{}: Invalid value: {}: {detail}", self.path_to(name, true), abbreviate(&value.to_string()))
         });
     }
 
@@ -80,15 +80,18 @@ impl Decoder<'_, '_> {
         {
             return;
         }
-        let error = format!("{problem} field \"{}\"", self.path_to(key));
+        let in_custom_metadata = !self.lenient
+            && matches!(self.path.first(), Some(PathSegment::Field(_, root)) if root.as_object().is_some_and(|root| root.custom));
+        let error = format!("{problem} field \"{}\"", self.path_to(key, in_custom_metadata));
         self.strict_bytes += error.len();
         if self.strict_errors.iter().all(|earlier| earlier.message != error) {
             self.strict_errors.push(StrictError { message: error, is_typed: !self.lenient });
         }
     }
 
-    /// Returns the path of the current value's member `key`, for a message.
-    fn path_to(&self, key: &str) -> String {
+    /// Returns the path of the current value's member `key`, for a message. Upstream puts map keys in brackets when it
+    /// checks an embedded resource.
+    fn path_to(&self, key: &str, bracket_keys: bool) -> String {
         let mut path = String::new();
         let name = |path: &mut String, name: &str| {
             if !path.is_empty() {
@@ -100,6 +103,7 @@ impl Decoder<'_, '_> {
             match step {
                 PathSegment::Field(field, _) => name(&mut path, field.name()),
                 PathSegment::Key(_) if self.map_keys == MapKeys::Omitted => {}
+                PathSegment::Key(key) if bracket_keys => drop(write!(path, "[{}]", abbreviate(key))),
                 PathSegment::Key(key) => name(&mut path, key),
                 // Writing to a String cannot fail.
                 PathSegment::Index(index) => drop(write!(path, "[{index}]")),
