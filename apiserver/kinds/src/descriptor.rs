@@ -2,6 +2,7 @@
 
 use kuorum_schema::Verb;
 use kuorum_schema::features::{Features, Gate, Release};
+use kuorum_schema::value::Name;
 
 use crate::hooks::Hooks;
 
@@ -112,6 +113,10 @@ pub struct ResourceDescriptor {
     pub until: Option<Release>,
     /// The feature gate without which it is not served.
     pub gate: Option<Gate>,
+    /// The names of fields that are stored although their gate is off.
+    pub ungated_fields: &'static [Name],
+    /// Whether a write to `/status` stores the fields of gates that are off.
+    pub ungated_status: bool,
     /// How later releases changed the resource, oldest first.
     pub changes: &'static [(Release, Change)],
     pub scope: Scope,
@@ -186,6 +191,8 @@ impl ResourceDescriptor {
         since: Release::OLDEST,
         until: None,
         gate: None,
+        ungated_fields: &[],
+        ungated_status: false,
         changes: &[],
         scope: Scope::Namespaced,
         verbs: Verb::ALL,

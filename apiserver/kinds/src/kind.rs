@@ -169,8 +169,7 @@ impl Kind {
             "" if self.descriptor.has_status() && !hooks.updates_status => new.set_member(STATUS, old[STATUS].clone()),
             _ => {}
         }
-        // A status that comes with a create loses its gated fields only then.
-        let is_ungated = hooks.keeps_status && context.subresource == "status";
+        let is_ungated = self.descriptor.ungated_status && context.subresource == "status";
         if !hooks.dropped_fields_bump_generation && !is_ungated {
             self.drop_disabled(new, Some(old), context.features);
         }
@@ -197,7 +196,8 @@ impl Kind {
     fn drop_disabled(&self, object: &mut Value, old: Option<&Value>, features: Features) {
         if self.custom.is_none() {
             gated_fields::drop_from_template(object, self.template_path(), old, features);
-            gated::drop_disabled(object, &self.schema, old.unwrap_or(&Value::Null), features);
+            let kept = self.descriptor.ungated_fields;
+            gated::drop_disabled_except(object, &self.schema, old.unwrap_or(&Value::Null), features, kept);
         }
     }
 

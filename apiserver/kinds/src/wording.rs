@@ -23,16 +23,19 @@ const ERRORS: &[ErrorRow] = &[
     (36, "*", "when pod (`restartPolicy` is 'Never')$", "when $1", None),
     (36, "*", r"(restartPolicyRules|exitCodes\.values): Too many: .* at most ([0-9]+) items$", "$1: Too long: may not be more than $2 bytes", Some(TooLong)),
     (36, "*", r#"(values: "Restart"), "RestartAllContainers"$"#, "$1", None),
+    (36, "*", r#""SchedulingGroup"(: ?null)"#, r#""WorkloadRef"$1"#, None),
     (36, "", r"^(status\.resourceClaimStatuses\[[0-9]+\])\.resourceClaimName:", "$1.name:", None),
     (36, "", r"^spec\.initContainers\[[0-9]+\](: .* resources for) init or (sidecar)", "spec$1 $2", None),
     (36, "autoscaling", r"^(spec\.maxReplicas): Required value: .*", "$1: Invalid value: 0: must be greater than 0", Some(Invalid)),
     (36, "autoscaling", r"^(spec\.maxReplicas: .*) or equal to 1$", "$1 0", None),
     (36, "batch", r"^(status\.startTime): .* unsuspended job once set$", "$1: Required value: startTime cannot be removed for unsuspended job", Some(Required)),
     (36, "node.k8s.io", "^handler: Required value$", EMPTY_HANDLER, Some(Invalid)),
+    (36, "resource.k8s.io", r#","(?:Int|Bool|String|Version)Values":null"#, "", None),
     (36, "storage.k8s.io", "^(parameters|provisioner|reclaimPolicy): .* field is immutable$", "$1: Forbidden: updates to $1 are forbidden.", Some(Forbidden)),
     (35, "*", "a valid label key (must consist)", "a qualified name $1", None),
     (35, "*", "(must be no more than (?:63|253)) bytes", "$1 characters", None),
     (35, "*", r#"(values: "Equal", "Exists"), "Lt", "Gt"$"#, "$1", None),
+    (35, "*", r#",\s*"(?:WorkloadRef|UserAnnotations)": ?null"#, "", None),
     (35, "node.k8s.io", r"^(scheduling\.tolerations)(\[[0-9]+\]\.)", "$1.tolerations$2", None),
     (35, "resource.k8s.io", r"((?:devices\.requests|firstAvailable|spec\.devices|sharedCounters)\[[0-9]+\])(: Duplicate)", "$1.name$2", None),
     (35, "resource.k8s.io", r"(consumesCounters\[[0-9]+\])(: Duplicate)", "$1.counterSet$2", None),
@@ -103,6 +106,24 @@ fn with_format_error(error: FieldError, group: &str) -> Vec<FieldError> {
     [error].into_iter().chain(details.iter().map(|detail| FieldError::invalid(&field, &"".into(), detail))).collect()
 }
 
+/// Words an error of Go's JSON decoder as `release` does. Before 1.35, a path names no embedded structs, and ends at a
+/// type that decodes itself.
+pub fn reword_decoding_error(message: &str, release: Release) -> String {
+    let earlier = || {
+        let (start, rest) = message.split_once(" into Go struct field ").filter(|_| release < Release::new(35))?;
+        let (path, end) = rest.split_once(' ')?;
+        let (owner, path) = path.split_once('.')?;
+        let is_embedded = |name: &str| name != "Port" && name.starts_with(char::is_uppercase);
+        let mut names: Vec<&str> = path.split('.').filter(|name| !is_embedded(name)).collect();
+        let decodes_itself = |name: &&str| ["items", "additionalItems", "additionalProperties"].contains(name);
+        if let Some(last) = names.iter().position(decodes_itself).filter(|_| owner == "JSONSchemaProps") {
+            names.truncate(last + 1);
+        }
+        Some(format!("{start} into Go struct field {owner}.{} {end}", names.join(".")))
+    };
+    earlier().unwrap_or_else(|| message.to_owned())
+}
+
 /// Returns a warning as `release` words it, or `None` if that release does not send it.
 pub fn reword_warning(warning: String, release: Release) -> Option<String> {
     let mut later = WARNINGS.iter().filter(|(since, ..)| release.minor() < *since);
@@ -146,6 +167,12 @@ mod tests {
         let mut errors = Errors::from(FieldError::required("spec.csi.driver", ""));
         reword_errors(&mut errors, "", Release::new(34));
         assert_eq!(errors.iter().map(|error| error.kind).collect::<Vec<_>>(), [Required, Invalid]);
+    }
+
+    #[test]
+    fn a_decoding_error_of_1_34_names_no_embedded_struct() {
+        let message = |path| format!("json: cannot unmarshal bool into Go struct field Probe.{path} of type int32");
+        assert_eq!(reword_decoding_error(&message("a.ProbeHandler.b"), Release::new(34)), message("a.b"));
     }
 
     #[test]

@@ -17,6 +17,12 @@ impl Features {
 }
 
 impl Change {
+    /// The error of a CRD's rule shows the value, and no longer its type.
+    pub const VALUE_IN_RULE_ERRORS: Self = Self(Release::new(35));
+    /// The gates of a claim's `tolerations` and `distinctAttribute` drop them, and none drops `allocationTimestamp`.
+    pub const CLAIM_FIELD_GATES: Self = Self(Release::new(35));
+    /// A device taint may have the effect `None`.
+    pub const TAINT_EFFECT_NONE: Self = Self(Release::new(35));
     /// The table of Pods shows the reason of a failed container in place of `Completed`.
     pub const FAILED_CONTAINER_IN_POD_STATUS: Self = Self(Release::new(35));
     /// The table of ServiceAccounts no longer counts their Secrets.

@@ -17,19 +17,24 @@ const REMOVED_WHEN_EMPTIED: [Name; 1] = [name::LIFECYCLE];
 
 /// Drops the fields of `object` that `features` do not allow. `old` is the stored object, or `Null` for a new one.
 pub fn drop_disabled(object: &mut Value, schema: &Schema, old: &Value, features: Features) {
+    drop_disabled_except(object, schema, old, features, &[]);
+}
+
+/// Like [`drop_disabled`], but leaves the fields that have one of the `kept` names.
+pub fn drop_disabled_except(object: &mut Value, schema: &Schema, old: &Value, features: Features, kept: &[Name]) {
     let is_unmet = |condition| match condition {
         Condition::Gate(gate) => !features.enabled(gate),
         Condition::Releases(releases) => !releases.contains(features.release()),
     };
     if let Some((root, refused)) = newly_used(object, schema, old, &is_unmet) {
-        remove(object, root, refused);
+        remove(object, root, refused, kept);
     }
 }
 
 /// Like [`drop_disabled`], for only those fields that `release` lacks.
 pub fn drop_unknown(object: &mut Value, schema: &Schema, old: &Value, release: Release) {
     if let Some((root, refused)) = newly_used(object, schema, old, &excludes(release)) {
-        remove(object, root, refused);
+        remove(object, root, refused, &[]);
     }
 }
 
@@ -86,18 +91,20 @@ fn find(value: &Value, known: &Value, place: &Place, wanted: Conditions) -> Cond
 }
 
 /// Removes the fields of the `refused` conditions. Parts without them stay shared.
-fn remove(value: &mut Value, place: &Place, refused: Conditions) {
+fn remove(value: &mut Value, place: &Place, refused: Conditions, kept: &[Name]) {
     if find(value, &Value::Null, place, refused) == 0 {
         return;
     }
     match (value, &place.elements) {
-        (Value::Array(items), Some(each)) => items.iter_mut().for_each(|item| remove(item, each, refused)),
-        (Value::Object(entries), Some(each)) => entries.values_mut().for_each(|entry| remove(entry, each, refused)),
+        (Value::Array(items), Some(each)) => items.iter_mut().for_each(|item| remove(item, each, refused, kept)),
+        (Value::Object(entries), Some(each)) => {
+            entries.values_mut().for_each(|entry| remove(entry, each, refused, kept))
+        }
         (Value::Object(members), None) => {
-            for step in place.steps(refused) {
+            for step in place.steps(refused).filter(|step| !kept.iter().any(|name| step.key == *name)) {
                 let Some(member) = members.get_mut(&step.key) else { continue };
                 let was_set = member.is_set();
-                remove(member, &step.place, refused);
+                remove(member, &step.place, refused, kept);
                 let stays_if_empty = step.pointer && !REMOVED_WHEN_EMPTIED.iter().any(|name| step.key == *name);
                 if step.own & refused != 0 || (was_set && !member.is_set() && !stays_if_empty) {
                     members.remove(&step.key);

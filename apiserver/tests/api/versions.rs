@@ -145,6 +145,21 @@ async fn messages_and_deprecations_follow_the_release() {
 }
 
 #[tokio::test]
+async fn a_pod_status_loses_disabled_fields_and_a_claim_of_1_34_keeps_its_tolerations() {
+    let server = Server::with_config(emulating(V1_34)).await;
+    let pods = "/api/v1/namespaces/default/pods";
+    server.post(pods, &json!({"metadata": {"name": "a"}, "spec": template()["spec"].clone()})).await.is(201);
+    let patch = json!({"status": {"extendedResourceClaimStatus": {"resourceClaimName": "c"}}});
+    let pod = server.patch(&format!("{pods}/a/status"), MERGE, &patch).await.is(200).json();
+    assert!(pod["status"]["extendedResourceClaimStatus"].is_null());
+
+    let request = json!({"name": "r", "exactly": {"deviceClassName": "c", "tolerations": [{"operator": "Exists"}]}});
+    let claim = json!({"metadata": {"name": "a"}, "spec": {"devices": {"requests": [request]}}});
+    let claim = server.post("/apis/resource.k8s.io/v1/namespaces/default/resourceclaims", &claim).await.is(201).json();
+    assert!(claim["spec"]["devices"]["requests"][0]["exactly"]["tolerations"].is_set());
+}
+
+#[tokio::test]
 async fn openapi_has_unions_and_the_options_of_the_release() {
     let server = Server::with_config(emulating(V1_34)).await;
     let document = server.get("/openapi/v3/api/v1").await.is(200).json();

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::mistyped_type_meta;
 use kuorum_kinds::registry::Registry;
+use kuorum_kinds::wording::reword_decoding_error;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec::{self, DecodeError, Decoded, TypeMeta};
@@ -184,9 +185,10 @@ fn typed_replacement(
             decode(body, format, schema, &Value::Null)
         })));
     }
-    let mut decoded = decode(body, format, expected.schema, old).map_err(|e| cannot_handle(&e.to_string()))?;
+    let release = registry.features().release();
+    let mut decoded = decode(body, format, expected.schema, old)
+        .map_err(|e| cannot_handle(&reword_decoding_error(&e.to_string(), release)))?;
     if format != Format::Protobuf {
-        let release = registry.features().release();
         decoded.strict_errors.extend(gated::unknown_fields(&decoded.value, expected.schema, old, release));
     }
     apply_field_validation(&decoded, validation, warnings)

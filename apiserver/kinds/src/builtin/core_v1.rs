@@ -113,6 +113,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         kind: "Node",
         plural: "nodes",
         singular: "node",
+        ungated_status: true,
         short_names: &["no"],
         subresources: &[
             Subresource {

@@ -12,19 +12,25 @@ mod validate;
 
 use kuorum_schema::features::Release;
 
-use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::descriptor::{Change, ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
+
+const STORED_AS_V1: (Release, Change) = (Release::new(35), |descriptor| descriptor.hash_version = None);
 
 const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
     group: "resource.k8s.io",
     version: "v1",
     return_deleted_object: true,
+    hash_version: Some("v1beta2"),
+    changes: &[STORED_AS_V1],
     ..ResourceDescriptor::NAMESPACED
 };
 const CLUSTER: ResourceDescriptor = ResourceDescriptor {
     group: "resource.k8s.io",
     version: "v1",
     return_deleted_object: true,
+    hash_version: Some("v1beta2"),
+    changes: &[STORED_AS_V1],
     ..ResourceDescriptor::CLUSTER
 };
 
@@ -79,7 +85,10 @@ pub(super) const SLICE: ResourceDescriptor = ResourceDescriptor {
     singular: "resourceslice",
     unknown_field_error: |field| unknown_slice_field("v1", field),
     fields: &[slice::NODE_NAME, slice::DRIVER],
-    changes: &[(Release::new(37), |slices| slices.fields = &[slice::NODE_NAME, slice::DRIVER, slice::POOL_NAME])],
+    changes: &[
+        STORED_AS_V1,
+        (Release::new(37), |slices| slices.fields = &[slice::NODE_NAME, slice::DRIVER, slice::POOL_NAME]),
+    ],
     generation: true,
     hooks: untyped!(slice::HOOKS),
     ..CLUSTER

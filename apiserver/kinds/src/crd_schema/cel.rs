@@ -8,6 +8,8 @@ use kuorum_cel::check::Type;
 use kuorum_cel::{Budget, Error, Program, Schema, Value as Cel};
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::{JSONSchemaProps, ValidationRule};
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 use kuorum_schema::patch::gofmt::quote;
 
 use super::field_path::{self, Notation};
@@ -109,12 +111,25 @@ impl CelValidator {
     }
 
     /// Validates an object. Failures in parts that are unchanged from `old` are ratcheted, except for transition rules.
-    pub fn validate(&self, node: &SchemaNode, new: &Value, old: Option<&Value>, errors: &mut Errors) {
-        CelEvaluation::run(self, CorrelatedValue { node, new, old, is_unchanged: Some(&|| false) }, None, errors);
+    pub fn validate(
+        &self,
+        node: &SchemaNode,
+        new: &Value,
+        old: Option<&Value>,
+        features: Features,
+        errors: &mut Errors,
+    ) {
+        CelEvaluation::run(
+            self,
+            features,
+            CorrelatedValue { node, new, old, is_unchanged: Some(&|| false) },
+            None,
+            errors,
+        );
     }
 
     /// Validates a schema's default, which is at `path`, as an unchanged value and then as a new one.
-    pub fn validate_default(schema: &JSONSchemaProps, node: &SchemaNode, path: &Path) -> Errors {
+    pub fn validate_default(schema: &JSONSchemaProps, node: &SchemaNode, features: Features, path: &Path) -> Errors {
         let (new, mut errors) = (schema.default(), Errors::new());
         if !has_rules(schema) {
             return errors;
@@ -124,6 +139,7 @@ impl CelValidator {
             if errors.is_empty() {
                 CelEvaluation::run(
                     &validator,
+                    features,
                     CorrelatedValue { node, new, old, is_unchanged: None },
                     Some(path),
                     &mut errors,
@@ -199,13 +215,22 @@ struct CorrelatedValue<'a> {
 /// The state of the evaluation of one object.
 struct CelEvaluation<'e> {
     budget_left: u64,
+    shows_values: bool,
     errors: &'e mut Errors,
 }
 
 impl CelEvaluation<'_> {
-    fn run(validator: &CelValidator, correlated: CorrelatedValue<'_>, field_path: ValuePath<'_>, errors: &mut Errors) {
+    fn run(
+        validator: &CelValidator,
+        features: Features,
+        correlated: CorrelatedValue<'_>,
+        field_path: ValuePath<'_>,
+        errors: &mut Errors,
+    ) {
+        let shows_values = features.has(Change::VALUE_IN_RULE_ERRORS);
         // Errors found before the budget ran out are kept.
-        let _ = CelEvaluation { budget_left: OBJECT_COST_MAX, errors }.validate_node(validator, correlated, field_path);
+        let _ = CelEvaluation { budget_left: OBJECT_COST_MAX, shows_values, errors }
+            .validate_node(validator, correlated, field_path);
     }
 
     fn validate_node(
@@ -298,7 +323,7 @@ impl CelEvaluation<'_> {
         let cause = match result {
             Ok(_) => match self.message(rule, &variables) {
                 Ok(message) => {
-                    let error = rule_error(validator, rule, new, field_path, message);
+                    let error = rule_error(validator, rule, self.shows_values.then_some(new), field_path, message);
                     if !rule.is_transition && is_unchanged.is_some_and(|is_unchanged| is_unchanged()) {
                         self.errors.ratcheted.get_or_insert_default().push(error);
                     } else {
@@ -358,10 +383,11 @@ fn unevaluated_error(validator: &CelValidator, path: ValuePath<'_>, cause: &str)
     )
 }
 
+/// Without a `value`, the error shows its type.
 fn rule_error(
     validator: &CelValidator,
     rule: &Rule,
-    value: &Value,
+    value: Option<&Value>,
     path: ValuePath<'_>,
     message: String,
 ) -> FieldError {
@@ -372,7 +398,9 @@ fn rule_error(
         (Some(path), relative) => format!("{path}.{relative}"),
     };
     // Objects and lists are too long to include in a message.
-    let is_scalar = !matches!(validator.kind.as_str(), "object" | "array");
+    let is_scalar = value.is_none() || !matches!(validator.kind.as_str(), "object" | "array");
+    let type_name = Value::from(validator.kind.as_str());
+    let value = value.unwrap_or(&type_name);
     match rule.reason {
         ErrorKind::Forbidden => FieldError::forbidden(field, &message),
         ErrorKind::Required => FieldError::required(field, &message),

@@ -64,7 +64,7 @@ fn validate_default(schema: &Props, in_meta: Option<Surround>, features: Feature
         found = SchemaValidator::for_default(&path.to_string(), features).validate(&node, default, None);
     }
     if found.is_empty() {
-        found = CelValidator::validate_default(schema, &node, path);
+        found = CelValidator::validate_default(schema, &node, features, path);
     }
     errors.append(&mut found);
 }

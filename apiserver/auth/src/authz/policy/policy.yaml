@@ -378,6 +378,7 @@ controllerRoles:
   - {verbs: [patch, update], groups: [""], resources: [persistentvolumeclaims/status]}
   - {verbs: [get, list, watch], groups: [""], resources: [persistentvolumeclaims]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [get], groups: [""], resources: [services], when: {until: "1.35"}}
 - name: generic-garbage-collector
   rules:
   - {verbs: [delete, get, list, patch, update, watch], groups: ["*"], resources: ["*"]}
@@ -434,6 +435,7 @@ controllerRoles:
   - {verbs: [list, watch], groups: [""], resources: [nodes]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
   - {verbs: [watch], groups: [""], resources: [events]}
+  - {verbs: [get], groups: [""], resources: [services], when: {until: "1.35"}}
 - name: pod-garbage-collector
   rules:
   - {verbs: [delete, list, watch], groups: [""], resources: [pods]}

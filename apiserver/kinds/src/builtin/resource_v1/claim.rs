@@ -2,10 +2,10 @@
 
 use kuorum_schema::api::Struct;
 use kuorum_schema::api::resource_v1::{
-    DeviceRequest, ExactDeviceRequest, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate,
+    DeviceConstraint, DeviceRequest, ExactDeviceRequest, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate,
 };
 use kuorum_schema::changes::Change;
-use kuorum_schema::features::Features;
+use kuorum_schema::features::{Features, Gate};
 
 use super::{claim_status, validate};
 use crate::descriptor::ResourceDescriptor;
@@ -29,7 +29,10 @@ pub const CLAIM: Hooks<ResourceClaim> = Hooks {
         validate::validate_claim_spec(claim.spec(), context.features, &Path::SPEC, &mut errors);
         errors
     }),
-    prepare_update: Some(prepare_update),
+    prepare_update: Some(|new, old, context| {
+        prepare_update(new, old, context);
+        drop_allocation_timestamp(new, old, context.features);
+    }),
     validate_update: Some(validate_claim_update),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate, Pass::MetadataUpdate],
@@ -51,9 +54,22 @@ pub const TEMPLATE: Hooks<ResourceClaimTemplate> = Hooks {
 };
 
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
+    if !features.has(Change::CLAIM_FIELD_GATES) {
+        descriptor.ungated_fields = &[ExactDeviceRequest::TOLERATIONS, DeviceConstraint::DISTINCT_ATTRIBUTE];
+    }
     if !features.has(Change::SINGLE_UPDATE_VALIDATION) {
         descriptor.hooks.update_passes =
             &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate, Pass::ObjectUpdate, Pass::ObjectCreate];
+    }
+}
+
+fn drop_allocation_timestamp(new: &mut ResourceClaim, old: &ResourceClaim, features: Features) {
+    if !features.has(Change::CLAIM_FIELD_GATES)
+        && !features.enabled(Gate::DRADeviceBindingConditions)
+        && old.status().allocation().allocation_timestamp().is_none()
+        && let Some(allocation) = new.status_mut().existing().and_then(|status| status.allocation_mut().existing())
+    {
+        allocation.allocation_timestamp_mut().remove();
     }
 }
 

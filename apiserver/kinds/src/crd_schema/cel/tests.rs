@@ -13,7 +13,7 @@ fn check(a_schema: &Value, new: Value, old: Option<Value>) -> Vec<String> {
     let object = |a: Value| json!({"spec": {"a": a}});
     let (rules, node) = rules(a_schema.clone());
     let mut errors = Errors::new();
-    rules.validate(&node, &object(new), old.map(object).as_ref(), &mut errors);
+    rules.validate(&node, &object(new), old.map(object).as_ref(), Features::default(), &mut errors);
     errors.iter().map(FieldError::full_message).collect()
 }
 
@@ -58,7 +58,7 @@ fn ratcheted_failures_become_warnings() {
     let (rules, node) = rules(schema);
     let (old, new) = (json!({"spec": {"a": 7, "b": 1}}), json!({"spec": {"a": 7, "b": 2}}));
     let mut errors = Errors::new();
-    rules.validate(&node, &new, Some(&old), &mut errors);
+    rules.validate(&node, &new, Some(&old), Features::default(), &mut errors);
     assert!(errors.is_empty());
     assert_eq!(errors.ratcheted.unwrap()[0].full_message(), "spec.a: Invalid value: 7: much");
 }

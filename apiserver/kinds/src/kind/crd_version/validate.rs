@@ -33,7 +33,7 @@ impl CrdVersion {
         }
         errors.append(&mut self.compiled().openapi.validate_embedded(object, None, context.features));
         errors.append(&mut self.compiled().openapi.validate_lists(object));
-        self.evaluate_cel_rules(object, None, &mut errors);
+        self.evaluate_cel_rules(object, None, context, &mut errors);
         errors
     }
 
@@ -59,17 +59,17 @@ impl CrdVersion {
         if !lists.is_empty() && self.compiled().openapi.validate_lists(old).is_empty() {
             errors.append(&mut lists);
         }
-        self.evaluate_cel_rules(new, Some(old), &mut errors);
+        self.evaluate_cel_rules(new, Some(old), context, &mut errors);
         errors
     }
 
     /// Evaluates the CEL rules, unless a blocking error prevents it.
-    fn evaluate_cel_rules(&self, new: &Value, old: Option<&Value>, errors: &mut Errors) {
+    fn evaluate_cel_rules(&self, new: &Value, old: Option<&Value>, context: &Context, errors: &mut Errors) {
         let Some(expressions) = &self.compiled().cel else { return };
         if errors.iter().any(cel::is_blocking) {
             errors.push(cel::rules_skipped_error());
         } else {
-            expressions.validate(&self.compiled().openapi, new, old, errors);
+            expressions.validate(&self.compiled().openapi, new, old, context.features, errors);
         }
     }
 
