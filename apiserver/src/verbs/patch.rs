@@ -15,6 +15,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
+use kuorum_kinds::wording::reword_decoding_error;
 use kuorum_schema::Value;
 use kuorum_schema::changes::Change;
 use kuorum_schema::patch::{JsonPatch, MergePatch, PatchError, StrategicPatch, strategic};
@@ -180,9 +181,10 @@ pub fn apply(
         let error = FieldError::invalid("patch", &patch.format(&object, kind).into(), message);
         ApiError::invalid("", "", "", &[error])
     };
-    let mut decoded = decoded.map_err(|message| invalid(&message))?;
+    let release = request.app.features().release();
+    let mut decoded = decoded.map_err(|message| invalid(&reword_decoding_error(&message, release)))?;
     strict_errors.append(&mut decoded.strict_errors);
-    strict_errors.extend(gated::unknown_fields(&decoded.value, schema, old, request.app.features().release()));
+    strict_errors.extend(gated::unknown_fields(&decoded.value, schema, old, release));
     match options.field_validation {
         FieldValidation::Ignore => {}
         FieldValidation::Warn => strict_errors.into_iter().for_each(|e| request.warnings.add(e)),

@@ -13,7 +13,7 @@ use kuorum_schema::names::{validate_dns1123_label, validate_dns1123_subdomain, v
 use kuorum_schema::value::Name;
 
 use super::claim_status::validate_binding_conditions;
-use super::validate::{EFFECTS, by_name, validate_list, validate_set};
+use super::validate::{by_name, effects, validate_list, validate_set};
 use super::{capacity, names};
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
@@ -83,7 +83,7 @@ fn validate_device(
     }
     if is_changed(Device::TAINTS) {
         validate_list(device.taints(), TAINTS_MAX, &path.child(Device::TAINTS), errors, |taint, path, errors| {
-            validate_taint(taint, None, path, errors);
+            validate_taint(taint, None, effects(features), path, errors);
         });
     }
     let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
@@ -166,12 +166,18 @@ fn is_semantic_version(text: &str) -> bool {
 }
 
 /// An unchanged effect is accepted, since a later release may have written it. Upstream: `validateDeviceTaint`.
-pub fn validate_taint(taint: &DeviceTaint, old: Option<&DeviceTaint>, path: &Path, errors: &mut Errors) {
+pub fn validate_taint(
+    taint: &DeviceTaint,
+    old: Option<&DeviceTaint>,
+    effects: &[&str],
+    path: &Path,
+    errors: &mut Errors,
+) {
     validate_label_name(taint.key(), &path.child(DeviceTaint::KEY), errors);
     let value = taint.value();
     invalid_each(path.child(DeviceTaint::VALUE), value, validate_label_value(value), errors);
     if old.is_none_or(|old| old.effect() != taint.effect()) {
-        required_one_of(taint, DeviceTaint::EFFECT, &EFFECTS, path, errors);
+        required_one_of(taint, DeviceTaint::EFFECT, effects, path, errors);
     }
 }
 

@@ -5,6 +5,7 @@ use kuorum_schema::names::validate_dns1123_label;
 
 use super::devices::validate_taint;
 use super::names::{validate_driver_name, validate_pool_name};
+use super::validate::EFFECTS;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -78,7 +79,13 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>) -> Error
     if let Some(device) = selector.device() {
         invalid_each(path.child(DeviceTaintSelector::DEVICE), device, validate_dns1123_label(device), &mut errors);
     }
-    validate_taint(rule.spec().taint(), old.map(|old| old.spec().taint()), &Path::new("spec.taint"), &mut errors);
+    validate_taint(
+        rule.spec().taint(),
+        old.map(|old| old.spec().taint()),
+        &EFFECTS,
+        &Path::new("spec.taint"),
+        &mut errors,
+    );
     errors
 }
 

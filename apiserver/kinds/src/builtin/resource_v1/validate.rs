@@ -202,6 +202,11 @@ fn validate_exact_request(request: &ExactDeviceRequest, features: Features, path
 
 pub const EFFECTS: [&str; 3] = ["NoExecute", "NoSchedule", "None"];
 
+/// Returns the effects that the served release knows.
+pub fn effects(features: Features) -> &'static [&'static str] {
+    if features.has(Change::TAINT_EFFECT_NONE) { &EFFECTS } else { &["NoExecute", "NoSchedule"] }
+}
+
 /// Upstream: `validateDeviceToleration`.
 pub fn validate_tolerations(
     tolerations: Items<&DeviceToleration>,
@@ -228,7 +233,7 @@ pub fn validate_tolerations(
             _ => one_of(item, DeviceToleration::OPERATOR, &["Equal", "Exists"], path, errors),
         }
         if !item.effect().is_empty() {
-            one_of(item, DeviceToleration::EFFECT, &EFFECTS, path, errors);
+            one_of(item, DeviceToleration::EFFECT, effects(features), path, errors);
         }
     });
 }
