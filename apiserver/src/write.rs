@@ -158,7 +158,7 @@ impl<'a> Write<'a> {
         let old = if creates { None } else { Some(observed.existing().await?) };
         let actual = old.as_ref().map_or("", |old| object_meta(&old.value).uid());
         if let Some(expected) = self.uid.filter(|expected| *expected != actual) {
-            return Err(objects.precondition_failed("UID", expected, actual).into());
+            return Err(objects.precondition_failed("UID", expected, actual, self.options.dry_run).into());
         }
         if creates && self.intent != WriteIntent::Create {
             // Admission must not see a PUT or an apply as the creation of an object that exists.

@@ -232,9 +232,13 @@ impl<'a> ObjectStorage<'a> {
     }
 
     /// Builds the 409 for a failed UID or `resourceVersion` precondition, with kube-apiserver's message and etcd key.
-    pub fn precondition_failed(&self, field: &str, expected: &str, actual: &str) -> ApiError {
+    pub fn precondition_failed(&self, field: &str, expected: &str, actual: &str, dry_run: bool) -> ApiError {
         let (descriptor, name) = (&self.request.kind.descriptor, self.request.info.name());
-        let key = self.etcd_key();
+        let mut key = self.etcd_key();
+        if dry_run {
+            // Upstream then checks above the layer that adds the prefix.
+            key.replace_range(..self.request.app.config.etcd_prefix.as_str().len(), "/");
+        }
         let reason = format!(
             "StorageError: invalid object, Code: 4, Key: {key}, ResourceVersion: 0, AdditionalErrorMsg: Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}"
         );

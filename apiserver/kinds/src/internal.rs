@@ -8,8 +8,6 @@ use std::fmt::Write;
 use std::sync::LazyLock;
 
 use kuorum_schema::Value;
-use kuorum_schema::api::meta_v1::ObjectMeta;
-use kuorum_schema::value::Name;
 
 use crate::field::{as_json, as_raw_json};
 use crate::metadata::object_meta;
@@ -167,7 +165,7 @@ impl Printer {
         for field in &go_struct.fields {
             match &field.kind {
                 GoType::Metadata => {
-                    self.write_metadata(object_meta(object), first);
+                    self.write_fields("ObjectMeta", object_meta(object), object, first);
                     continue;
                 }
                 GoType::Struct(inner) if field.go_name.is_empty() => {
@@ -186,31 +184,6 @@ impl Printer {
             }
             self.write_key(field.go_name, first);
             self.write_value(&field.kind, value, object);
-        }
-    }
-
-    /// `metav1.ObjectMeta` keeps its JSON names in internal types and omits unset fields.
-    fn write_metadata(&mut self, meta: &Value, first: &mut bool) {
-        const FIELDS: [Name; 15] = [
-            ObjectMeta::NAME,
-            ObjectMeta::GENERATE_NAME,
-            ObjectMeta::NAMESPACE,
-            ObjectMeta::SELF_LINK,
-            ObjectMeta::UID,
-            ObjectMeta::RESOURCE_VERSION,
-            ObjectMeta::GENERATION,
-            ObjectMeta::CREATION_TIMESTAMP,
-            ObjectMeta::DELETION_TIMESTAMP,
-            ObjectMeta::DELETION_GRACE_PERIOD_SECONDS,
-            ObjectMeta::LABELS,
-            ObjectMeta::ANNOTATIONS,
-            ObjectMeta::OWNER_REFERENCES,
-            ObjectMeta::FINALIZERS,
-            ObjectMeta::MANAGED_FIELDS,
-        ];
-        for field in FIELDS.into_iter().filter(|field| meta[field].is_set()) {
-            self.write_key(field.as_str(), first);
-            self.write_json(&meta[field]);
         }
     }
 

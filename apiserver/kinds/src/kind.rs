@@ -144,9 +144,6 @@ impl Kind {
         if self.descriptor.has_status() && !self.descriptor.hooks.keeps_status {
             object.set_member(STATUS, Value::Null);
         }
-        if let Some(meta) = PartialObjectMetadata::of_mut(object).metadata_mut().existing() {
-            meta.self_link_mut().remove();
-        }
         self.drop_disabled(object, None, context.features);
         if let Some(prepare) = self.descriptor.hooks.prepare_create {
             prepare(object, context);

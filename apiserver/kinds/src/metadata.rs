@@ -403,7 +403,6 @@ pub fn prepare_update(new: &mut Value, old: &Value) {
     if before.deletion_grace_period_seconds().is_some() && meta.deletion_grace_period_seconds().is_none() {
         meta.deletion_grace_period_seconds_mut().copy_from(before);
     }
-    meta.self_link_mut().remove();
 }
 
 /// Gives `new` the generation after that of `old`. The client chooses the first one of some kinds, so it may wrap.

@@ -85,7 +85,7 @@ async fn assign(
             ("ResourceVersion", requested.resource_version(), version.as_str()),
         ] {
             if !expected.is_empty() && expected != actual {
-                return Err(objects.precondition_failed(field, expected, actual));
+                return Err(objects.precondition_failed(field, expected, actual, options.dry_run));
             }
         }
         let pod = bound_pod(request, &current.value, binding, &node)?;

@@ -12,11 +12,11 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Txn};
 use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
-use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::custom::{has_new_null, prune};
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::value::name::{SPEC, STATUS};
+use kuorum_schema::{Value, codec};
 
 use super::{Draft, WriteIntent, WriteResult, empty_metadata_maps};
 use crate::services;
@@ -57,15 +57,13 @@ impl<'a> Draft<'a> {
 
     /// Rejects a `resourceVersion` on create, and adds the CRD precondition for custom resources.
     pub fn add_preconditions(&self, transaction: &mut Transaction) -> Result<(), ApiError> {
-        if self.write.intent == WriteIntent::Create && !self.write.options.dry_run && self.sent_revision() != 0 {
+        // kube-apiserver ignores a non-numeric version, and any version in a dry run.
+        let has_version =
+            || object_meta(&self.object).resource_version().parse::<u64>().is_ok_and(|version| version != 0);
+        if self.write.intent == WriteIntent::Create && !self.write.options.dry_run && has_version() {
             return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
         }
         custom::add_crd_precondition(self.write.request, transaction)
-    }
-
-    /// Returns the `resourceVersion` of a new object, which a dry run repeats. One that is not a number counts as 0.
-    fn sent_revision(&self) -> u64 {
-        object_meta(&self.object).resource_version().parse().unwrap_or(0)
     }
 
     /// Adds the object's cluster IPs, node ports and quota usage to the transaction.
@@ -83,6 +81,10 @@ impl<'a> Draft<'a> {
         transaction: Transaction,
     ) -> Result<WriteResult, AttemptError> {
         self.prune_custom_resource()?;
+        // Upstream's storage layer clears it, so a dry run still returns it.
+        if !self.write.options.dry_run {
+            object_meta_mut(&mut self.object).self_link_mut().remove();
+        }
         let mut encoded = self.encode().await?;
         // A no-op update is not written, so the `resourceVersion` does not change.
         let unchanged = self
@@ -156,7 +158,7 @@ impl<'a> Draft<'a> {
             }
         }
         custom::add_crd_precondition(self.write.request, &mut Transaction::default())?;
-        Ok(observed.revision().unwrap_or_else(|| self.sent_revision()))
+        Ok(observed.revision().unwrap_or(0))
     }
 
     /// Encodes the object for storage. The `managedFields` timestamps only advance if something else has changed.
@@ -175,10 +177,17 @@ impl<'a> Draft<'a> {
 
     async fn to_result(&self, encoded: &EncodedObject, revision: u64) -> Result<WriteResult, AttemptError> {
         let code = if self.old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
-        Ok(WriteResult {
-            json: self.objects.response_json(&self.object, encoded, revision).await.map_err(AttemptError::Final)?,
-            code,
-        })
+        let mut json =
+            self.objects.response_json(&self.object, encoded, revision).await.map_err(AttemptError::Final)?;
+        let sent_version = object_meta(&self.object).resource_version();
+        if revision == 0 && !sent_version.is_empty() {
+            // The dry run of a create repeats whatever version it was sent.
+            let (mut object, mut out) = (codec::parse(&json).map_err(ApiError::internal)?, Vec::new());
+            object_meta_mut(&mut object).resource_version_mut().set(sent_version);
+            codec::encode(&object, &self.write.request.kind.schema, &mut out);
+            json = out.into();
+        }
+        Ok(WriteResult { json, code })
     }
 }
 

@@ -8,6 +8,7 @@ use kuorum_kinds::wording::reword_decoding_error;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::codec::{self, DecodeError, Decoded, TypeMeta};
+use kuorum_schema::patch::gofmt::quote;
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, catalog, cbor, gated, protobuf, yaml};
 
@@ -24,8 +25,19 @@ const OLD_VERSIONS: &[(&str, &str, &str)] = &[("policy", "v1beta1", "Eviction")]
 /// What an audit event says in place of a decoder's message, which may quote the body.
 const NOT_DECODED: &str = "the body cannot be decoded as the requested kind";
 
-/// The scheme name in kube-apiserver's error messages.
-const SCHEME: &str = "pkg/api/legacyscheme/scheme.go:30";
+/// Returns the name of a group's scheme in kube-apiserver's error messages.
+fn scheme(group: &str) -> &'static str {
+    match group {
+        "apiextensions.k8s.io" => "k8s.io/apiextensions-apiserver/pkg/apiserver/apiserver.go:55",
+        "apiregistration.k8s.io" => "k8s.io/kube-aggregator/pkg/apiserver/scheme/scheme.go:28",
+        _ => "pkg/api/legacyscheme/scheme.go:30",
+    }
+}
+
+/// Returns the error for a custom resource without a `kind`.
+fn missing_kind(json: &[u8]) -> String {
+    format!("Object 'Kind' is missing in '{}'", String::from_utf8_lossy(json))
+}
 
 /// Returns the format of the request body. A missing content type means JSON; an unknown one fails with 415.
 pub fn body_format(request: &ResourceRequest<'_>) -> Result<Format, ApiError> {
@@ -83,7 +95,7 @@ pub fn replacement(
         typed_replacement(&served.registry, body, body_format(request)?, expected, validation, request.warnings, old)?;
     request.kind.check_convertible(&object, old).map_err(|reason| {
         let ExpectedKind { kind, version, .. } = expected;
-        ApiError::bad_request(format!("{kind} in version {version:?} cannot be handled as a {kind}: {reason}"))
+        ApiError::bad_request(format!("{kind} in version {} cannot be handled as a {kind}: {reason}", quote(version)))
             .quoting_values(NOT_DECODED)
     })?;
     Ok(object)
@@ -104,8 +116,7 @@ fn decode_custom_resource(
     }
     let meta = type_meta(body, format, expected)?;
     if meta.kind.is_empty() {
-        let reason = format!("Object 'Kind' is missing in '{}'", String::from_utf8_lossy(body));
-        return Err(unrecognized_error(expected, &reason, body));
+        return Err(unrecognized_error(expected, &missing_kind(body), body));
     }
     let expected_version = &request.kind.api_version;
     if meta.api_version != *expected_version {
@@ -117,7 +128,8 @@ fn decode_custom_resource(
     let cannot_handle = |reason: &str| {
         let (kind, version) = (&meta.kind, expected.version);
         ApiError::bad_request(format!(
-            "{kind} in version {version:?} cannot be handled as a {}: {reason}",
+            "{kind} in version {} cannot be handled as a {}: {reason}",
+            quote(version),
             expected.kind
         ))
         .quoting_values(NOT_DECODED)
@@ -171,7 +183,8 @@ fn typed_replacement(
         && (version == expected.version || OLD_VERSIONS.contains(&gvk));
     let cannot_handle = |reason: &str| {
         ApiError::bad_request(format!(
-            "{kind} in version {version:?} cannot be handled as a {}: {reason}",
+            "{kind} in version {} cannot be handled as a {}: {reason}",
+            quote(version),
             expected.kind
         ))
         .quoting_values(NOT_DECODED)
@@ -243,7 +256,8 @@ fn wrong_kind_message(
 ) -> String {
     let Some(schema) = catalog().kind(group, version, kind) else {
         let api_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
-        return format!("no kind {kind:?} is registered for version {api_version:?} in scheme {SCHEME:?}");
+        let [kind, api_version, scheme] = [kind, api_version.as_str(), scheme(expected.group)].map(quote);
+        return format!("no kind {kind} is registered for version {api_version} in scheme {scheme}");
     };
     match decode(&schema) {
         Err(error) => error.to_string(),
@@ -263,6 +277,9 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
         codec::type_meta(text).map_err(|reason| format!("couldn't get version/kind; json parse error: {reason}"))?;
     }
     if kind.is_unstructured() {
+        if !object[name::KIND].is_set() {
+            return Err(missing_kind(text));
+        }
         // Custom resource validation reports a changed kind.
         return well_formed(decode(expected.schema));
     }
@@ -290,7 +307,7 @@ fn as_internal_type(object: &Value) -> Decoded {
     let keys = object.as_object().into_iter().flat_map(|members| members.keys());
     let unknown = keys.filter(|key| **key != name::API_VERSION && **key != name::KIND).take(codec::STRICT_ERRORS_MAX);
     Decoded {
-        strict_errors: unknown.map(|key| format!("unknown field {:?}", key.as_str())).collect(),
+        strict_errors: unknown.map(|key| format!("unknown field {}", quote(key.as_str()))).collect(),
         ..Decoded::default()
     }
 }

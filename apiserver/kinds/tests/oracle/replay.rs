@@ -171,7 +171,7 @@ impl Replay<'_> {
         if kind.descriptor.scope == Scope::Namespaced {
             meta["namespace"] = target.namespace.as_str().into();
         }
-        for wiped in ["deletionTimestamp", "deletionGracePeriodSeconds"] {
+        for wiped in ["deletionTimestamp", "deletionGracePeriodSeconds", "selfLink"] {
             meta.as_object_mut().and_then(|members| members.remove(wiped));
         }
         if meta["generateName"].is_string() && meta["name"].is_null() {

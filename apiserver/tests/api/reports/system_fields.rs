@@ -62,3 +62,16 @@ async fn the_first_update_of_a_claim_is_always_written() {
     assert_ne!(updated["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
     assert_eq!(server.put(&path, &updated).await.is(200).json(), updated);
 }
+
+#[tokio::test]
+async fn a_dry_run_skips_what_the_storage_layer_does() {
+    let (server, path) = (start().await, format!("{CONFIG_MAPS}/a"));
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+    for (query, link, key) in [("?dryRun=All", json!("x"), "Key: /configmaps/"), ("", json!(null), "Key: /registry/")] {
+        let path = format!("{path}{query}");
+        let patched = server.patch(&path, MERGE, &json!({"metadata": {"selfLink": "x"}})).await.is(200).json();
+        assert_eq!(patched["metadata"]["selfLink"], link);
+        let message = server.put(&path, &json!({"metadata": {"name": "a", "uid": "other"}})).await.is(409).message();
+        assert!(message.contains(key), "{message}");
+    }
+}
