@@ -82,12 +82,12 @@ pub fn create(csr: &Csr, _: &Context) -> Errors {
     errors
 }
 
-/// `stored_certificate` is not checked again, as with upstream's `allowArbitraryCertificate`.
-fn validate_status(csr: &Csr, stored_certificate: &str) -> Errors {
+/// The stored certificate is not checked again, as with upstream's `allowArbitraryCertificate`.
+fn validate_status(csr: &Csr, old: &Csr) -> Errors {
     let mut errors = Errors::new();
-    validate_conditions(csr, &mut errors);
+    validate_conditions(csr, old, &mut errors);
     let issued = csr.status().certificate();
-    if issued != stored_certificate
+    if issued != old.status().certificate()
         && let Err(detail) = validate_certificate(issued)
     {
         errors.push(FieldError::invalid("status.certificate", &"<certificate data>".into(), &detail));
@@ -144,14 +144,17 @@ fn validate_usages(usages: Items<&str>, path: &Path, errors: &mut Errors) {
     }
 }
 
-/// Upstream: `validateConditions`.
-fn validate_conditions(csr: &Csr, errors: &mut Errors) {
+/// Empty, repeated and contradictory types, which v1beta1 allowed, may stay if `old` has them. Upstream:
+/// `validateConditions`.
+fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
+    let stored: HashSet<&str> = old.status().conditions().iter().map(|condition| condition.r#type()).collect();
+    let has_both = |types: &HashSet<&str>| types.contains("Approved") && types.contains("Denied");
     let list = Path::new("status.conditions");
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, condition) in csr.status().conditions().iter().enumerate() {
         let path = list.index(i);
         let (kind, status) = (condition.r#type(), condition.status());
-        if kind.is_empty() {
+        if kind.is_empty() && !stored.contains("") {
             errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::TYPE), ""));
         }
         let allowed: &[&str] = if DECISIONS.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
@@ -164,11 +167,12 @@ fn validate_conditions(csr: &Csr, errors: &mut Errors) {
                 allowed,
             ));
         }
-        if (kind == "Approved" && seen.contains("Denied")) || (kind == "Denied" && seen.contains("Approved")) {
+        let is_repeated = !seen.insert(kind);
+        if matches!(kind, "Approved" | "Denied") && has_both(&seen) && !has_both(&stored) {
             let detail = "Approved and Denied conditions are mutually exclusive";
             errors.push(FieldError::invalid(list, &kind.into(), detail));
         }
-        if !seen.insert(kind) {
+        if is_repeated && stored.len() == old.status().conditions().len() {
             errors.push(FieldError::duplicate(path.child(CertificateSigningRequestCondition::TYPE), &kind.into()));
         }
     }
@@ -178,7 +182,7 @@ fn validate_conditions(csr: &Csr, errors: &mut Errors) {
 /// `ValidateCertificateSigningRequestApprovalUpdate`.
 pub fn update(new: &Csr, old: &Csr, context: &Context) -> Errors {
     // An update cannot change the spec, which may have the legacy signer or the usages that v1beta1 allowed.
-    let mut errors = validate_status(new, old.status().certificate());
+    let mut errors = validate_status(new, old);
     let count =
         |csr: &Csr, kind: &str| csr.status().conditions().iter().filter(|condition| condition.r#type() == kind).count();
     let mut forbid = |verb: &str, kind: &str| {

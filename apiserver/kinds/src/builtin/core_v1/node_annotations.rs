@@ -8,6 +8,7 @@ use kuorum_schema::codec;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
+use crate::pod_template::validate::annotations::parse_legacy_list;
 
 const TAINTS: &str = "scheduler.alpha.kubernetes.io/taints";
 const AVOID_PODS: &str = "scheduler.alpha.kubernetes.io/preferAvoidPods";
@@ -18,10 +19,12 @@ pub fn validate(node: &Node, taints: fn(Items<&Taint>, &Path, &mut Errors), erro
     let annotation = |key: &str| node.metadata().annotations().get(key).unwrap_or("");
     match annotation(TAINTS) {
         "" => {}
-        list => match serde_json::from_str::<Vec<Value>>(list) {
-            Ok(list) => taints(Items::of(&list.into()), &path.child(TAINTS), errors),
-            Err(error) => errors.push(FieldError::invalid(path, &TAINTS.into(), &error.to_string())),
-        },
+        list => {
+            match parse_legacy_list(list, "core.Taint", &[Taint::KEY, Taint::VALUE, Taint::EFFECT, Taint::TIME_ADDED]) {
+                Ok(list) => taints(Items::of(&list), &path.child(TAINTS), errors),
+                Err(error) => errors.push(FieldError::invalid(path, &TAINTS.into(), &error)),
+            }
+        }
     }
     match annotation(AVOID_PODS) {
         "" => {}
@@ -64,7 +67,7 @@ mod tests {
         for (key, value, field) in [
             (TAINTS, "[]".to_owned(), None),
             (TAINTS, "{}".to_owned(), Some("metadata.annotations")),
-            (TAINTS, "[1]".to_owned(), Some("metadata.annotations.scheduler.alpha.kubernetes.io/taints")),
+            (TAINTS, "[{}]".to_owned(), Some("metadata.annotations.scheduler.alpha.kubernetes.io/taints")),
             (AVOID_PODS, controller(true).to_string(), None),
             (AVOID_PODS, "[]".to_owned(), Some("metadata.annotations.AvoidPods")),
             (

@@ -136,7 +136,7 @@ fn validate(ingress: &Ingress, old: &Ingress, features: Features, errors: &mut E
     let default = spec.default_backend();
     if spec.rules().is_empty() && !default.is_object() {
         let detail = "either `defaultBackend` or `rules` must be specified";
-        errors.push(FieldError::invalid(path, spec.as_sent(IngressSpec::RULES), detail));
+        errors.push(FieldError::invalid(path, ingress.as_sent(Ingress::SPEC).as_sent(IngressSpec::RULES), detail));
     }
     if default.is_object() {
         validate_backend(default, service_name, &path.child(IngressSpec::DEFAULT_BACKEND), errors);

@@ -77,7 +77,11 @@ fn validate_update(new: &ServiceCIDR, old: &ServiceCIDR, context: &Context) -> E
     let path = Path::new("spec.cidrs");
     let grows = before.len() == 1 && after.len() == 2;
     if after.len() != before.len() && !grows {
-        errors.push(FieldError::invalid(path, new.spec().as_sent(ServiceCIDRSpec::CIDRS), "field is immutable"));
+        errors.push(FieldError::invalid(
+            path,
+            new.as_sent(ServiceCIDR::SPEC).as_sent(ServiceCIDRSpec::CIDRS),
+            "field is immutable",
+        ));
         return errors;
     }
     for (i, (new, old)) in after.iter().zip(before).enumerate() {

@@ -3,6 +3,7 @@
 use kuorum_schema::api::Struct;
 use kuorum_schema::api::resource_v1::{
     DeviceConstraint, DeviceRequest, ExactDeviceRequest, ResourceClaim, ResourceClaimSpec, ResourceClaimTemplate,
+    ResourceClaimTemplateSpec,
 };
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
@@ -161,7 +162,11 @@ fn default_device_request(request: &mut ExactDeviceRequest) {
 
 /// The spec is immutable, because pods may already use it. Upstream: `ValidateResourceClaimTemplateUpdate`.
 fn validate_template_update(new: &ResourceClaimTemplate, old: &ResourceClaimTemplate) -> Errors {
-    validate_spec_unchanged("ResourceClaimTemplateSpec", new.spec(), old.spec())
+    validate_spec_unchanged(
+        "ResourceClaimTemplateSpec",
+        ResourceClaimTemplateSpec::of(new.as_sent(ResourceClaimTemplate::SPEC)),
+        old.spec(),
+    )
 }
 
 /// Upstream: `ValidateResourceClaimUpdate`.
@@ -169,7 +174,7 @@ fn validate_claim_update(new: &ResourceClaim, old: &ResourceClaim, context: &Con
     if context.subresource == "status" {
         return claim_status::validate(new, old, context);
     }
-    validate_spec_unchanged("ResourceClaimSpec", new.spec(), old.spec())
+    validate_spec_unchanged("ResourceClaimSpec", ResourceClaimSpec::of(new.as_sent(ResourceClaim::SPEC)), old.spec())
 }
 
 fn validate_spec_unchanged<T: Struct>(kind: &'static str, spec: &T, old: &T) -> Errors {

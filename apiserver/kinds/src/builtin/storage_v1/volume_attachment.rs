@@ -179,9 +179,18 @@ mod tests {
             json!({"spec": {"attacher": "a.io", "nodeName": node, "source": {"inlineVolumeSpec": volume}}})
         };
         assert!(
-            validate_update(VolumeAttachment::of(&attachment("a")), VolumeAttachment::of(&attachment("a"))).is_empty()
+            validate_update(
+                VolumeAttachment::of(&attachment("a")),
+                VolumeAttachment::of(&attachment("a")),
+                Features::default()
+            )
+            .is_empty()
         );
-        let errors = validate_update(VolumeAttachment::of(&attachment("b")), VolumeAttachment::of(&attachment("a")));
+        let errors = validate_update(
+            VolumeAttachment::of(&attachment("b")),
+            VolumeAttachment::of(&attachment("a")),
+            Features::default(),
+        );
         let [error] = &errors[..] else { panic!("{errors:?}") };
         let start = "Invalid value: {\"Attacher\":\"a.io\",\"Source\":{\"PersistentVolumeName\":null,\"InlineVolumeSpec\":{\"Capacity\":null,";
         assert!(error.message.starts_with(start), "{}", error.message);

@@ -327,3 +327,12 @@ a kubelet declares its features in the status even while their gate is off:
   stored: {}
   write: &declared {status: {declaredFeatures: [Feature]}}
   result: *declared
+a request that is both approved and denied can still fail:
+  kind: certificates.k8s.io/v1 CertificateSigningRequest
+  subresource: status
+  stored: {status: {conditions: [&approved {type: Approved, status: 'True'}, &denied {type: Denied, status: 'True'}]}}
+  write: {status: {conditions: [*approved, *denied, {type: Failed, status: 'True'}]}}
+the legacy taints annotation is parsed with Go's messages:
+  kind: v1 Node
+  write: {metadata: {annotations: {scheduler.alpha.kubernetes.io/taints: '1'}}}
+  errors: ['json: cannot unmarshal number into Go value of type []core.Taint']

@@ -7,6 +7,7 @@ use kuorum_schema::api::core_v1::{Container, Pod, PodSpec, SeccompProfile, Toler
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::features::Gate;
 use kuorum_schema::patch::gofmt::quote;
+use kuorum_schema::value::Name;
 use kuorum_schema::{Value, codec};
 
 use super::volumes::validate_local_descending_path;
@@ -72,26 +73,30 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
     }
 }
 
-/// Parses the list in the legacy annotation, with the errors of Go's decoder.
 fn parse_tolerations(text: &str) -> Result<Value, String> {
+    let fields =
+        [Toleration::KEY, Toleration::OPERATOR, Toleration::VALUE, Toleration::EFFECT, Toleration::TOLERATION_SECONDS];
+    parse_legacy_list(text, "core.Toleration", &fields)
+}
+
+/// Parses an annotation that lists structs of the Go type `item_type`, with the errors of Go's decoder.
+pub fn parse_legacy_list(text: &str, item_type: &str, fields: &[Name]) -> Result<Value, String> {
     let check = |text: &str, go_type: &str| {
         codec::check_object(text.as_bytes()).map_err(|cause| cause.replace("map[string]interface {}", go_type))
     };
     let list = codec::parse(text.as_bytes()).unwrap_or_default();
     match &list {
-        Value::Array(items) => items.iter().try_for_each(|item| check(&item.to_string(), "core.Toleration"))?,
-        Value::Object(_) => return Err("json: cannot unmarshal object into Go value of type []core.Toleration".into()),
-        _ => check(text, "[]core.Toleration")?,
+        Value::Array(items) => items.iter().try_for_each(|item| check(&item.to_string(), item_type))?,
+        Value::Object(_) => return Err(format!("json: cannot unmarshal object into Go value of type []{item_type}")),
+        _ => check(text, &format!("[]{item_type}"))?,
     }
-    Ok(Items::<&Value>::of(&list).iter().map(with_canonical_keys).collect())
+    Ok(Items::<&Value>::of(&list).iter().map(|item| with_canonical_keys(item, fields)).collect())
 }
 
 /// Go's decoder matches the names of fields in any case.
-fn with_canonical_keys(toleration: &Value) -> Value {
-    let fields =
-        [Toleration::KEY, Toleration::OPERATOR, Toleration::VALUE, Toleration::EFFECT, Toleration::TOLERATION_SECONDS];
+fn with_canonical_keys(item: &Value, fields: &[Name]) -> Value {
     let mut canonical = Value::Null;
-    for (key, value) in toleration.as_object().into_iter().flatten() {
+    for (key, value) in item.as_object().into_iter().flatten() {
         if let Some(field) = fields.iter().find(|field| key.eq_ignore_ascii_case(field.as_str())) {
             canonical[*field] = value.clone();
         }

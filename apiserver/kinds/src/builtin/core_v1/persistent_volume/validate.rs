@@ -18,7 +18,7 @@ use crate::path::Path;
 use crate::pod_template::validate::{validate_node_selector_update, volumes};
 use crate::pod_template::{claim_spec, resources};
 use crate::validators::{invalid_each, optional_one_of};
-use crate::{diff, internal, metadata};
+use crate::{diff, internal};
 
 /// The volume sources in upstream's validation order, each with its name in field paths.
 const SOURCES: [(Name, &str); 22] = [
