@@ -112,13 +112,16 @@ fn reword(message: &str) -> String {
 
 /// Formats `ERROR: <input>:1:5: …` with the source line and a caret under the position.
 pub fn format_error(source: &str, offset: usize, message: &str) -> String {
+    if source.is_empty() {
+        return format!("ERROR: <input>:1:0: {message}");
+    }
     let before = source.get(..offset).unwrap_or(source);
     let line = before.matches('\n').count();
     let start = before.rfind('\n').map_or(0, |newline| newline + 1);
     let column = before[start..].chars().count();
     let snippet = source[start..].split('\n').next().unwrap_or_default().replace('\t', " ");
     let head = format!("ERROR: <input>:{}:{}: {message}", line + 1, column + 1);
-    if source.is_empty() || snippet.len() > SNIPPET_BYTES_MAX {
+    if snippet.len() > SNIPPET_BYTES_MAX {
         return head;
     }
     let wide = |c: Option<char>| c.is_some_and(|c| !c.is_ascii());

@@ -64,6 +64,7 @@ fn errors_point_at_the_source() {
         ("a.null", "ERROR: <input>:1:3: Syntax error: mismatched input 'null' expecting IDENTIFIER"),
         ("a.b! + 1", "ERROR: <input>:1:4: Syntax error: mismatched input '!' expecting <EOF>"),
         ("a[", "ERROR: <input>:1:3: Syntax error: mismatched input '<EOF>'"),
+        ("", "ERROR: <input>:1:0: Syntax error"),
         ("as == 1", "ERROR: <input>:1:1: reserved identifier: as\n | as == 1\n | ^"),
         ("a.all(b.c, true)", "ERROR: <input>:1:8: argument must be a simple name"),
         ("a.map(1, true)", "ERROR: <input>:1:7: argument is not an identifier"),
