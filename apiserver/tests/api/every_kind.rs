@@ -196,8 +196,11 @@ impl Client {
         }
         self.check_partial_metadata(&path).await;
 
-        // Sending back the bytes that were read is a no-op.
-        let (put, _) = self.object(sample, "PUT", &path, media_type, Some(bytes)).await;
+        // Sending back the bytes that were read is a no-op, except that a new claim gets another version.
+        let (mut put, _) = self.object(sample, "PUT", &path, media_type, Some(bytes)).await;
+        if kind == "PersistentVolumeClaim" {
+            put["metadata"]["resourceVersion"] = created["metadata"]["resourceVersion"].clone();
+        }
         assert_eq!(put, created);
         let patch = json!({"metadata": {"labels": {"patched": "yes"}}}).to_string().into_bytes();
         let (patched, _) = self.object(sample, "PATCH", &path, MERGE, Some(patch)).await;
