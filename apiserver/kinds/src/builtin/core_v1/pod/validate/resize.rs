@@ -167,6 +167,12 @@ fn has_removed_resources(new: &ResourceRequirements, old: &ResourceRequirements,
 fn changes_more_than_sizes(container: &Container, old: &Container, options: &Options) -> bool {
     let mut rest = container.to_value();
     let mut resources = restore_cpu_and_memory(container.resources(), old.resources());
+    if !options.features.has(Change::RESIZE_CHECK_ORDER) {
+        // These releases do not check a list that the old container lacks.
+        for list in LISTS.into_iter().filter(|list| !old.resources()[*list].is_set()) {
+            resources.set_member(list, Value::Null);
+        }
+    }
     if !options.features.has(Change::RESIZE_WITH_CLAIMS) {
         ResourceRequirements::of_mut(&mut resources).claims_mut().remove();
     }
