@@ -220,3 +220,17 @@ async fn an_empty_table_has_null_rows_if_its_kind_has_no_printer() {
     server.post(ranges, &json!({"metadata": {"name": "a"}})).await.is(201);
     assert_eq!(rows(ranges).await[0]["cells"][0], "a");
 }
+
+#[tokio::test]
+async fn duplicate_yaml_keys_are_one_error_or_several_warnings() {
+    let server = Server::start().await;
+    let (yaml, body) = ([("content-type", "application/yaml")], "metadata:\n  name: a\n  name: b\n  name: c\n");
+    let strict = format!("{CONFIG_MAPS}?fieldValidation=Strict");
+    let message = server.call_with("POST", &strict, &yaml, Some(body)).await.is(400).message();
+    assert!(
+        message.contains("yaml: unmarshal errors:\n  line 3: key \"name\" already set in map\n  line 4"),
+        "{message}"
+    );
+    let created = server.call_with("POST", CONFIG_MAPS, &yaml, Some(body)).await.is(201);
+    assert_eq!(created.headers.get_all("warning").iter().count(), 2);
+}

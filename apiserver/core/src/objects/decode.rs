@@ -350,7 +350,7 @@ fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<D
             let document = yaml::to_json(body).map_err(|e| DecodeError::Syntax(e.to_string()))?;
             let mut decoded = codec::decode_value(&document.value, schema)?;
             // The parsed mapping keeps only the last duplicate key, so the parser reports duplicates separately.
-            decoded.strict_errors.splice(0..0, document.duplicates);
+            decoded.strict_errors.splice(0..0, document.strict_error());
             Ok(decoded)
         }
     }
@@ -364,11 +364,19 @@ pub fn apply_field_validation(
 ) -> Result<(), String> {
     match validation {
         FieldValidation::Ignore => {}
-        FieldValidation::Warn => decoded.strict_errors.iter().for_each(|e| warnings.add(e.clone())),
+        FieldValidation::Warn => decoded.strict_errors.iter().for_each(|error| add_warnings(error, warnings)),
         FieldValidation::Strict if decoded.strict_errors.is_empty() => {}
         FieldValidation::Strict => return Err(decoded.strict_errors.join(", ")),
     }
     Ok(())
+}
+
+/// Warns about a strict decoding error, or about each duplicate key that it lists. Upstream: `parseYAMLWarnings`.
+fn add_warnings(error: &str, warnings: &Warnings) {
+    match error.strip_prefix("yaml: unmarshal errors:\n") {
+        Some(duplicates) => duplicates.lines().for_each(|line| warnings.add(line.trim().to_owned())),
+        None => warnings.add(error.to_owned()),
+    }
 }
 
 /// Extracts `apiVersion` and `kind` from an arbitrary body.
