@@ -97,7 +97,9 @@ impl Encoder<'_> {
                 None => print(value, self.out),
             },
             (Node::Scalar(_), Value::String(text)) => print_string(text, self.out),
-            (Node::Any(AnyKind::FieldsV1), Value::Object(fields)) => fields_v1::print_tree(fields, self.out),
+            (Node::Any(AnyKind::FieldsV1), Value::Object(fields)) if fields_v1::is_set(fields) => {
+                fields_v1::print_tree(fields, self.out)
+            }
             _ => print(value, self.out),
         }
     }

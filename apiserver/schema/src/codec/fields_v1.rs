@@ -9,6 +9,11 @@ use element::PathElement;
 /// The key that makes a node with children a member.
 pub(crate) const SELF: &str = ".";
 
+/// Returns whether `tree` is meant as a set. The metadata of a template is not validated, and may hold any JSON.
+pub(crate) fn is_set(tree: &Map) -> bool {
+    tree.keys().any(|key| key == SELF || key.as_bytes().get(1) == Some(&b':'))
+}
+
 /// Prints a `fieldsV1` value, which may be arbitrary client input.
 pub(crate) fn print_tree(tree: &Map, out: &mut Vec<u8>) {
     out.push(b'{');

@@ -585,3 +585,11 @@ fn empty_fields_are_visible_only_as_sent() {
     assert!(empty.as_sent("args").is_array() && empty.as_sent("resources").as_sent("limits").is_object());
     assert!(empty.has_sent_empty() && !nil.has_sent_empty());
 }
+
+#[test]
+fn fields_that_are_not_a_set_are_kept() {
+    let schema = crate::catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ManagedFieldsEntry").unwrap();
+    let (json, mut out) = (br#"{"fieldsV1":{"a":1}}"#, Vec::new());
+    encode(&decode_json(json, &schema).unwrap().value, &schema, &mut out);
+    assert_eq!(out, json);
+}
