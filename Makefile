@@ -92,7 +92,7 @@ coverage: setup-build setup-coverage ## List the rules of validation that no gen
 	RUSTC_WORKSPACE_WRAPPER=$(CURDIR)/deploy/scripts/rustc-coverage cargo build --release --workspace --bin kuorum
 	rm -rf $(COVERAGE) && mkdir $(COVERAGE)
 	-LLVM_PROFILE_FILE=$(COVERAGE)/%p.profraw $(DIFFERENTIAL) --shrink 0 --report $(COVERAGE)/report.md \
-	  $(or $(ARGS),--gates default on --suites rules=15000 objects=2000)
+	  $(or $(ARGS),--gates default on --suites rules=15000 objects=2000 schemas=500)
 	python3 -B -m tests.differential.coverage $(BIN) $(COVERAGE)
 
 .PHONY: soak

@@ -19,7 +19,7 @@ fn generated_requests_get_the_responses_of_kube_apiserver() -> Result<()> {
         let mut command = python_module("tests.differential");
         command.arg(reference).arg(paths::kuorum()).arg("--etcd").arg(etcd::program("etcd"));
         // The seed fixes the requests. Repetitions rule out the races and the random orders within the reference.
-        command.args(["--seeds=1", "--confirm=5", "--suites", "objects=2500"]);
+        command.args(["--seeds=1", "--confirm=5", "--suites", "objects=2000", "lists=100", "users=200"]);
         script::run("differential", &mut command).map(drop)
     })
 }
