@@ -44,8 +44,8 @@ class Rules(Objects):
     def __init__(self, pair: Pair) -> None:
         super().__init__(pair)
         self.samples += self.catalog.load("rules.jsonl") * 4
-        # A larger sample has more to break, so it is chosen more often.
-        self.sizes = [min(len(compact(sample)), 800) for sample in self.samples]
+        # A larger sample has more to break, so it is chosen more often, within limits.
+        self.sizes = [300 + min(len(compact(sample)), 600) for sample in self.samples]
         self.mutator = Mutator(self.catalog.schemas, self.samples, OPERATIONS)
 
     def case(self, rng: Random) -> Iterator[Exchange]:
