@@ -21,9 +21,11 @@ pub fn parse(list: &Value) -> ResourceList {
     entries.filter_map(|(name, value)| Some((name.to_string(), quantity(value)?))).collect()
 }
 
-/// Converts a resource list to its JSON form.
+/// Converts a resource list to the JSON form in which it is stored.
 pub fn to_json(quantities: &ResourceList) -> Value {
-    quantities.iter().map(|(name, quantity)| (name.clone(), Value::from(quantity.to_string()))).collect::<Map>().into()
+    // A binary sum that is printed without a suffix is decimal when it is read, and may then get a suffix.
+    let stored = |sum: &Quantity| Value::from(quantity(&sum.to_string().into()).unwrap_or(*sum).to_string());
+    quantities.iter().map(|(name, sum)| (name.clone(), stored(sum))).collect::<Map>().into()
 }
 
 /// Formats a resource list as `cpu=1,memory=2Gi`.
@@ -142,6 +144,13 @@ mod tests {
     use kuorum_schema::json;
 
     use super::*;
+
+    #[test]
+    fn a_sum_is_stored_as_it_reads_back() {
+        let mut total = parse(&json!({"memory": "1Ki"}));
+        add(&mut total, &parse(&json!({"memory": "976"})));
+        assert_eq!(to_json(&total), json!({"memory": "2k"}));
+    }
 
     #[test]
     fn pod_total_sums_containers_and_overhead() {

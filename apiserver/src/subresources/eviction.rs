@@ -90,12 +90,13 @@ async fn attempt(
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
     delete_options.dry_run |= options.dry_run;
     delete::check_preconditions(request.kind, request.info.name(), &pod, &delete_options)?;
-    let removal = DeleteAttempt { objects, observed: &observed, current: &pod, dry_run: delete_options.dry_run };
+    let removal =
+        DeleteAttempt { objects, observed: &observed, current: &pod, options: &delete_options, admission: None };
     let mut disrupted = pod.value.clone();
     mark_disrupted(Pod::of_mut(&mut disrupted));
     let decision = decide(request.kind, &disrupted, &delete_options, unix_now());
     let encoded = objects.encode(&disrupted).await?;
-    if !removal.dry_run && !objects.is_unchanged(&encoded, &pod.object) {
+    if !delete_options.dry_run && !objects.is_unchanged(&encoded, &pod.object) {
         let revision = removal.update(&encoded, transaction).await?;
         if charges {
             charged_uid.get_or_init(|| uid.to_owned());

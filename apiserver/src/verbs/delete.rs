@@ -17,8 +17,8 @@ use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Txn;
 use kuorum_kinds::kind::Kind;
-use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::Verb;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_schema::{Value, Verb};
 
 use crate::services;
 use decision::{DeleteDecision, decide};
@@ -70,12 +70,12 @@ pub async fn delete_one(
         // Admission sees the effective grace period, except in a deletecollection.
         let effective = decision.grace_period(request.kind).filter(|_| request.info.verb != Verb::DeleteCollection);
         let grace_period_seconds = effective.or(options.grace_period_seconds);
+        let options = &DeleteOptions { grace_period_seconds, ..options.clone() };
         if decision != DeleteDecision::Pending {
-            run_admission(request, admission, current, &DeleteOptions { grace_period_seconds, ..options.clone() })
-                .await?;
+            run_admission(request, admission, &current.value, options).await?;
         }
         let transaction = observed.transaction(objects.key_in(namespace, name));
-        DeleteAttempt { objects, observed: &observed, current, dry_run: options.dry_run }
+        DeleteAttempt { objects, observed: &observed, current, options, admission: Some(admission) }
             .execute(decision, transaction)
             .await
     })
@@ -86,14 +86,14 @@ pub async fn delete_one(
 async fn run_admission(
     request: &ResourceRequest<'_>,
     admission: &Chain,
-    current: &CurrentObject,
+    object: &Value,
     options: &DeleteOptions,
 ) -> Result<(), ApiError> {
     let rendered = options.to_value();
-    let mut review = Review::new(request, Operation::Delete, options.dry_run).with_name(current.object.name());
+    let mut review = Review::new(request, Operation::Delete, options.dry_run).with_name(object_meta(object).name());
     review.delete_options = Some(&rendered);
-    admission.admit(&mut review, None, Some(&current.value)).await?;
-    admission.validate(&review, None, Some(&current.value)).await
+    admission.admit(&mut review, None, Some(object)).await?;
+    admission.validate(&review, None, Some(object)).await
 }
 
 /// One attempt to delete a version of an object.
@@ -101,7 +101,9 @@ pub struct DeleteAttempt<'a> {
     pub objects: &'a ObjectStorage<'a>,
     pub observed: &'a Observed<'a>,
     pub current: &'a CurrentObject,
-    pub dry_run: bool,
+    pub options: &'a DeleteOptions,
+    /// Admits the removal of a pod that this attempt has just marked. An eviction has none.
+    pub admission: Option<&'a Chain>,
 }
 
 impl DeleteAttempt<'_> {
@@ -132,8 +134,8 @@ impl DeleteAttempt<'_> {
             DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked)) => {
                 let encoded = objects.encode_update(&marked, &current.object, None).await?;
                 let mut revision = self.update(&encoded, transaction).await?;
-                if !still_exists {
-                    revision = self.delete_key(Transaction::for_object(self.key(), Some(revision))).await?;
+                if !still_exists && !self.options.dry_run {
+                    revision = self.delete_marked(&marked, revision).await?;
                 }
                 Some(objects.response_json(&marked, &encoded, revision).await.map_err(AttemptError::Final)?)
             }
@@ -143,17 +145,26 @@ impl DeleteAttempt<'_> {
 
     /// Writes a new state of the object, and returns its revision.
     pub async fn update(&self, encoded: &EncodedObject, mut transaction: Transaction) -> Result<u64, AttemptError> {
-        if self.dry_run || self.objects.is_unchanged(encoded, &self.current.object) {
+        if self.options.dry_run || self.objects.is_unchanged(encoded, &self.current.object) {
             return self.confirmed_revision().await;
         }
         transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
         transaction.commit(self.objects.request).await
     }
 
+    async fn delete_marked(&self, marked: &Value, revision: u64) -> Result<u64, AttemptError> {
+        if let Some(admission) = self.admission {
+            let mut marked = marked.clone();
+            object_meta_mut(&mut marked).resource_version_mut().set(revision.to_string());
+            run_admission(self.objects.request, admission, &marked, self.options).await.map_err(AttemptError::Final)?;
+        }
+        self.delete_key(Transaction::for_object(self.key(), Some(revision))).await
+    }
+
     /// Returns the revision of the deletion.
     async fn delete_key(&self, mut transaction: Transaction) -> Result<u64, AttemptError> {
         let request = self.objects.request;
-        if self.dry_run {
+        if self.options.dry_run {
             return self.confirmed_revision().await;
         }
         transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));

@@ -218,3 +218,13 @@ async fn the_server_manages_the_usage_that_it_charges() {
     let entry = entries.iter().find(|entry| entry["manager"] == "kube-apiserver").unwrap();
     assert_eq!(entry["fieldsV1"], json!({"f:status": {"f:used": {"f:pods": {}}}}));
 }
+
+#[tokio::test]
+async fn an_immediate_deletion_is_admitted_again_once_the_pod_terminates() {
+    let server = Server::start().await;
+    server.post(PODS, &pod("p", "1")).await.is(201);
+    let is_terminating = "has(oldObject.metadata.deletionTimestamp)";
+    unreachable_webhook(&server, "validating", rule("DELETE", "pods"), is_terminating).await;
+    server.delete(&format!("{PODS}/p?dryRun=All")).await.is(200);
+    server.delete(&format!("{PODS}/p")).await.is(500);
+}

@@ -75,3 +75,15 @@ async fn policies_see_an_empty_request_uid_and_a_namespace_without_its_kind() {
     let created = server.post(CONFIG_MAPS, &config_map("c")).await.is(201).json();
     assert_eq!(created["data"], json!({"uid": "", "kind": "false"}));
 }
+
+#[tokio::test]
+async fn built_in_params_have_no_kind_and_no_managed_fields() {
+    let server = Server::start().await;
+    server.post(CONFIG_MAPS, &config_map("params")).await.is(201);
+    let seen = add("/data", "{'seen': string(has(params.kind) || has(params.metadata.managedFields))}");
+    let kind = json!({"apiVersion": "v1", "kind": "ConfigMap"});
+    let policy = json!({"reinvocationPolicy": "Never", "paramKind": kind, "mutations": [seen]});
+    let binding = json!({"paramRef": {"name": "params", "parameterNotFoundAction": "Deny"}});
+    enforce(&server, "mutating", policy, binding).await;
+    assert_eq!(server.post(CONFIG_MAPS, &config_map("c")).await.is(201).json()["data"]["seen"], "false");
+}

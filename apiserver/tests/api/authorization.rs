@@ -335,6 +335,8 @@ async fn aggregation_rule_requires_cluster_admin() {
     .await;
     let roles = format!("{RBAC}/clusterroles");
     let mut aggregating = role("agg", &[]);
+    aggregating["aggregationRule"] = json!({});
+    as_user(&server, "eve", "POST", &roles, Some(&aggregating)).await.is(422);
     aggregating["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]});
     let text = "clusterroles.rbac.authorization.k8s.io \"agg\" is forbidden: must have cluster-admin privileges to use the aggregationRule";
     assert_eq!(as_user(&server, "eve", "POST", &roles, Some(&aggregating)).await.is(403).message(), text);

@@ -12,6 +12,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
 use kuorum_schema::changes::Change;
+use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::selector::Selector;
 
 use super::matching::parse_selector;
@@ -62,7 +63,15 @@ impl ParamRef {
             }
         }
         conversion::ensure_converted(&request, &params).await.map_err(|reason| reason.to_string())?;
-        params.iter().map(|object| objects.as_serialized(object).map_err(|reason| reason.to_string())).collect()
+        let as_param = |object: &Arc<Object>| {
+            let mut param = objects.as_serialized(object).map_err(|reason| reason.to_string())?;
+            // kube-apiserver's informers for built-in kinds drop these.
+            if !kind.is_unstructured() {
+                take_managed_fields(&mut param);
+            }
+            Ok(param)
+        };
+        params.iter().map(as_param).collect()
     }
 
     fn find_in_cache(&self, review: &Review<'_>, resource: &Resource) -> Result<Vec<Arc<Object>>, String> {

@@ -15,6 +15,7 @@ use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
 };
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::value::ToValue;
 use serde::Deserialize;
 
@@ -73,7 +74,7 @@ pub struct Invocation<'a, R> {
     pub version: &'a Arc<Kind>,
     pub params: Value,
     pub has_custom_params: bool,
-    pub namespace: Value,
+    namespace: Value,
 }
 
 /// A policy's denial of a request.
@@ -248,6 +249,7 @@ async fn namespace_object(review: &Review<'_>) -> Result<Value, String> {
         return Ok(Value::Null);
     };
     let mut namespace = namespace.value();
+    take_managed_fields(&mut namespace);
     drop_type_meta(&mut namespace);
     Ok(namespace)
 }

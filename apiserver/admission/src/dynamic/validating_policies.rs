@@ -10,7 +10,6 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Resource;
 use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
 use kuorum_schema::changes::Change;
-use kuorum_schema::fields::take_managed_fields;
 use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
@@ -125,10 +124,7 @@ async fn validate(
     object: Option<&Value>,
     old: Option<&Value>,
 ) -> Result<(), ApiError> {
-    let EvaluationPlan { mut invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await;
-    for invocation in &mut invocations {
-        take_managed_fields(&mut invocation.namespace);
-    }
+    let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await;
     let mut results =
         PolicyResults { review, denials, audited: Vec::new(), annotations: BTreeMap::new(), started: Instant::now() };
     let mut versions = VersionedRequests::default();

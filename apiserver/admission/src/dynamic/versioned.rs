@@ -61,7 +61,8 @@ impl VersionedRequests {
         mut mutated: Value,
         object: &mut Value,
     ) -> Result<bool, ApiError> {
-        if versioned.normalize(&mutated) == versioned.object {
+        let is_custom = versioned.version.is_unstructured();
+        if versioned.object == if is_custom { mutated.clone() } else { versioned.normalize(&mutated) } {
             return Ok(false);
         }
         self.0.clear();
@@ -71,12 +72,16 @@ impl VersionedRequests {
             if !Arc::ptr_eq(&versioned.version, review.request.kind) {
                 // The next webhook or policy for this version sees the result without a round trip.
                 self.0.push(Arc::new(VersionedRequest { object: versioned.normalize(&mutated), ..versioned.clone() }));
-                let converted =
-                    conversion::convert_between(review.request, &versioned.version, review.request.kind, mutated)
-                        .await?;
-                mutated = codec::decode_value(&converted, &review.kind.schema).map_err(ApiError::internal)?.value;
+                mutated = convert(review, &versioned.version, review.request.kind, mutated).await?;
+                if !is_custom {
+                    mutated = codec::decode_value(&mutated, &review.kind.schema).map_err(ApiError::internal)?.value;
+                }
             }
             review.kind.set_type_meta(&mut mutated);
+        } else if is_custom && let Some(schema) = &versioned.schema {
+            // The Scale of a custom resource is unstructured too, until the pass ends.
+            self.0.push(Arc::new(VersionedRequest { object: mutated.clone(), ..versioned.clone() }));
+            mutated = codec::decode_value(&mutated, schema).map_err(ApiError::internal)?.value;
         }
         *object = mutated;
         Ok(true)
@@ -114,9 +119,7 @@ impl VersionedRequest {
         if !has_resource_kind(review) || Arc::ptr_eq(&self.version, review.request.kind) {
             return Ok(self.normalize(object));
         }
-        Ok(self.normalize(
-            &conversion::convert_between(review.request, review.request.kind, &self.version, object.clone()).await?,
-        ))
+        Ok(self.normalize(&convert(review, review.request.kind, &self.version, object.clone()).await?))
     }
 
     fn normalize(&self, object: &Value) -> Value {
@@ -147,12 +150,21 @@ impl VersionedRequest {
         // Decode from text, because only that path enforces the nesting limit.
         let text = patched.to_string();
         let decoded = codec::decode_json(text.as_bytes(), schema).map_err(ApiError::internal)?;
-        if self.is_unstructured {
+        if self.version.is_unstructured() {
             // A part that the patch has moved must not pass for a stored one, which is already defaulted and pruned.
             return Ok((codec::parse(text.as_bytes()).map_err(ApiError::internal)?, Vec::new()));
         }
         Ok((decoded.value, decoded.strict_errors))
     }
+}
+
+/// Without a conversion webhook, admission sees all fields of a custom resource in every version.
+async fn convert(review: &Review<'_>, from: &Kind, to: &Arc<Kind>, mut object: Value) -> Result<Value, ApiError> {
+    if to.is_unstructured() && to.conversion_webhook().is_none() {
+        PartialObjectMetadata::of_mut(&mut object).api_version_mut().set(to.api_version.as_str());
+        return Ok(object);
+    }
+    conversion::convert_between(review.request, from, to, object).await
 }
 
 /// Reverts, with a warning, a mutation that corrupts `managedFields`. Webhooks built on outdated types drop parts of

@@ -31,7 +31,7 @@ pub async fn check_role(request: &ResourceRequest<'_>, role: &Value, old: Option
     let requested: Vec<Arc<PolicyRule>> = PolicyRule::from_role(role).into_iter().map(Arc::new).collect();
     confirm_no_escalation(request, role, &requested).await?;
     // An aggregation rule can pull in any future rule, so adding or removing one requires full permissions.
-    let aggregates = |role: &Value| ClusterRole::of(role).aggregation_rule().is_object();
+    let aggregates = |role: &Value| !ClusterRole::of(role).aggregation_rule().cluster_role_selectors().is_empty();
     if (aggregates(role) || old.is_some_and(aggregates))
         && confirm_no_escalation(request, role, &escalation::full_authority()).await.is_err()
     {
