@@ -17,6 +17,7 @@ from ._scenario import Create, named, several, some_fields, temporary_objects, u
 NAMESPACES = [f"policies-{index}" for index in range(12)]
 # The informer for this kind always runs. Others stop for good when the last policy that needs them is deleted.
 PARAM_KIND = {"apiVersion": "v1", "kind": "ServiceAccount"}
+PARAMS = named("params", {"metadata": {"labels": {"a": "b"}}})
 PARAM_REFS = [{"name": "params"}, {"selector": {}}, {"name": "params", "namespace": NAMESPACES[0]}, {"name": "missing"}]
 VARIABLES = [{"name": "labels", "expression": "object.metadata.labels"}]
 MAPS = """object object.metadata object.spec object.status oldObject oldObject.metadata request request.options
@@ -56,7 +57,7 @@ class Policies(Suite):
         super().__init__(pair)
         for namespace in (*NAMESPACES, admission.PROBE_NAMESPACE):
             pair.create_namespace(namespace)
-            pair.prepare(Request("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", named("params", {})))
+            pair.prepare(Request("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", PARAMS))
         define_gadgets(pair)
         self.phases = [validating]
         if pair.reference.get(f"{admission.REGISTRATION}/mutatingadmissionpolicies").ok:

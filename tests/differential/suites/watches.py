@@ -68,6 +68,8 @@ def events_until(stream: HTTPResponse, last_version: int) -> Iterator[Json]:
     """Omits periodic bookmarks, which depend on the clock."""
     for line in map(bytes.decode, stream):
         event = json.loads(AGE.sub("AGE", line))
+        # Which events have the columns depends on whether another watcher of kube-apiserver has encoded them first.
+        event["object"].pop("columnDefinitions", None)
         if event["type"] != "BOOKMARK" or "k8s.io/initial-events-end" in line:
             yield event
             if dig(event, ["object", "metadata", "resourceVersion"]) == str(last_version):

@@ -74,7 +74,12 @@ class Webhooks(Suite):
         def ask(server: Server) -> Response:
             self.webhook.received.clear()
             response = server.send(request)
-            reviews[server] = Response.of(dict(enumerate(self.webhook.received)))
+            received = self.webhook.received
+            if request.method == "DELETE" and "/pods" in request.path:
+                # kube-apiserver admits a pod's removal again, and once more if its cache lags behind its own write.
+                received = list({review["path"]: review for review in reversed(received)}.values())
+                received.sort(key=lambda review: review["path"])
+            reviews[server] = Response.of(dict(enumerate(received)))
             return response
 
         description = f"{request}\nunder {compact(phases)}"
