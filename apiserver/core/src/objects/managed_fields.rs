@@ -7,6 +7,7 @@ use std::borrow::Cow;
 use std::sync::Arc;
 
 use http::HeaderMap;
+use kuorum_kinds::field::FieldError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::Schema;
@@ -195,6 +196,9 @@ pub fn apply_error(error: ApplyError) -> ApiError {
     match error {
         ApplyError::BadRequest(message) => ApiError::bad_request(message).quoting_values(SUMMARY),
         ApplyError::Internal(message) => ApiError::plain_500(message).quoting_values(SUMMARY),
+        ApplyError::Malformed { group, kind, name, field } => {
+            ApiError::invalid(&group, &kind, &name, &[FieldError::invalid(field.path, &field.value, &field.detail)])
+        }
         ApplyError::Conflicts(conflicts) => {
             let mut error = ApiError::new(http::StatusCode::CONFLICT, "Conflict", conflicts.message());
             for conflict in &conflicts.listed {

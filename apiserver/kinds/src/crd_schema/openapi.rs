@@ -30,6 +30,8 @@ pub use ratcheting::is_type_meta;
 pub struct SchemaNode {
     /// The allowed types: usually one, two for int-or-string, or none if any type is allowed.
     types: Vec<String>,
+    /// The `type` beside `x-kubernetes-int-or-string`, which counts only for defaults.
+    overridden_type: Option<String>,
     nullable: bool,
     format: String,
     /// Whether the format applies to the type.
@@ -97,6 +99,8 @@ impl SchemaNode {
             format: schema.format().to_owned(),
             has_known_format: is_known_format(if let [one] = types.as_slice() { one } else { "" }, schema.format()),
             types,
+            overridden_type: (schema.x_kubernetes_int_or_string() && !schema.r#type().is_empty())
+                .then(|| schema.r#type().to_owned()),
             nullable: schema.nullable(),
             length: bounds(schema.min_length(), schema.max_length()),
             pattern: Some(schema.pattern().to_owned()).filter(|source| !source.is_empty()).map(Pattern::compile),

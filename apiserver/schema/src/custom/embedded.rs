@@ -12,7 +12,7 @@ use crate::{Map, Value};
 pub(super) const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 
 /// An `apiVersion`, `kind` or `metadata` of the wrong type.
-#[derive(Debug, thiserror::Error)]
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{path}: Invalid value: {}: {detail}", abbreviate(&.value.to_string()))]
 pub struct MalformedField {
     pub path: String,

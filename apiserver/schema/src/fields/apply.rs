@@ -5,6 +5,7 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::Value;
+use crate::custom::MalformedField;
 use thiserror::Error;
 
 use super::compare::{Comparison, compare_serialized};
@@ -43,6 +44,9 @@ pub enum ApplyError {
     /// 500 with this message, which kube-apiserver returns when the configuration does not match the schema.
     #[error("{0}")]
     Internal(String),
+    /// 422: the metadata of an embedded resource does not decode.
+    #[error("{field}")]
+    Malformed { group: String, kind: String, name: String, field: Box<MalformedField> },
 }
 
 /// One apply request.
@@ -219,6 +223,11 @@ impl Apply<'_> {
             strategic::convert(&mut merged, schema, live)
         };
         let decoded = decoded.map_err(|reason| {
+if let Some(field) = crate::custom::coerce(&mut merged, schema, "").filter(|field| field.path != "metadata") {
+let (group, _) = self.tracker.api_version.split_once('/').unwrap_or_default();
+let name = config["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+return ApplyError::Malformed { group: group.to_owned(), kind: self.tracker.kind.to_owned(), name, field: Box::new(field) };
+}
             let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
             ApplyError::Internal(format!(
                 "failed to convert new object ({}) to proper version: unable to convert unstructured object to {kind}: {reason}",

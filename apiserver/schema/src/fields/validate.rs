@@ -96,7 +96,8 @@ impl<'v> TypeValidator<'v> {
             Node::Object(object) => {
                 let Value::Object(members) = value else { return self.type_error("map", value) };
                 // In the published schema, a struct without fields looks like an untyped map.
-                let preserve = preserve || object.preserve_unknown_fields() || object.fields().is_empty();
+                let preserve =
+                    (preserve && object.custom) || object.preserve_unknown_fields() || object.fields().is_empty();
                 for (name, value) in members {
                     let is_declared = object
                         .field(name)

@@ -126,3 +126,16 @@ async fn a_mistyped_object_is_still_checked_by_its_rules_and_scale_paths() {
         assert!(message.contains(expected), "{message}");
     }
 }
+
+#[tokio::test]
+async fn applied_metadata_of_an_embedded_resource_is_typed() {
+    let server = Server::start().await;
+    let embedded =
+        json!({"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
+    create_crd(&server, &widget_crd(embedded)).await;
+    for (metadata, code) in [(json!({"creationTimestamp": "soon"}), 422), (json!({"colour": "red"}), 500)] {
+        let object = widget("a", json!({"apiVersion": "v1", "kind": "K", "metadata": metadata}));
+        let message = server.patch(&format!("{WIDGETS}/a?fieldManager=m"), APPLY, &object).await.is(code).message();
+        assert!(message.contains("spec.metadata"), "{message}");
+    }
+}

@@ -165,7 +165,11 @@ impl<'a> SchemaValidator<'a> {
 
     fn check_type(&self, node: &SchemaNode, value: &Value, field_path: ValuePath<'_>) -> CheckResult {
         let mut result = CheckResult::default();
-        let types = if self.is_default && node.types.len() > 1 { &[] } else { node.types.as_slice() };
+        let types = if self.is_default && node.types.len() > 1 {
+            node.overridden_type.as_slice()
+        } else {
+            node.types.as_slice()
+        };
         let expected_format = self.format(node);
         let has = |name: &str| types.iter().any(|allowed_type| allowed_type == name);
         let (name, format) = match value {
