@@ -187,7 +187,8 @@ impl CompareWalker {
                 diff.changed.children = self.all_fields(typed, FieldPosition::Other, new).into_children();
                 diff
             }
-            _ => Diff::leaf(!equal(old, new)),
+            // Upstream compares two atomic lists with `reflect.DeepEqual`, which tells empty from nil.
+            _ => Diff::leaf(!equal(old, new) || (new.is_array() && new.has_sent_empty())),
         }
     }
 

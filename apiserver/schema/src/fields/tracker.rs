@@ -243,8 +243,9 @@ impl<'t> VersionedComparisons<'t> {
         self.schema_mismatch |=
             is_custom(&schema) && !(validate::conforms(&schema, &old) && validate::conforms(&schema, &new));
         let comparison = compare(&schema, &old, &new);
-        // Upstream declares the reset fields of a custom resource only for the version of the request.
-        Some(if is_custom(&schema) { comparison } else { self.tracker.without_reset_fields(comparison) })
+        // For a custom resource, upstream declares the reset fields of other versions only on `/status`.
+        let resets_nothing = is_custom(&schema) && self.tracker.subresource.is_empty();
+        Some(if resets_nothing { comparison } else { self.tracker.without_reset_fields(comparison) })
     }
 }
 

@@ -163,3 +163,14 @@ fn comparison_can_ignore_timestamps() {
     assert!(!equal_ignoring_timestamps(&entry(NOW), &json!([{"manager": "n", "time": NOW, "fieldsV1": {"f:a": {}}}])));
     assert!(!equal_ignoring_timestamps(&entry(NOW), &json!([])));
 }
+
+#[test]
+fn an_empty_field_changes_the_atomic_list_around_it() {
+    let schema = catalog().kind("rbac.authorization.k8s.io", "v1", "Role").unwrap();
+    let role = |names: Value| {
+        let role = json!({"rules": [{"verbs": ["get"], "resourceNames": names}]});
+        crate::codec::decode_value(&role, &schema).unwrap().value
+    };
+    assert!(compare(&schema, &role(Value::Null), &role(Value::Null)).is_empty());
+    assert_eq!(printed(&compare(&schema, &role(Value::Null), &role(json!([]))).changed), r#"{"f:rules":{}}"#);
+}

@@ -62,14 +62,16 @@ fn managers_in_other_versions_are_tracked() {
 }
 
 #[test]
-fn a_custom_resource_resets_fields_only_in_the_requested_version() {
+fn a_custom_resource_resets_fields_of_other_versions_only_on_status() {
     let versions = two_versions();
     let thing = |version: &str, name: &str| json!({"apiVersion": version, "kind": "Thing", "spec": {"name": name}});
     let live = tracker(&versions.0, "x.io/v1", "Thing", NOW).apply(None, &thing("x.io/v1", "a"), "one", false).unwrap();
-    for (version, conflicts) in [("x.io/v1", false), ("x.io/v2", true)] {
+    for (version, subresource, conflicts) in
+        [("x.io/v1", "", false), ("x.io/v2", "", true), ("x.io/v2", "status", false)]
+    {
         let (live, schema) = versions.convert(&live, version).unwrap();
         let reset = ResetFields::Fields(&[&["spec"]]);
-        let status = FieldTracker { versions: &versions, reset, ..tracker(&schema, version, "Thing", NOW) };
-        assert_eq!(status.apply(Some(&live), &thing(version, "b"), "two", false).is_err(), conflicts, "{version}");
+        let other = FieldTracker { versions: &versions, reset, subresource, ..tracker(&schema, version, "Thing", NOW) };
+        assert_eq!(other.apply(Some(&live), &thing(version, "b"), "two", false).is_err(), conflicts, "{version}");
     }
 }
