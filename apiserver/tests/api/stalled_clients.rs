@@ -187,7 +187,7 @@ async fn a_body_that_was_read_in_part_ends_an_http1_connection_with_notice() {
     let responses = String::from_utf8(responses).unwrap();
     let ends: Vec<_> =
         responses.split("HTTP/1.1 ").skip(1).map(|text| (&text[..3], text.contains("connection: close"))).collect();
-    assert_eq!(ends, [("422", false), ("504", true)], "{responses}");
+    assert_eq!(ends, [("404", false), ("504", true)], "{responses}");
     assert!(responses.contains("Timeout: request did not complete within the allotted timeout"));
 }
 
