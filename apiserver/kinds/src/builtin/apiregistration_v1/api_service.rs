@@ -220,7 +220,8 @@ mod tests {
             let mut service = json!({"metadata": {"name": name}, "spec": {
                 "group": "a.io", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}});
             service["spec"].as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
-            let actual: Vec<String> = validate(APIService::of(&service)).iter().map(FieldError::full_message).collect();
+            let errors = [validate_name, validate].into_iter().flat_map(|check| check(APIService::of(&service)));
+            let actual: Vec<String> = errors.map(|error| error.full_message()).collect();
             assert_eq!(actual.len(), messages.len(), "{name} {change}: {actual:?}");
             assert!(
                 actual.iter().zip(messages).all(|(actual, expected)| actual.contains(expected)),

@@ -45,6 +45,9 @@ const TABLE: TablePrinter<NetworkPolicy> = TablePrinter::new(
 
 /// Upstream: `SetDefaults_NetworkPolicy`.
 fn default(policy: &mut NetworkPolicy) {
+    // A spec with only empty lists counts as absent, but those lists bump the generation.
+    let sent = policy.as_sent(NetworkPolicy::SPEC).clone();
+    policy.spec_mut().set_default(sent);
     let spec = policy.spec_mut().or_insert();
     let default_port = |port: &mut NetworkPolicyPort| port.protocol_mut().set_default("TCP");
     spec.ingress_mut().items().flat_map(|rule| rule.ports_mut().items()).for_each(default_port);
