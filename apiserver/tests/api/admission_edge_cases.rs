@@ -209,7 +209,7 @@ async fn pod_level_requests_include_the_defaults_of_a_limit_range() {
 #[tokio::test]
 async fn the_server_manages_the_usage_that_it_charges() {
     let (server, quotas) = (Server::start().await, "/api/v1/namespaces/default/resourcequotas");
-    server.post(quotas, &json!({"metadata": {"name": "q"}})).await.is(201);
+    server.post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}})).await.is(201);
     let status = json!({"status": {"hard": {"pods": "1"}, "used": {"pods": "0"}}});
     server.patch(&format!("{quotas}/q/status"), MERGE, &status).await.is(200);
     server.post(PODS, &pod("p", "1")).await.is(201);

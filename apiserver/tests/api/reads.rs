@@ -119,8 +119,7 @@ async fn list_options_are_validated_in_order() {
         ("fieldSelector=x%3D1", 400, "\"x\" is not a known field selector"),
         ("watch=1&resourceVersion=x", 500, "resourceVersion: Invalid value: \"x\": strconv.ParseUint: parsing \"x\""),
         ("continue=x", 400, "invalid continue token"),
-        // A single-object list ignores the continue token.
-        ("continue=x&fieldSelector=metadata.name%3Da", 200, ""),
+        ("continue=x&fieldSelector=metadata.name%3Da", 400, "invalid continue token"),
     ] {
         let response = server.get(&format!("{CONFIG_MAPS}?{query}")).await.is(code);
         assert!(response.message().starts_with(expected_text), "{query}: {}", response.message());
