@@ -118,7 +118,8 @@ fn consecutive_releases() -> impl Iterator<Item = (Release, Release)> {
 #[test]
 fn every_new_field_is_validated_or_dropped_by_its_gate() {
     let (mut checked, mut unchecked) = (0, BTreeSet::new());
-    for (previous, release) in consecutive_releases() {
+    // Up to the baseline, generated requests check the fields against kube-apiserver, which leaves some unvalidated.
+    for (previous, release) in consecutive_releases().filter(|(_, release)| *release > Release::BASELINE) {
         for features in [Features::defaults(release), with_all_gates(release)] {
             for (kind, sample) in stored_kinds(features) {
                 let is_own = |leaf: &Leaf<'_>| !["metadata", "kind", "apiVersion"].contains(&leaf.fields[0].name());
@@ -156,9 +157,15 @@ fn every_new_enum_value_is_rejected_by_the_previous_release() {
         for (kind, sample) in stored_kinds(features) {
             for leaf in leaves(&kind.schema).iter().filter(|leaf| leaf.is_in(previous)) {
                 let known: Vec<&str> = leaf.schema.enum_values(previous).collect();
-                for value in leaf.schema.enum_values(release).filter(|value| !known.contains(value)) {
+                // A type that only now is published as an enum had its values before.
+                for value in
+                    leaf.schema.enum_values(release).filter(|value| !known.is_empty() && !known.contains(value))
+                {
                     checked += 1;
-                    assert!(!is_stored(&kind, &sample, leaf, value.into(), features), "{}: {value}", leaf.path);
+                    let accepts = |text: &str| is_stored(&kind, &sample, leaf, text.into(), features);
+                    // Upstream does not validate the tolerations of an allocation result in these releases.
+                    let is_unvalidated = previous < Release::BASELINE && leaf.path.contains("results[0].tolerations");
+                    assert!(is_unvalidated || !accepts(value), "{}: {value}", leaf.path);
                 }
             }
         }

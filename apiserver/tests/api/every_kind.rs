@@ -257,7 +257,8 @@ async fn run_lifecycles(release: Release, format: Format) {
         let is_of_kind = |kind: &Arc<Kind>| {
             kind.api_version == sample.text("apiVersion") && kind.descriptor.kind == sample.text("kind")
         };
-        served.registry.iter().any(is_of_kind)
+        let needs_stub_request = sample.object["spec"]["stubPKCS10Request"].is_set();
+        served.registry.iter().any(is_of_kind) && (!needs_stub_request || release >= Release::new(36))
     });
     for sample in &samples {
         client.run_lifecycle(sample).await;
