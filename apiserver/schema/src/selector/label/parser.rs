@@ -90,7 +90,7 @@ impl<'a> Parser<'a> {
         let (mut token, mut key) = self.next(ParserContext::Values);
         let negated = token == Token::Not;
         if negated {
-            (token, key) = self.next(ParserContext::KeyAndOperator);
+            (token, key) = self.next(ParserContext::Values);
         }
         if token != Token::Identifier {
             return Err(expectation(key, "identifier"));
