@@ -25,6 +25,8 @@ impl Change {
     pub const TAINT_EFFECT_NONE: Self = Self(Release::new(35));
     /// The table of Pods shows the reason of a failed container in place of `Completed`.
     pub const FAILED_CONTAINER_IN_POD_STATUS: Self = Self(Release::new(35));
+    /// The formats `k8s-short-name` and `k8s-long-name` are in force in custom resources.
+    pub const CRD_NAME_FORMATS: Self = Self(Release::new(35));
     /// The table of ServiceAccounts no longer counts their Secrets.
     pub const NO_SECRETS_COLUMN: Self = Self(Release::new(35));
     /// The updates of several kinds no longer run the validation of a create twice, which repeated its errors.

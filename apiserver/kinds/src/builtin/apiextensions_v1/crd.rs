@@ -57,8 +57,22 @@ const EARLIER_HOOKS: Hooks<Crd> = Hooks {
     ..Hooks::NONE
 };
 
+/// The earliest ones do not recognize the formats of Kubernetes names either.
+const EARLIEST_HOOKS: Hooks<Crd> = Hooks {
+    warnings: Some(|new, old| {
+        new_warnings(new, old, |schema| {
+            let too_new =
+                schema.format().starts_with("k8s").then(|| format!("unrecognized format {:?}", schema.format()));
+            too_new.or_else(|| format_warning(schema)).filter(|_| schema.r#type() == "string")
+        })
+    }),
+    ..Hooks::NONE
+};
+
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
-    if !features.has(Change::CRD_NUMERIC_FORMATS) {
+    if !features.has(Change::CRD_NAME_FORMATS) {
+        descriptor.hooks.warnings = untyped!(EARLIEST_HOOKS).warnings;
+    } else if !features.has(Change::CRD_NUMERIC_FORMATS) {
         descriptor.hooks.warnings = untyped!(EARLIER_HOOKS).warnings;
     }
     if features.has(Change::CRD_COLUMNS) {

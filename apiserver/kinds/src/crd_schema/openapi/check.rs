@@ -43,6 +43,7 @@ pub struct SchemaValidator<'a> {
     base: &'a str,
     /// Whether numbers must fit their type and format.
     pub(super) checks_ranges: bool,
+    knows_name_formats: bool,
     /// For a default, upstream keeps unknown formats and ignores `x-kubernetes-int-or-string`.
     is_default: bool,
 }
@@ -50,7 +51,12 @@ pub struct SchemaValidator<'a> {
 impl<'a> SchemaValidator<'a> {
     /// Returns a validator for the part of an object at `base`, which is empty for the root.
     pub fn new(base: &'a str, features: Features) -> Self {
-        SchemaValidator { base, checks_ranges: features.has(Change::CRD_NUMERIC_FORMATS), is_default: false }
+        SchemaValidator {
+            base,
+            checks_ranges: features.has(Change::CRD_NUMERIC_FORMATS),
+            knows_name_formats: features.has(Change::CRD_NAME_FORMATS),
+            is_default: false,
+        }
     }
 
     pub fn for_default(base: &'a str, features: Features) -> Self {
@@ -75,7 +81,8 @@ impl<'a> SchemaValidator<'a> {
     fn format<'n>(&self, node: &'n SchemaNode) -> &'n str {
         let is_known =
             if self.checks_ranges { node.has_known_format } else { formats::validator(&node.format).is_some() };
-        if is_known || self.is_default { &node.format } else { "" }
+        let is_too_new = !self.knows_name_formats && node.format.starts_with("k8s");
+        if (is_known && !is_too_new) || self.is_default { &node.format } else { "" }
     }
 
     /// Returns the path as it appears in the message.
