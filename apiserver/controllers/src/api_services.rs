@@ -187,7 +187,8 @@ pub async fn update_availability(
     if current.is_some_and(|current| current.reason() == reason && current.message() == message) {
         return Ok(());
     }
-    let since = current.map_or_else(now, |current| current.last_transition_time().to_owned());
+    let since = current.map(|current| current.last_transition_time()).filter(|time| !time.is_empty());
+    let since = since.map_or_else(now, str::to_owned);
     let condition = object!(APIServiceCondition {
         TYPE: "Available",
         STATUS: status,
