@@ -4,7 +4,6 @@
 //! value, or as `null` if it is a pointer, slice or map.
 
 use std::collections::HashMap;
-use std::fmt::Write;
 use std::sync::LazyLock;
 
 use kuorum_schema::Value;
@@ -208,9 +207,7 @@ impl Printer {
                 }
                 self.close_bracket('}', !first);
             }
-            other => {
-                let _ = write!(self.out, "{other}");
-            }
+            other => self.out.push_str(&crate::field::as_json(other)),
         }
     }
 }
