@@ -207,7 +207,7 @@ mod tests {
                 json!({}),
                 &["metadata.name: Invalid value: \"v2.a.io\": must be `spec.version+\".\"+spec.group`"],
             ),
-            ("v2/a.io", json!({}), &[]),
+            ("v2/a.io", json!({}), &["may not contain"]),
             ("v1.a.io", json!({"versionPriority": 0}), &["spec.versionPriority: Invalid value: 0: must be positive"]),
             ("v1.a.io", json!({"service": remote, "caBundle": "eA=="}), &[]),
             ("v1.a.io", json!({"caBundle": "eA=="}), &["spec.caBundle: Invalid value: \"1 bytes\": local APIServices"]),
