@@ -100,9 +100,11 @@ fn is_stored(kind: &Kind, sample: &Value, leaf: &Leaf<'_>, value: Value, feature
         kind.prepare_create(&mut object, &context);
         kind.validate_create(&object, &context)
     };
+    // The errors of resource.k8s.io/v1beta1 have the paths of v1.
+    let normalized = |path: &str| path.replace(".[", "[").replace(".exactly.", ".").replace(".basic.", ".");
     let is_named = |field: &str| {
-        let field = field.replace(".[", "[");
-        leaf.path.starts_with(&field) || field.starts_with(leaf.path.trim_end_matches("[k]"))
+        let (field, path) = (normalized(field), normalized(&leaf.path));
+        path.starts_with(&field) || field.starts_with(path.trim_end_matches("[k]"))
     };
     !leaf.get(&object).is_null() && !errors.iter().any(|error| is_named(&error.field))
 }
