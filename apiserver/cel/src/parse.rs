@@ -32,6 +32,8 @@ const COPIED_NODES_MAX: usize = 200_000;
 enum SyntaxError {
     /// An invalid or unexpected token at this byte offset.
     Token(usize),
+    /// A token at this byte offset follows the complete expression.
+    Trailing(usize),
     /// An error with cel-go's message.
     Other { offset: usize, message: String },
 }
@@ -62,14 +64,15 @@ pub fn parse(source: &str, extensions: Extensions) -> Result<Parsed, String> {
     let result = lexer::tokenize(source).and_then(|tokens| tree::Parser::new(tokens, extensions).run());
     result.map_err(|error| match error {
         SyntaxError::Other { offset, message } => format_error(source, offset, &message),
-        SyntaxError::Token(offset) => {
-            detailed_syntax_error(source).unwrap_or_else(|| format_error(source, offset, "Syntax error"))
+        SyntaxError::Token(offset) | SyntaxError::Trailing(offset) => {
+            let is_complete = matches!(error, SyntaxError::Trailing(_));
+            detailed_syntax_error(source, is_complete).unwrap_or_else(|| format_error(source, offset, "Syntax error"))
         }
     })
 }
 
 /// Returns cel-go's message for a source with a syntax error.
-fn detailed_syntax_error(source: &str) -> Option<String> {
+fn detailed_syntax_error(source: &str, is_complete: bool) -> Option<String> {
     // That parser recurses for each bracket and each link of a chain.
     let count = |is: fn(&u8) -> bool| source.bytes().filter(is).count();
     let brackets = count(|b| matches!(b, b'(' | b'[' | b'{' | b'?' | b'!' | b'-'));
@@ -81,8 +84,9 @@ fn detailed_syntax_error(source: &str) -> Option<String> {
     // That parser also reports the gaps that a syntax error leaves in its tree.
     let is_gap = |message: &str| message.starts_with("Incomplete ") || message.starts_with("No `");
     let errors = errors.iter().filter(|error| !is_gap(&error.msg)).take(EXPLAINED_ERRORS_MAX);
-    let lines: Vec<String> =
-        errors.map(|error| format_error(source, byte_offset(source, error.pos), &reword(&error.msg))).collect();
+    let lines: Vec<String> = errors
+        .map(|error| format_error(source, byte_offset(source, error.pos), &reword(&error.msg, is_complete)))
+        .collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
 }
 
@@ -95,10 +99,11 @@ fn byte_offset(source: &str, (line, column): (isize, isize)) -> usize {
 
 /// After a complete expression, cel-go expects only the token that ends it, and none that would continue it. It also
 /// has its own message for a keyword in place of a field name.
-fn reword(message: &str) -> String {
+fn reword(message: &str, is_complete: bool) -> String {
     if let Some((start, expected)) =
         message.rsplit_once(" expecting ").filter(|(_, expected)| expected.contains("'||'"))
-        && let Some(end) = ["<EOF>", "')'", "':'", "']'", "'}'"].into_iter().find(|end| expected.contains(end))
+        && let Some(end) =
+            ["<EOF>", "')'", "':'", "']'", "'}'"].into_iter().find(|end| is_complete || expected.contains(end))
     {
         return format!("{start} expecting {end}");
     }

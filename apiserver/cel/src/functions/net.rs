@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::rc::Rc;
 
+use kuorum_schema::gofmt::quote;
 use kuorum_schema::names;
 use kuorum_schema::url::Url;
 
@@ -37,14 +38,15 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
 }
 
 fn parse_ip(text: &str) -> Result<IpAddr, String> {
-    let error = |reason: &str| format!("IP Address {text:?} parse error during conversion from string: {reason}");
+    let error =
+        |reason: &str| format!("IP Address {} parse error during conversion from string: {reason}", quote(text));
     if text.contains('%') {
-        return Err(format!("IP address {text:?} with zone value is not allowed"));
+        return Err(format!("IP address {} with zone value is not allowed", quote(text)));
     }
     let address = address::parse(text).map_err(|reason| error(&reason))?;
     match address {
         IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some() => {
-            Err(format!("IPv4-mapped IPv6 address {text:?} is not allowed"))
+            Err(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text)))
         }
         address => Ok(address),
     }

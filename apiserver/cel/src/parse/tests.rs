@@ -62,7 +62,7 @@ fn errors_point_at_the_source() {
     for (source, expected) in [
         ("1 +", "ERROR: <input>:1:4: Syntax error: mismatched input '<EOF>' expecting"),
         ("a.null", "ERROR: <input>:1:3: Syntax error: mismatched input 'null' expecting IDENTIFIER"),
-        ("a.b! + 1", "ERROR: <input>:1:4: Syntax error: mismatched input '!' expecting <EOF>"),
+        ("f(a)! + 1", "ERROR: <input>:1:5: Syntax error: mismatched input '!' expecting <EOF>"),
         ("a[", "ERROR: <input>:1:3: Syntax error: mismatched input '<EOF>'"),
         ("", "ERROR: <input>:1:0: Syntax error"),
         ("as == 1", "ERROR: <input>:1:1: reserved identifier: as\n | as == 1\n | ^"),

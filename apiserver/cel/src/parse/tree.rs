@@ -57,7 +57,7 @@ impl Parser {
         let root = self.expression()?;
         match self.peek() {
             Token::End => Ok(Parsed { root, node_count: self.heights.len() }),
-            _ => Err(self.unexpected()),
+            _ => Err(SyntaxError::Trailing(self.offset())),
         }
     }
 

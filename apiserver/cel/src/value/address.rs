@@ -2,6 +2,8 @@
 
 use std::net::IpAddr;
 
+use kuorum_schema::gofmt::quote;
+
 /// Reads an address without a zone.
 pub fn parse(text: &str) -> Result<IpAddr, String> {
     text.parse().map_err(|_| go_error(text))
@@ -14,8 +16,8 @@ fn go_error(text: &str) -> String {
         None => Err(("unable to parse IP", "")),
     };
     match result.err().unwrap_or(("unable to parse IP", "")) {
-        (reason, "") => format!("ParseAddr({text:?}): {reason}"),
-        (reason, at) => format!("ParseAddr({text:?}): {reason} (at {at:?})"),
+        (reason, "") => format!("ParseAddr({}): {reason}", quote(text)),
+        (reason, at) => format!("ParseAddr({}): {reason} (at {})", quote(text), quote(at)),
     }
 }
 

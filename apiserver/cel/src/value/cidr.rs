@@ -3,6 +3,8 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use kuorum_schema::gofmt::quote;
+
 use super::address;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -15,7 +17,7 @@ impl Cidr {
     /// Reads `10.0.0.0/8`.
     pub fn parse(text: &str) -> Result<Cidr, String> {
         const FAILED: &str = "network address parse error during conversion from string";
-        let error = |reason: &str| format!("{FAILED}: netip.ParsePrefix({text:?}): {reason}");
+        let error = |reason: &str| format!("{FAILED}: netip.ParsePrefix({}): {reason}", quote(text));
         let (address, digits) = text.rsplit_once('/').ok_or_else(|| error("no '/'"))?;
         if address.contains('%') {
             return Err(error("IPv6 zones cannot be present in a prefix"));
@@ -23,11 +25,11 @@ impl Cidr {
         let address = address::parse(address).map_err(|reason| error(&reason))?;
         let legal = digits.bytes().all(|b| b.is_ascii_digit()) && (digits.len() == 1 || !digits.starts_with('0'));
         let bits = digits.parse::<u32>().ok().filter(|_| legal);
-        let bits = bits.ok_or_else(|| error(&format!("bad bits after slash: {digits:?}")))?;
+        let bits = bits.ok_or_else(|| error(&format!("bad bits after slash: {}", quote(digits))))?;
         let bits = u8::try_from(bits).ok().filter(|bits| *bits <= width(address));
         let bits = bits.ok_or_else(|| error("prefix length out of range"))?;
         if matches!(address, IpAddr::V6(v6) if v6.to_ipv4_mapped().is_some()) {
-            return Err(format!("IPv4-mapped IPv6 address {text:?} is not allowed"));
+            return Err(format!("IPv4-mapped IPv6 address {} is not allowed", quote(text)));
         }
         Ok(Cidr { address, bits })
     }

@@ -3,6 +3,8 @@
 use std::cmp::Ordering;
 use std::fmt;
 
+use kuorum_schema::gofmt::quote;
+
 /// `1.2.3-beta.1+build`
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Version {
@@ -38,7 +40,7 @@ impl Version {
                 return Err("Prerelease is empty".to_owned());
             }
             if part.len() > 1 && part.starts_with('0') && part.bytes().all(|b| b.is_ascii_digit()) {
-                return Err(format!("Numeric PreRelease version must not contain leading zeroes {part:?}"));
+                return Err(format!("Numeric PreRelease version must not contain leading zeroes {}", quote(part)));
             }
             pre_release.push(parse_identifier("prerelease", part)?);
         }
@@ -70,20 +72,20 @@ fn normalized(text: &str) -> Result<String, String> {
 
 fn parse_number(name: &str, text: &str) -> Result<u64, String> {
     if !text.bytes().all(|b| b.is_ascii_digit()) {
-        return Err(format!("Invalid character(s) found in {} number {text:?}", name.to_ascii_lowercase()));
+        return Err(format!("Invalid character(s) found in {} number {}", name.to_ascii_lowercase(), quote(text)));
     }
     if text.len() > 1 && text.starts_with('0') {
-        return Err(format!("{name} number must not contain leading zeroes {text:?}"));
+        return Err(format!("{name} number must not contain leading zeroes {}", quote(text)));
     }
     let reason = if text.is_empty() { "invalid syntax" } else { "value out of range" };
-    text.parse().map_err(|_| format!("strconv.ParseUint: parsing {text:?}: {reason}"))
+    text.parse().map_err(|_| format!("strconv.ParseUint: parsing {}: {reason}", quote(text)))
 }
 
 fn parse_identifier(part_name: &str, text: &str) -> Result<String, String> {
     if text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-') {
         return Ok(text.to_owned());
     }
-    Err(format!("Invalid character(s) found in {part_name} {text:?}"))
+    Err(format!("Invalid character(s) found in {part_name} {}", quote(text)))
 }
 
 impl PartialOrd for Version {
