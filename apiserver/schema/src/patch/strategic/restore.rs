@@ -75,8 +75,12 @@ fn restore_scalar(value: &mut Value, target: ScalarKind, schema: &Schema) -> Res
     }
 }
 
+/// A whole number beyond 64 bits becomes the smallest integer, as in Go on amd64.
 fn as_integer(number: &Number) -> Option<i64> {
-    number.as_i64().or_else(|| number.as_f64().filter(|float| float.fract() == 0.0).map(|float| float as i64))
+    number.as_i64().or_else(|| {
+        let whole = number.as_f64().filter(|float| float.fract() == 0.0)?;
+        Some(i64::try_from(whole as i128).unwrap_or(i64::MIN))
+    })
 }
 
 /// Bytes are base64, or a list of numbers.

@@ -296,6 +296,14 @@ fn services_merge_ports_by_number() {
 }
 
 #[test]
+fn convert_overflows_as_go_does() {
+    let mut huge = json!({"metadata": {"generation": 1e21}, "spec": {"replicas": 1e21}});
+    let converted = convert(&mut huge, &deployment(), &Value::Null).unwrap().value;
+    assert_eq!(converted["metadata"]["generation"].as_i64(), Some(i64::MIN));
+    assert_eq!(converted["spec"]["replicas"].as_i64(), Some(0));
+}
+
+#[test]
 fn convert_checks_and_coerces_types() {
     let schema = deployment();
     let containers = |fields: Value| pod_spec(json!({"containers": [fields]}));
