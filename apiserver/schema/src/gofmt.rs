@@ -143,9 +143,9 @@ fn write_number(text: &mut String, number: &Number) {
     }
 }
 
-/// Uses scientific notation below 10^-4 and from 10^21 on.
+/// Uses scientific notation below 10^-4 and from 10^6 on.
 fn write_float(text: &mut String, float: f64, plain: String, scientific: String) {
-    if float == 0.0 || (1e-4..1e21).contains(&float.abs()) {
+    if float == 0.0 || (1e-4..1e6).contains(&float.abs()) {
         text.push_str(&plain);
         return;
     }
@@ -168,6 +168,8 @@ mod tests {
             (json!({}), "map[]"),
             (json!(1.5), "1.5"),
             (json!(1.0), "1"),
+            (json!(999_999.5), "999999.5"),
+            (json!(1e6), "1e+06"),
             (json!(1e21), "1e+21"),
             (json!(1e-7), "1e-07"),
             (json!(-12.5e30), "-1.25e+31"),
