@@ -111,7 +111,7 @@ pub(crate) fn field_key(name: &str) -> Str {
 /// The key of an item of a set.
 pub(crate) fn value_key(value: &Value) -> String {
     let mut text = b"v:".to_vec();
-    codec::print(value, &mut text);
+    print_in_key(value, &mut text);
     String::from_utf8(text).unwrap_or_default()
 }
 
@@ -125,10 +125,18 @@ pub(crate) fn item_key_from_fields<'a>(fields: impl Iterator<Item = (&'a str, &'
         }
         codec::print_text(name, &mut text);
         text.push(b':');
-        codec::print(value, &mut text);
+        print_in_key(value, &mut text);
     }
     text.push(b'}');
     String::from_utf8(text).unwrap_or_default()
+}
+
+/// Prints JSON as upstream's encoder of keys does, which pads an exponent to two digits.
+fn print_in_key(value: &Value, text: &mut Vec<u8>) {
+    codec::print::print_with(value, text, &|value: &Value, text: &mut Vec<u8>| {
+        let tiny = value.as_f64().filter(|number| number.abs() < 1e-6);
+        tiny.inspect(|number| text.extend_from_slice(gofmt::format_float(*number).as_bytes())).is_some()
+    });
 }
 
 /// Formats a value for error messages.

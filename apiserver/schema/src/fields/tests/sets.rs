@@ -10,6 +10,7 @@ fn sets_print_as_they_were_written() {
         // Fields sort before keys and keys before values. Numbers sort numerically.
         r#"{"f:ports":{"k:{\"containerPort\":80,\"protocol\":\"TCP\"}":{".":{},"f:name":{}},"k:{\"containerPort\":443,\"protocol\":\"TCP\"}":{}}}"#,
         r#"{"f:finalizers":{".":{},"v:\"example.com/a\"":{},"v:\"example.com/b\"":{}}}"#,
+        r#"{"f:x":{"v:0":{},"v:1e-07":{},"v:0.000001":{}}}"#,
         r#"{"f:x":{"i:2":{},"i:10":{}}}"#,
         r#"{"f:x":{"v:2":{},"v:10":{},"v:\"a\"":{},"v:true":{}}}"#,
     ] {
