@@ -151,7 +151,8 @@ impl<'a> FieldManager<'a> {
     }
 
     fn collapse_owners(&self, object: &mut Value) {
-        if self.subresource == "status" {
+        // The main resource resets the status, so its managers own none of it.
+        if !self.subresource.is_empty() {
             atomic::collapse_owners(object, &self.request.kind.schema, self.served.registry.features().release());
         }
     }
