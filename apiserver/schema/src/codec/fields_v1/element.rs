@@ -133,7 +133,7 @@ pub(crate) fn item_key_from_fields<'a>(fields: impl Iterator<Item = (&'a str, &'
 
 /// Prints JSON as upstream's encoder of keys does, which pads an exponent to two digits.
 fn print_in_key(value: &Value, text: &mut Vec<u8>) {
-    codec::print::print_with(value, text, &|value: &Value, text: &mut Vec<u8>| {
+    codec::print_with(value, text, &|value: &Value, text: &mut Vec<u8>| {
         let tiny = value.as_f64().filter(|number| number.abs() < 1e-6);
         tiny.inspect(|number| text.extend_from_slice(gofmt::format_float(*number).as_bytes())).is_some()
     });
