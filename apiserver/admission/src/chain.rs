@@ -82,6 +82,11 @@ impl Chain {
         }
     }
 
+    /// Whether the rules of a webhook or policy match the deletion of `old`.
+    pub fn matches_deletion(&self, review: &Review<'_>, old: &Value) -> bool {
+        self.plugins.iter().any(|plugin| plugin.matches_deletion(review, old))
+    }
+
     /// Runs the mutating phase, and repeats it once if a plugin requests reinvocation.
     pub async fn admit(
         &self,

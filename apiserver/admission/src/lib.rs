@@ -61,6 +61,11 @@ pub trait Plugin: Send + Sync {
         None
     }
 
+    /// Whether the rules of one of the plugin's webhooks or policies match the deletion of `old`.
+    fn matches_deletion(&self, _review: &Review<'_>, _old: &Value) -> bool {
+        false
+    }
+
     /// The mutating phase. `None` admits the request without allocating a future.
     fn admit<'a>(
         &'a self,

@@ -153,7 +153,12 @@ impl DeleteAttempt<'_> {
     }
 
     async fn delete_marked(&self, marked: &Value, revision: u64) -> Result<u64, AttemptError> {
-        if let Some(admission) = self.admission {
+        // The built-in plugins have admitted this deletion already, and the mark does not change their decision.
+        let is_matched = |admission: &&Chain| {
+            let review = Review::new(self.objects.request, Operation::Delete, false);
+            admission.matches_deletion(&review.with_name(self.current.object.name()), marked)
+        };
+        if let Some(admission) = self.admission.filter(is_matched) {
             let mut marked = marked.clone();
             object_meta_mut(&mut marked).resource_version_mut().set(revision.to_string());
             run_admission(self.objects.request, admission, &marked, self.options).await.map_err(AttemptError::Final)?;

@@ -35,6 +35,10 @@ impl Plugin for MutatingWebhooks {
         self.0.index.manifests.as_ref()
     }
 
+    fn matches_deletion(&self, review: &Review<'_>, _old: &Value) -> bool {
+        self.0.matching(review).is_some()
+    }
+
     fn admit<'a>(
         &'a self,
         review: &'a mut Review<'_>,

@@ -50,6 +50,10 @@ impl Plugin for ValidatingPolicies {
         self.0.index.manifests.as_ref()
     }
 
+    fn matches_deletion(&self, review: &Review<'_>, old: &Value) -> bool {
+        self.0.matching(review, None, Some(old)).is_some()
+    }
+
     fn validate<'a>(
         &'a self,
         review: &'a Review<'_>,

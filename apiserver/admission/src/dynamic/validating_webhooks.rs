@@ -34,6 +34,10 @@ impl Plugin for ValidatingWebhooks {
         self.0.index.manifests.as_ref()
     }
 
+    fn matches_deletion(&self, review: &Review<'_>, _old: &Value) -> bool {
+        self.0.matching(review).is_some()
+    }
+
     fn validate<'a>(
         &'a self,
         review: &'a Review<'_>,
