@@ -2,7 +2,7 @@
 #![no_main]
 
 use kuorum_fuzz::{add_recorded_seeds, check_patched, object};
-use kuorum_schema::patch::{MergePatch, format_patched};
+use kuorum_schema::patch::MergePatch;
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(init: add_recorded_seeds("merge_patch", |step| step.patch("application/merge-patch")), |input| run(input));
@@ -18,6 +18,6 @@ fn run(input: &[u8]) {
     // is checked from the second on.
     let again = patch.apply(patched.clone()).expect("what was merged can be merged again");
     assert_eq!(patch.apply(again.clone()).as_ref(), Ok(&again));
-    format_patched(&object, &patched, &kind.schema, &patch.touched_paths());
+    patch.format_patched(&object, &kind.schema);
     check_patched(&patched, &kind.schema);
 }

@@ -14,6 +14,6 @@ fn run(input: &[u8]) {
     if patch.is_empty() {
         assert_eq!(patched, object);
     }
-    patch.to_go_string();
+    patch.to_go_string(&object, &kind.schema);
     check_patched(&patched, &kind.schema);
 }
