@@ -71,6 +71,8 @@ pub struct Hooks<T = Value> {
     pub default_spec: Option<fn(&mut T)>,
     /// Defaults the status, unless the write leaves it as it is stored.
     pub default_status: Option<fn(&mut T)>,
+    /// Defaults fields to the given current time, early enough for the field manager to own them.
+    pub default_times: Option<fn(&mut T, &str)>,
     /// The field that `default_spec` changes.
     pub spec_field: Name,
     /// Clears fields that a client may not set on create, and sets server-owned fields. Upstream: `PrepareForCreate`.
@@ -148,6 +150,7 @@ impl<T> Hooks<T> {
         default: None,
         default_spec: None,
         default_status: None,
+        default_times: None,
         spec_field: name::SPEC,
         prepare_create: None,
         prepare_update: None,

@@ -52,7 +52,11 @@ impl<'a> Draft<'a> {
 
     pub fn apply_defaults(&mut self) {
         if self.write.subresource_view.is_none() {
-            self.write.request.kind.default(&mut self.object);
+            let kind = self.write.request.kind;
+            kind.default(&mut self.object);
+            if let Some(default_times) = kind.descriptor.hooks.default_times {
+                default_times(&mut self.object, &now());
+            }
         }
     }
 

@@ -224,6 +224,7 @@ async fn release_1_36_has_taint_rules_only_in_v1beta2_and_no_pool_selector() {
     let rule = object("v1beta2", "DeviceTaintRule", "r", json!({"taint": {"key": "k", "effect": "None"}}));
     let created = server.post(rules, &rule).await.is(201).json();
     assert!(created["spec"]["taint"]["timeAdded"].is_string());
+    assert!(created["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"]["f:taint"]["f:timeAdded"].is_object());
     let condition = json!({"type": "EvictionInProgress", "status": "False", "reason": "Done", "message": "m",
                            "lastTransitionTime": "2026-01-01T00:00:00Z"});
     let patch = json!({"spec": {"taint": {"effect": "NoExecute"}}, "status": {"conditions": [condition]}});

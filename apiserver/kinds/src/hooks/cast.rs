@@ -15,6 +15,7 @@ macro_rules! untyped {
                 default: wrap!($hooks.default, |object| (typed_mut(object))),
                 default_spec: wrap!($hooks.default_spec, |object| (typed_mut(object))),
                 default_status: wrap!($hooks.default_status, |object| (typed_mut(object))),
+                default_times: wrap!($hooks.default_times, |object, now| (typed_mut(object), now)),
                 prepare_create: wrap!($hooks.prepare_create, |new, context| (typed_mut(new), context)),
                 prepare_update: wrap!($hooks.prepare_update, |new, old, context| (typed_mut(new), typed(old), context)),
                 desired_state_changed: wrap!($hooks.desired_state_changed, |new, old| (typed(new), typed(old))),

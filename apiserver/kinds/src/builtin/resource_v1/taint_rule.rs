@@ -15,6 +15,8 @@ use crate::validators::invalid_each;
 const CONDITIONS_MAX: usize = 8;
 
 pub const HOOKS: Hooks<DeviceTaintRule> = Hooks {
+    default_times: Some(|rule, now| set_time_added(rule, None, now)),
+    // Admission may have removed the time.
     prepare_create: Some(|rule, context| set_time_added(rule, None, context.now)),
     prepare_update: Some(prepare_update),
     validate_create: Some(|rule, _| validate_spec(rule, None)),
