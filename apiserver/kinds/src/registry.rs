@@ -95,7 +95,8 @@ impl Registry {
             let mut served = Vec::new();
             for descriptor in gv.kinds {
                 let ResourceDescriptor { group, version, kind, .. } = *descriptor;
-                let schema = catalog().kind(group, version, kind).ok_or(UnknownKind(group, version, kind))?;
+                let schema = catalog().kind_in(features.release(), group, version, kind);
+                let schema = schema.ok_or(UnknownKind(group, version, kind))?;
                 let kinds = if is_served(descriptor) { &mut served } else { &mut disabled };
                 kinds.push(Arc::new(Kind::new(descriptor.under(features), schema)));
             }

@@ -17,6 +17,13 @@ use crate::value::Key;
 /// The embedded type table. A test parses every line, so the parser may assume that it is well-formed.
 const TYPES: &str = include_str!("../../catalog/types.tsv");
 
+/// The kinds and paths of the fields whose zero value is encoded only by some releases. It decodes as unset in all.
+const ZERO_BY_RELEASE: [(&str, &[&str]); 3] = [
+    ("CustomResourceDefinition", &["status", "observedGeneration"]),
+    ("CustomResourceDefinition", &["status", "conditions", "observedGeneration"]),
+    ("ResourceSlice", &["spec", "devices"]),
+];
+
 /// Every built-in type of the Kubernetes releases that kuorum serves.
 pub struct Catalog {
     /// The table lines of each type, indexed by type number.
@@ -47,6 +54,38 @@ impl Catalog {
     pub fn kind(&self, group: &str, version: &str, kind: &str) -> Option<Arc<Schema>> {
         let number = self.kinds.get(format!("{group}/{version}/{kind}").as_str())?;
         Some(self.by_number(*number).clone())
+    }
+
+    /// Like [`Catalog::kind`], but unset fields are encoded as `release` encodes them.
+    pub fn kind_in(&self, release: Release, group: &str, version: &str, kind: &str) -> Option<Arc<Schema>> {
+        let mut paths = ZERO_BY_RELEASE.iter().filter(|(owner, _)| *owner == kind).peekable();
+        if release >= Release::BASELINE || paths.peek().is_none() {
+            return self.kind(group, version, kind);
+        }
+        let mut root = TypeRef::Catalog(*self.kinds.get(format!("{group}/{version}/{kind}").as_str())?);
+        for (_, path) in paths {
+            let field = self.unshare_field(&mut root, path)?;
+            field.omit = field.in_release(release).map_or(Omit::Zero, Field::omit);
+        }
+        Some(root.resolve().clone())
+    }
+
+    /// Replaces the types that lead to the field at `path` with copies, so that it can be changed.
+    fn unshare_field<'t>(&self, parent: &'t mut TypeRef, path: &[&str]) -> Option<&'t mut Field> {
+        if let TypeRef::Catalog(number) = *parent {
+            let copy = parse_type(self, self.sources[usize::from(number)], &Extras::default());
+            *parent = TypeRef::Inline(Arc::new(copy));
+        }
+        let TypeRef::Inline(schema) = parent else { return None };
+        match &mut Arc::get_mut(schema)?.node {
+            Node::List(list) => self.unshare_field(&mut list.items, path),
+            Node::Object(object) => {
+                let (name, rest) = path.split_first()?;
+                let field = object.fields.iter_mut().find(|field| field.name() == *name)?;
+                if rest.is_empty() { Some(field) } else { self.unshare_field(&mut field.schema, rest) }
+            }
+            _ => None,
+        }
     }
 
     /// The type of an OpenAPI definition: `io.k8s.api.core.v1.PodSpec`.
@@ -354,6 +393,20 @@ mod tests {
         crate::codec::encode(&crate::json!({}), &catalog().kind("storage.k8s.io", "v1", "CSINode").unwrap(), &mut json);
         let printed = crate::codec::parse(&json).unwrap();
         assert!(printed["spec"].is_object() && printed.get("status").is_none(), "{printed}");
+    }
+
+    #[test]
+    fn unset_fields_are_encoded_as_in_the_release() {
+        let [old, new] = [34, 35].map(|minor| {
+            let schema = |group, kind| catalog().kind_in(Release::new(minor), group, "v1", kind).unwrap();
+            let (mut json, mut message) = (Vec::new(), Vec::new());
+            crate::codec::encode(&crate::json!({}), &schema("resource.k8s.io", "ResourceSlice"), &mut json);
+            let crd = crate::json!({"status": {"conditions": [{"type": "Established"}]}});
+            crate::protobuf::encode(&crd, &schema("apiextensions.k8s.io", "CustomResourceDefinition"), &mut message);
+            (String::from_utf8(json).unwrap(), message.len())
+        });
+        assert!(old.0.contains(r#""devices":null"#) && !new.0.contains("devices"));
+        assert_eq!(old.1 + 4, new.1, "each observedGeneration takes two bytes");
     }
 
     #[test]

@@ -507,7 +507,7 @@ impl Field {
         self.history.as_ref().map(|history| &*history.gates).unwrap_or_default()
     }
 
-    /// Returns the field as `release` publishes it, or `None` if that release lacks it. Everything but OpenAPI follows
+    /// Returns the field as `release` publishes it, or `None` if that release lacks it. Decoding and merging follow
     /// the latest declaration, so that stored objects mean the same to every front-end.
     pub fn in_release(&self, release: Release) -> Option<&Field> {
         let earlier = self.history.iter().flat_map(|history| &history.earlier);
