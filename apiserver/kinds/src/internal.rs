@@ -7,6 +7,7 @@ use std::collections::HashMap;
 use std::sync::LazyLock;
 
 use kuorum_schema::Value;
+use kuorum_schema::features::{Release, Releases};
 
 use crate::field::{as_json, as_raw_json};
 use crate::metadata::object_meta;
@@ -24,6 +25,7 @@ struct GoField {
     kind: GoType,
     /// Whether the field is omitted when unset.
     omit_empty: bool,
+    releases: Releases,
 }
 
 #[derive(Clone)]
@@ -49,7 +51,12 @@ static TYPES: LazyLock<HashMap<&'static str, GoStruct>> = LazyLock::new(|| parse
 
 /// Renders `object` as `json.Marshal` would render the internal type `name`, or `null` if it is unset.
 pub fn render(name: &'static str, object: &Value) -> String {
-    print(name, object, None)
+    render_in(Release::BASELINE, name, object)
+}
+
+/// Like [`render`], for a type whose fields depend on the release.
+pub fn render_in(release: Release, name: &'static str, object: &Value) -> String {
+    print(release, name, object, None)
 }
 
 /// Like [`render`], for a struct that is not behind a pointer, and so has zero values if it is unset.
@@ -59,18 +66,23 @@ pub fn render_struct(name: &'static str, object: &Value) -> String {
 
 /// Like [`render`], but indented by one space as with `json.MarshalIndent`.
 pub fn render_indented(name: &'static str, object: &Value) -> String {
-    print(name, object, Some(0))
+    render_indented_in(Release::BASELINE, name, object)
+}
+
+/// Like [`render_indented`], for a type whose fields depend on the release.
+pub fn render_indented_in(release: Release, name: &'static str, object: &Value) -> String {
+    print(release, name, object, Some(0))
 }
 
 /// Renders a list of the internal type `name`, or `null` if it is unset.
 pub fn render_list(name: &'static str, list: &Value) -> String {
-    let mut printer = Printer { out: String::new(), depth: None };
+    let mut printer = Printer { out: String::new(), depth: None, release: Release::BASELINE };
     printer.write_value(&GoType::List(Box::new(GoType::Struct(name))), list, &Value::Null);
     printer.out
 }
 
-fn print(name: &'static str, object: &Value, depth: Option<usize>) -> String {
-    let mut printer = Printer { out: String::new(), depth };
+fn print(release: Release, name: &'static str, object: &Value, depth: Option<usize>) -> String {
+    let mut printer = Printer { out: String::new(), depth, release };
     printer.write_value(&GoType::Pointer(Box::new(GoType::Struct(name))), object, &Value::Null);
     printer.out
 }
@@ -79,6 +91,7 @@ struct Printer {
     out: String,
     /// The nesting depth, or `None` for compact output.
     depth: Option<usize>,
+    release: Release,
 }
 
 impl Printer {
@@ -161,7 +174,8 @@ impl Printer {
 
     fn write_fields(&mut self, name: &str, object: &Value, parent: &Value, first: &mut bool) {
         let Some(go_struct) = TYPES.get(name) else { return };
-        for field in &go_struct.fields {
+        let release = self.release;
+        for field in go_struct.fields.iter().filter(|field| field.releases.contains(release)) {
             match &field.kind {
                 GoType::Metadata => {
                     self.write_fields("ObjectMeta", object_meta(object), object, first);
@@ -239,7 +253,9 @@ fn parse(text: &'static str) -> HashMap<&'static str, GoStruct> {
 }
 
 fn parse_field(text: &'static str) -> GoField {
-    let embedded = |kind| GoField { go_name: "", wire: String::new(), kind, omit_empty: false };
+    let (text, span) = text.split_once(" in=").unwrap_or((text, ""));
+    let releases = Releases::parse(span);
+    let embedded = |kind| GoField { go_name: "", wire: String::new(), kind, omit_empty: false, releases };
     if text == "@metadata" {
         return embedded(GoType::Metadata);
     }
@@ -256,7 +272,7 @@ fn parse_field(text: &'static str) -> GoField {
         Some(kind) => (true, kind),
         None => (false, kind),
     };
-    GoField { go_name, wire, kind: parse_type(kind), omit_empty: lower && !always }
+    GoField { go_name, wire, kind: parse_type(kind), omit_empty: lower && !always, releases }
 }
 
 fn parse_type(text: &'static str) -> GoType {
@@ -321,6 +337,14 @@ mod tests {
         assert!(
             render("PodTemplateSpec", &template).starts_with("{\"labels\":{\"a\":\"b\"},\"Spec\":{\"Volumes\":null")
         );
+    }
+
+    #[test]
+    fn fields_follow_the_release() {
+        for (minor, last) in [(34, "HostnameOverride"), (35, "WorkloadRef"), (36, "SchedulingGroup")] {
+            let rendered = render_in(Release::new(minor), "PodSpec", &json!({}));
+            assert!(rendered.ends_with(&format!("\"{last}\":null}}")), "{rendered}");
+        }
     }
 
     #[test]

@@ -85,7 +85,7 @@ impl Releases {
     pub const ALL: Releases = Releases { first: Release::OLDEST, last: Release::LATEST };
 
     /// Parses the catalog's notation: `1.37-`, `-1.36` or `1.37-1.38`. The empty string is [`Releases::ALL`].
-    pub(crate) fn parse(text: &str) -> Releases {
+    pub fn parse(text: &str) -> Releases {
         let (first, last) = text.split_once('-').unwrap_or_default();
         Releases { first: first.parse().unwrap_or(Release::OLDEST), last: last.parse().unwrap_or(Release::LATEST) }
     }

@@ -74,11 +74,11 @@ fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Fea
     if may_resize {
         restore_resources(rest.spec_mut().or_insert(), before.spec());
         if !equal(rest.spec(), old_rest.spec()) {
-            let rendered = crate::internal::render("PodSpec", template.spec());
+            let rendered = crate::internal::render_in(features.release(), "PodSpec", template.spec());
             errors.push(FieldError::invalid_rendered("spec.template.spec", &rendered, "field is immutable"));
         }
     } else if !equal(rest, old_rest) {
-        let rendered = crate::internal::render("PodTemplateSpec", template);
+        let rendered = crate::internal::render_in(features.release(), "PodTemplateSpec", template);
         errors.push(FieldError::invalid_rendered("spec.template", &rendered, "field is immutable"));
     }
 }

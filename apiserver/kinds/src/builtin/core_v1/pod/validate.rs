@@ -46,8 +46,9 @@ pub fn update(new: &Pod, old: &Pod, context: &Context) -> Errors {
 }
 
 /// Returns a unified diff of two values of the internal Go type `kind`.
-fn format_diff(kind: &'static str, before: &Value, after: &Value) -> String {
-    diff::unified(&internal::render_indented(kind, before), &internal::render_indented(kind, after))
+fn format_diff(kind: &'static str, before: &Value, after: &Value, options: &Options) -> String {
+    let render = |value: &Value| internal::render_indented_in(options.features.release(), kind, value);
+    diff::unified(&render(before), &render(after))
 }
 
 /// Ephemeral containers can be added but not changed or removed. Upstream: `ValidatePodEphemeralContainersUpdate`.
@@ -65,7 +66,7 @@ fn validate_ephemeral_update(new: &Pod, old: &Pod, options: &Options, errors: &m
         let detail = match after.get(name) {
             None => format!("existing ephemeral containers {name:?} may not be removed\n"),
             Some(&updated) if !equal(updated, container) => {
-                let changes = format_diff("EphemeralContainer", container, updated);
+                let changes = format_diff("EphemeralContainer", container, updated, options);
                 format!("existing ephemeral containers {name:?} may not be changed\n{changes}")
             }
             Some(_) => continue,

@@ -48,7 +48,7 @@ pub fn validate_pod_update(new: &Pod, old: &Pod, options: &Options, errors: &mut
         validate_gated_update(rest, before, &path, errors);
     }
     if !equal(rest, before) {
-        let detail = format!("{DETAIL}\n{}", format_diff("PodSpec", before, rest));
+        let detail = format!("{DETAIL}\n{}", format_diff("PodSpec", before, rest, options));
         errors.push(FieldError::forbidden(Path::root(Pod::SPEC), &detail));
     }
 }
