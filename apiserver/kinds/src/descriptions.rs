@@ -3,6 +3,9 @@
 use std::collections::HashMap;
 use std::sync::LazyLock;
 
+use kuorum_schema::features::Release;
+use kuorum_schema::openapi;
+
 use crate::builtin::GROUP_VERSIONS;
 use crate::scale;
 use crate::table::{self, Column, ColumnDefinition, Doc};
@@ -16,26 +19,44 @@ static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock
     let mut fields: Vec<(&str, &str)> = columns
         .filter_map(|column| match column.doc {
             Doc::Field(definition, field) => Some((definition, field)),
-            Doc::Text(_) => None,
+            Doc::Text(_) | Doc::Reworded { .. } => None,
         })
         .collect();
     fields.sort_unstable();
     fields.dedup();
-    let texts = kuorum_schema::openapi::field_descriptions(&fields);
+    let texts = openapi::field_descriptions(&fields);
     let plain = |text: String| text.split(ENUM_LIST).next().unwrap_or("").to_owned();
     fields.into_iter().zip(texts).filter_map(|(field, text)| Some((field, plain(text?)))).collect()
 });
 
 /// Returns the description of a column. It is empty if the column refers to a field that has none.
-pub fn of(column: &Column) -> &'static str {
+pub fn of(column: &Column, release: Release) -> &'static str {
     match column.doc {
-        Doc::Text(text) => text,
-        Doc::Field(definition, field) => TEXTS.get(&(definition, field)).map_or("", String::as_str),
+        Doc::Reworded { before, since, .. } if release < since => before,
+        Doc::Text(text) | Doc::Reworded { after: text, .. } => text,
+        Doc::Field(definition, field) => openapi::column_description(release, definition, field)
+            .unwrap_or_else(|| TEXTS.get(&(definition, field)).map_or("", String::as_str)),
     }
 }
 
 /// Returns a column's entry in a Table's `columnDefinitions`.
-pub fn definition(column: &Column) -> ColumnDefinition<'static> {
+pub fn definition(column: &Column, release: Release) -> ColumnDefinition<'static> {
     let Column { name, kind, format, priority, .. } = *column;
-    ColumnDefinition { name, kind, format, description: of(column).into(), priority }
+    ColumnDefinition { name, kind, format, description: of(column, release).into(), priority }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn descriptions_follow_the_release() {
+        let revision = table::field("Revision", "string", "io.k8s.api.apps.v1.ControllerRevision", "revision");
+        let doc = Doc::Reworded { before: "old", since: Release::new(36), after: "new" };
+        for (column, differs) in [(revision, true), (Column { doc, ..revision }, true), (table::AGE, false)] {
+            let [old, new] = [35, 36].map(|minor| of(&column, Release::new(minor)));
+            assert!(!old.is_empty() && !new.is_empty());
+            assert_eq!(old != new, differs, "{old}");
+        }
+    }
 }

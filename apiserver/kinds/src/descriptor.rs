@@ -163,6 +163,8 @@ pub struct ResourceDescriptor {
     pub adapt: Option<fn(&mut ResourceDescriptor, Features)>,
     /// Whether image volumes get defaults. It follows their feature gate.
     pub defaults_image_volumes: bool,
+    /// The release that [`ResourceDescriptor::under`] has adapted the descriptor to.
+    pub release: Release,
 }
 
 /// Amends a descriptor for a later release.
@@ -219,6 +221,7 @@ impl ResourceDescriptor {
         hooks: Hooks::NONE,
         adapt: None,
         defaults_image_volumes: true,
+        release: Release::BASELINE,
     };
 
     /// Like `NAMESPACED`, but cluster-scoped.
@@ -235,6 +238,7 @@ impl ResourceDescriptor {
             change(&mut self);
         }
         self.deprecation = self.deprecation.filter(|_| self.deprecated_since <= features.release());
+        self.release = features.release();
         self.defaults_image_volumes = features.enabled(Gate::ImageVolume);
         if let Some(adapt) = self.adapt {
             adapt(&mut self, features);

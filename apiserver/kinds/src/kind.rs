@@ -346,7 +346,10 @@ impl Kind {
     pub fn column_definitions(&self) -> Vec<ColumnDefinition<'_>> {
         match &self.custom {
             Some(version) => version.column_definitions(),
-            None => self.printer().columns.iter().map(descriptions::definition).collect(),
+            None => {
+                let release = self.descriptor.release;
+                self.printer().columns.iter().map(|column| descriptions::definition(column, release)).collect()
+            }
         }
     }
 

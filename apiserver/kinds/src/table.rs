@@ -6,6 +6,7 @@ use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Container, PodTemplateSpec};
 use kuorum_schema::api::meta_v1::LabelSelector;
 use kuorum_schema::api::{Entries, Struct};
+use kuorum_schema::features::Release;
 use kuorum_schema::time::{Timestamp, human_duration};
 
 use crate::metadata::object_meta;
@@ -28,6 +29,8 @@ pub struct Column {
 pub enum Doc {
     /// A literal description.
     Text(&'static str),
+    /// A literal description that a release changed.
+    Reworded { before: &'static str, since: Release, after: &'static str },
     /// The description of a field of a published type: `("io.k8s.api.core.v1.ServiceSpec", "type")`.
     Field(&'static str, &'static str),
 }

@@ -10,6 +10,7 @@ import zipfile
 from pathlib import Path
 
 import changes
+import columns
 import gates
 import history
 
@@ -41,7 +42,7 @@ def clone(version: str, into: Path) -> Path:
         into,
     )
     directories = [*(f"{STAGING}/{module}" for module in MODULES), *(Path(source).parent for source in gates.SOURCES)]
-    run("git", "-C", into, "sparse-checkout", "set", *directories)
+    run("git", "-C", into, "sparse-checkout", "set", columns.PRINTERS, *directories)
     return into
 
 
@@ -102,6 +103,8 @@ def main() -> None:
         # The columns of gates.tsv tell history.py which releases there are.
         gates.TABLE.write_text(gates.update(gates.TABLE.read_text(), checkout, options.version))
         history.TYPES.write_text(history.merge(history.TYPES.read_text(), {release: (work / "types.tsv").read_text()}))
+        if gates.minor(release) < columns.DESCRIBED_MINOR:
+            columns.update(checkout, release)
         print(report(release))
         if release == history.supported()[-1]:
             run(sys.executable, HERE / "old_versions.py", "--go", checkout / STAGING)

@@ -12,8 +12,9 @@ mod operations;
 mod render;
 mod writer;
 
+use crate::features::Release;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::Value;
 
@@ -81,6 +82,14 @@ pub struct Subresource {
 pub fn field_descriptions(fields: &[(&str, &str)]) -> Vec<Option<String>> {
     let all = descriptions::Descriptions::decompress();
     fields.iter().map(|(definition, field)| all.field(definition, field).map(str::to_owned)).collect()
+}
+
+/// Returns the description of a field in the tables of `release`, if it is not that of [`field_descriptions`].
+pub fn column_description(release: Release, definition: &str, field: &str) -> Option<&'static str> {
+    static TEXTS: LazyLock<serde_json::Value> =
+        LazyLock::new(|| serde_json::from_str(include_str!("../catalog/columns.json")).unwrap_or_default());
+    let (_, name) = definition.rsplit_once('.')?;
+    TEXTS.get(release.to_string())?.get(format!("{name}.{field}"))?.as_str()
 }
 
 /// The encoding of a document.

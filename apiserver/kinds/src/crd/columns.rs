@@ -3,6 +3,7 @@
 use std::cell::LazyCell;
 
 use kuorum_schema::api::apiextensions_v1::{CustomResourceColumnDefinition, CustomResourceDefinitionVersion};
+use kuorum_schema::features::Release;
 use kuorum_schema::patch::gofmt;
 use kuorum_schema::time::{Timestamp, human_duration};
 use kuorum_schema::{Value, codec, object};
@@ -39,7 +40,7 @@ pub fn compile(version: &CustomResourceDefinitionVersion) -> Vec<PrinterColumn> 
     let age = object!(CustomResourceColumnDefinition {
         NAME: "Age",
         TYPE: "date",
-        DESCRIPTION: descriptions::of(&table::AGE),
+        DESCRIPTION: descriptions::of(&table::AGE, Release::BASELINE),
         JSON_PATH: ".metadata.creationTimestamp",
     });
     PrinterColumn::compile(CustomResourceColumnDefinition::of(&age)).into_iter().collect()

@@ -5,6 +5,7 @@ mod validate;
 use std::sync::Arc;
 
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::features::Release;
 use kuorum_schema::value::name;
 use kuorum_schema::{Value, Verb, custom};
 
@@ -85,7 +86,7 @@ impl CrdVersion {
     }
 
     pub fn column_definitions(&self) -> Vec<ColumnDefinition<'_>> {
-        std::iter::once(descriptions::definition(&table::NAME))
+        std::iter::once(descriptions::definition(&table::NAME, Release::BASELINE))
             .chain(self.compiled().columns.iter().map(PrinterColumn::definition))
             .collect()
     }

@@ -8,12 +8,13 @@ use kuorum_schema::api::admissionregistration_v1::{
     ValidatingAdmissionPolicyBinding as Binding,
 };
 use kuorum_schema::api::meta_v1::LabelSelector;
+use kuorum_schema::features::Release;
 use kuorum_schema::json;
 
 use super::{policy_validation, reserved_names};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
-use crate::table::{self, AGE, NAME, TablePrinter};
+use crate::table::{self, AGE, Column, Doc, NAME, TablePrinter};
 
 const POLICY: Hooks<Policy> = Hooks {
     default: Some(default_policy),
@@ -50,7 +51,7 @@ pub const BINDING: Hooks<Binding> = Hooks {
     ..Hooks::NONE
 };
 
-const PARAM_KIND: crate::table::Column =
+const PARAM_KIND: Column =
     table::column("ParamKind", "string", "ParamKind specifies the kind of resources used to parameterize this policy");
 
 const VALIDATING_TABLE: TablePrinter<Policy> = TablePrinter::new(
@@ -87,6 +88,12 @@ const MUTATING_TABLE: TablePrinter<Policy> = TablePrinter::new(
     },
 );
 
+const PARAM_REF_DOC: Doc = Doc::Reworded {
+    before: "ParamRef indicates the param resource which sets the configration param",
+    since: Release::new(36),
+    after: "ParamRef indicates the param resource which sets the configuration param",
+};
+
 const BINDING_TABLE: TablePrinter<Binding> = TablePrinter::new(
     &[
         NAME,
@@ -95,7 +102,7 @@ const BINDING_TABLE: TablePrinter<Binding> = TablePrinter::new(
             "string",
             "PolicyName indicates the policy definition which the policy binding binded to",
         ),
-        table::column("ParamRef", "string", "ParamRef indicates the param resource which sets the configuration param"),
+        Column { name: "ParamRef", kind: "string", format: "", doc: PARAM_REF_DOC, priority: 0 },
         AGE,
     ],
     |binding, now| {
