@@ -223,11 +223,14 @@ impl Apply<'_> {
             strategic::convert(&mut merged, schema, live)
         };
         let decoded = decoded.map_err(|reason| {
-if let Some(field) = crate::custom::coerce(&mut merged, schema, "").filter(|field| field.path != "metadata") {
-let (group, _) = self.tracker.api_version.split_once('/').unwrap_or_default();
-let name = config["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-return ApplyError::Malformed { group: group.to_owned(), kind: self.tracker.kind.to_owned(), name, field: Box::new(field) };
-}
+            if let Some(field) = crate::custom::coerce(&mut merged, schema, "")
+                && field.path != "metadata"
+            {
+                let (group, _) = self.tracker.api_version.split_once('/').unwrap_or_default();
+                let name = config["metadata"]["name"].as_str().unwrap_or_default().to_owned();
+                let (group, kind) = (group.to_owned(), self.tracker.kind.to_owned());
+                return ApplyError::Malformed { group, kind, name, field: Box::new(field) };
+            }
             let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
             ApplyError::Internal(format!(
                 "failed to convert new object ({}) to proper version: unable to convert unstructured object to {kind}: {reason}",
