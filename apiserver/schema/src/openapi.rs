@@ -12,7 +12,6 @@ mod operations;
 mod render;
 mod writer;
 
-use crate::features::Release;
 use std::fmt;
 use std::sync::{Arc, LazyLock};
 
@@ -20,6 +19,7 @@ use crate::Value;
 
 use crate::Verb;
 use crate::catalog::catalog;
+use crate::features::Release;
 
 pub use document::{Builder, DocumentFragment, v2_external_fragment, v2_frame, v3_paths};
 
