@@ -464,4 +464,8 @@ fn volume_node_affinity_is_mutable_only_with_the_gate() {
     let old = create(&object("v1", "PersistentVolume", merged(spec, &affinity("a"))), off).unwrap();
     assert_rejected(update(&old, "", affinity("b"), off), "field is immutable");
     update(&old, "", affinity("b"), on).unwrap();
+
+    let required = json!({"nodeSelectorTerms": [{"matchExpressions": [{"key": ""}]}]});
+    let errors = update(&old, "", json!({"spec": {"nodeAffinity": {"required": required}}}), off).unwrap_err();
+    assert!(!errors.contains("field is immutable"), "{errors}");
 }

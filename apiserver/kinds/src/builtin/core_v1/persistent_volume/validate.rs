@@ -369,7 +369,9 @@ fn only_renamed_labels(after: &VolumeNodeAffinity, before: &VolumeNodeAffinity) 
     let mut renamed = before.to_value();
     let Some(required) = VolumeNodeAffinity::of_mut(&mut renamed).required_mut().existing() else { return false };
     let rename = |(old, new): (&mut NodeSelectorRequirement, &NodeSelectorRequirement)| {
-        if node_labels::RENAMED.contains(&(old.key(), new.key())) {
+        // As upstream, any other label has the empty GA name, which validation rejects elsewhere.
+        let entry = node_labels::RENAMED.into_iter().find(|(beta, _)| *beta == old.key());
+        if entry.map_or("", |(_, stable)| stable) == new.key() {
             old.key_mut().copy_from(new);
         }
     };
