@@ -20,6 +20,9 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     let body = payload.read().await?;
     let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
     let mut object = decode::object(request, &body, options.field_validation)?;
+    if !matches!(request.kind.descriptor.backend, Backend::Binding) {
+        reviews::clear_system_metadata(&mut object);
+    }
     FieldManager::new(request, "").update(None, &mut object, &managed_fields::manager_name(request.headers, &options));
     match request.kind.descriptor.backend {
         Backend::Binding => binding::bind_object(request, admission, object).await,

@@ -60,7 +60,7 @@ async fn run_admission(
     admission.validate(&review, Some(object), None).await
 }
 
-/// Clears the system-managed metadata of a review.
+/// Sets the metadata of the response.
 fn reset_metadata(request: &ResourceRequest<'_>, review: &mut Value) -> Result<(), ApiError> {
     if request.kind.descriptor.kind == "SelfSubjectReview" {
         // kube-apiserver responds with a new object.
@@ -68,11 +68,15 @@ fn reset_metadata(request: &ResourceRequest<'_>, review: &mut Value) -> Result<(
         object_meta_mut(review).creation_timestamp_mut().set(now());
         return Ok(());
     }
+    ensure_namespace_matches(request, review)
+}
+
+/// Clears the system-managed metadata, which neither the field manager nor admission may see.
+pub fn clear_system_metadata(review: &mut Value) {
     let meta = object_meta_mut(review);
     meta.creation_timestamp_mut().remove();
     meta.deletion_timestamp_mut().remove();
     meta.deletion_grace_period_seconds_mut().remove();
     meta.self_link_mut().remove();
     meta.uid_mut().remove();
-    ensure_namespace_matches(request, review)
 }

@@ -112,6 +112,14 @@ async fn a_token_works_on_every_front_end_until_its_account_is_deleted() {
 }
 
 #[tokio::test]
+async fn nobody_owns_the_system_metadata_of_a_review() {
+    let server = Server::with_config(with_tokens()).await;
+    let review = json!({"metadata": {"deletionGracePeriodSeconds": 0}, "spec": {"token": "t"}});
+    let review = server.post(&format!("{REVIEWS}/tokenreviews"), &review).await.is(201).json();
+    assert!(!review.to_string().contains("deletionGracePeriodSeconds"), "{review}");
+}
+
+#[tokio::test]
 async fn a_token_review_keeps_what_was_sent_except_the_verdict() {
     let server = Server::with_config(with_tokens()).await;
     for (token, error) in [("unknown", "invalid bearer token"), (" unknown", "sent")] {
