@@ -477,7 +477,7 @@ mod file {
                     }
                     let (source, field) = (&self.expression, format!("{field}.expression"));
                     let program = compiled(Program::compile(source, Variable::Claims), source, &field, errors);
-                    program.map(Mapping::Expression)
+                    program.map(Box::new).map(Mapping::Expression)
                 }
                 (false, true) => {
                     if self.prefix.is_none() && prefixed {

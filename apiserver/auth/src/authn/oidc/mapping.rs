@@ -10,7 +10,7 @@ use crate::authn::CREDENTIAL_ID;
 #[derive(Debug)]
 pub enum Mapping {
     Claim { name: String, prefix: String },
-    Expression(Program),
+    Expression(Box<Program>),
 }
 
 /// The `claimMappings` of an issuer.

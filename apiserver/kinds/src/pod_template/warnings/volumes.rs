@@ -95,7 +95,7 @@ impl<'a> FileTree<'a> {
 impl File<'_> {
     fn describe(&self) -> String {
         match self.source.as_str() {
-            "" => format!("{}", quoted(self.path)),
+            "" => quoted(self.path).to_string(),
             source => format!("{} ({source})", quoted(self.path)),
         }
     }
