@@ -31,6 +31,9 @@ fn drop_image_volumes(spec: &mut PodSpec, old: Option<&PodSpec>, features: Featu
     let images = spec.volumes().iter().filter(|volume| is_image(volume));
     let names: HashSet<String> = images.map(|volume| volume.name().to_owned()).collect();
     spec.volumes_mut().retain(|volume| !is_image(volume));
+    if spec.volumes().is_empty() {
+        spec.volumes_mut().remove();
+    }
     for list in CONTAINER_LISTS {
         for container in container_list_mut(spec, list) {
             container.volume_mounts_mut().retain(|mount| !names.contains(mount.name()));
