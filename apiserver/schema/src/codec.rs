@@ -7,6 +7,7 @@
 
 mod decode;
 pub(crate) mod document;
+pub(crate) mod embedded;
 mod encode;
 pub(crate) mod fields_v1;
 mod print;

@@ -3,28 +3,22 @@
 //! A custom resource is not decoded into a Go struct. Mistyped values are kept for validation to report, explicit zeros
 //! are kept, `null` is kept only in nullable fields, and fields are encoded in name order.
 
-mod embedded;
-
 use std::collections::HashSet;
 use std::sync::Arc;
 
 use crate::Value;
-
-pub(crate) use self::embedded::metadata_error;
-pub use self::embedded::{MalformedField, coerce};
-use self::embedded::{OBJECT_META, decode_metadata};
 use crate::catalog::catalog;
+pub use crate::codec::embedded::{MalformedField, coerce};
+use crate::codec::embedded::{OBJECT_META, decode_metadata};
 use crate::features::Releases;
 use crate::model::{
-    AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ProtoPath,
-    ScalarKind, Schema, Text, TypeRef,
+    AnyKind, Field, GroupVersionKind, INT_OR_STRING, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy,
+    ProtoPath, ScalarKind, Schema, Text, TypeRef,
 };
 use crate::value::Key;
 
 const PRESERVE_UNKNOWN_FIELDS: &str = "x-kubernetes-preserve-unknown-fields";
 
-/// The Go type that marks `x-kubernetes-int-or-string`. Unlike other untyped values, it preserves no fields.
-pub(crate) const INT_OR_STRING: &str = "intstr.IntOrString";
 /// The Go type that marks a string with a format other than `byte`, for which server-side apply takes any scalar.
 pub(crate) const FORMATTED_STRING: &str = "strfmt.Format";
 

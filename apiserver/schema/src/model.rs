@@ -12,6 +12,7 @@ mod types;
 pub(crate) mod unset;
 pub mod value;
 
+pub(crate) use types::INT_OR_STRING;
 pub use types::{
     AnyKind, Field, GroupVersionKind, List, ListType, Map, MapType, Node, Object, Omit, PatchStrategy, ScalarKind,
     Schema, Text, Union,

@@ -3,13 +3,11 @@
 use std::cell::LazyCell;
 
 use kuorum_schema::api::apiextensions_v1::{CustomResourceColumnDefinition, CustomResourceDefinitionVersion};
-use kuorum_schema::features::Release;
 use kuorum_schema::patch::gofmt;
 use kuorum_schema::time::{Timestamp, human_duration};
 use kuorum_schema::{Value, codec, object};
 
 use super::json_path::JsonPath;
-use crate::descriptions;
 use crate::table::{self, ColumnDefinition};
 
 /// The text of a row may take this much, plus [`ROW_OBJECT_FACTOR`] times the JSON of its object. Without a limit, each of
@@ -25,7 +23,8 @@ pub struct PrinterColumn {
     /// One of `string`, `integer`, `number`, `boolean` or `date`.
     kind: String,
     format: String,
-    description: String,
+    /// `None` for the default column, the age.
+    description: Option<String>,
     priority: i32,
     path: JsonPath,
 }
@@ -40,10 +39,10 @@ pub fn compile(version: &CustomResourceDefinitionVersion) -> Vec<PrinterColumn> 
     let age = object!(CustomResourceColumnDefinition {
         NAME: "Age",
         TYPE: "date",
-        DESCRIPTION: descriptions::of(&table::AGE, Release::BASELINE),
         JSON_PATH: ".metadata.creationTimestamp",
     });
-    PrinterColumn::compile(CustomResourceColumnDefinition::of(&age)).into_iter().collect()
+    let age = PrinterColumn::compile(CustomResourceColumnDefinition::of(&age));
+    age.into_iter().map(|age| PrinterColumn { description: None, ..age }).collect()
 }
 
 /// Returns the cells of `object`. Ages are relative to `now_unix`, in seconds.
@@ -78,17 +77,17 @@ impl PrinterColumn {
             name: column.name().to_owned(),
             kind: column.r#type().to_owned(),
             format: column.format().to_owned(),
-            description,
+            description: Some(description),
             priority: i32::try_from(column.priority()).unwrap_or(0),
         })
     }
 
-    pub fn definition(&self) -> ColumnDefinition<'_> {
+    pub fn definition(&self, age_description: &'static str) -> ColumnDefinition<'_> {
         ColumnDefinition {
             name: &self.name,
             kind: &self.kind,
             format: &self.format,
-            description: self.description.as_str().into(),
+            description: self.description.as_deref().unwrap_or(age_description).into(),
             priority: self.priority,
         }
     }
@@ -177,9 +176,9 @@ mod tests {
     #[test]
     fn default_column_is_age() {
         let columns = compile(CustomResourceDefinitionVersion::of(&json!({"name": "v1"})));
-        let head = columns[0].definition();
+        let head = columns[0].definition("since its creation");
         assert_eq!((columns.len(), head.name, head.kind), (1, "Age", "date"));
-        assert!(head.description.starts_with("CreationTimestamp is a timestamp"));
+        assert_eq!(head.description, "since its creation");
     }
 
     #[test]

@@ -10,7 +10,7 @@ use kuorum_schema::value::name;
 use kuorum_schema::{Value, Verb, custom};
 
 use super::Kind;
-use crate::crd::columns::{self, PrinterColumn};
+use crate::crd::columns;
 use crate::crd::fields::{ScalePaths, SelectableField};
 use crate::crd::{CompiledSchema, Crd};
 use crate::descriptions;
@@ -86,8 +86,9 @@ impl CrdVersion {
     }
 
     pub fn column_definitions(&self) -> Vec<ColumnDefinition<'_>> {
+        let age = descriptions::of(&table::AGE, Release::BASELINE);
         std::iter::once(descriptions::definition(&table::NAME, Release::BASELINE))
-            .chain(self.compiled().columns.iter().map(PrinterColumn::definition))
+            .chain(self.compiled().columns.iter().map(|column| column.definition(age)))
             .collect()
     }
 

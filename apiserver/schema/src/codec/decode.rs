@@ -11,13 +11,13 @@ use smallvec::SmallVec;
 use self::errors::StrictError;
 use super::type_error::TypeError;
 use super::type_meta::json_type_name;
-use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, raw, scalar};
+use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, embedded, raw, scalar};
 use crate::json_text::reader::{NotJson, Reader};
 use crate::json_text::scan;
 use crate::model::depth::{MANAGED_FIELDS_LEVELS, depth_max, too_deep};
 use crate::model::lazy::untyped_number;
 use crate::model::unset::{is_dropped_empty, set_field, zero_value};
-use crate::model::{AnyKind, Field, Node, Object, ScalarKind, Schema, TypeRef, Union};
+use crate::model::{AnyKind, Field, INT_OR_STRING, Node, Object, ScalarKind, Schema, TypeRef, Union};
 use crate::value::{Map, Members, Number, Value};
 
 /// Whether the path of an unknown field has the keys of the maps around it.
@@ -76,7 +76,7 @@ pub(super) fn decode(
     let mut mismatch = decoder.type_error.map(|error| error.to_string()).unwrap_or_default();
     if schema.as_object().is_some_and(|object| object.custom) {
         // Go decodes the metadata of a custom resource separately.
-        mismatch = crate::custom::metadata_error(text, schema).unwrap_or(mismatch);
+        mismatch = embedded::metadata_error(text, schema).unwrap_or(mismatch);
     }
     Err(fatal.unwrap_or(DecodeError::Type(mismatch)))
 }
@@ -156,7 +156,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 self.depth_max -= MANAGED_FIELDS_LEVELS;
                 fields.map(Some)
             }
-            Node::Any(_) if *schema.go_type == *crate::custom::INT_OR_STRING => self.decode_mistyped_value().map(Some),
+            Node::Any(_) if *schema.go_type == *INT_OR_STRING => self.decode_mistyped_value().map(Some),
             Node::Any(AnyKind::RawExtension) => {
                 let start = self.reader.position();
                 let value = self.decode_any()?;

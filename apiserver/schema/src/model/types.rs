@@ -59,6 +59,9 @@ pub enum ScalarKind {
     Quantity,
 }
 
+/// The Go type that marks `x-kubernetes-int-or-string`. Unlike other untyped values, it preserves no fields.
+pub(crate) const INT_OR_STRING: &str = "intstr.IntOrString";
+
 /// The kinds of value without a fixed shape.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum AnyKind {

@@ -9,7 +9,7 @@ use crate::model::{Node, Schema};
 use crate::{Map, Value};
 
 /// The OpenAPI definition name of `ObjectMeta`.
-pub(super) const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
+pub(crate) const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 
 /// An `apiVersion`, `kind` or `metadata` of the wrong type.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -50,7 +50,7 @@ pub fn coerce(value: &mut Value, schema: &Schema, path: &str) -> Option<Malforme
 }
 
 /// Explains why the JSON text of a custom resource does not decode, if the cause is malformed metadata.
-pub(crate) fn metadata_error(text: &str, schema: &Schema) -> Option<String> {
+pub(super) fn metadata_error(text: &str, schema: &Schema) -> Option<String> {
     let malformed = coerce(&mut serde_json::from_str(text).ok()?, schema, "")?;
     Some(if malformed.path == "metadata" { malformed.detail } else { malformed.to_string() })
 }
@@ -84,7 +84,7 @@ fn drop_malformed_fields(metadata: &mut Value) {
 }
 
 /// Reduces a value to the fields of `ObjectMeta`.
-pub(super) fn decode_metadata(value: &Value) -> Result<Value, String> {
+pub(crate) fn decode_metadata(value: &Value) -> Result<Value, String> {
     let schema = catalog().definition(OBJECT_META).ok_or("the catalog lacks ObjectMeta")?;
     decode_json(value.to_string().as_bytes(), &schema).map(|decoded| decoded.value).map_err(|error| error.to_string())
 }
