@@ -14,6 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kuorum_apiserver_core::overload::shedding::Shedding;
 use kuorum_apiserver_core::tls::TlsAcceptors;
 use parking_lot::Mutex;
 use socket2::SockRef;
@@ -27,10 +28,14 @@ use queue::{FlowId, Queue, Ticket};
 
 /// Half of client-go's timeout, which leaves time to complete a handshake that is served.
 const WAIT_MAX: Duration = Duration::from_secs(5);
+/// The pause after each handshake while requests are shed. A new connection brings the workers a certificate to verify,
+/// and a kubelet's watches.
+const SHEDDING_PAUSE: Duration = Duration::from_millis(8);
 
 /// The handshakes of one front-end.
 pub struct Handshakes {
     tls: TlsAcceptors,
+    shedding: Arc<Shedding>,
     hasher: RandomState,
     state: Mutex<State>,
 }
@@ -50,12 +55,12 @@ struct Job {
 struct Queued<'a>(&'a Handshakes, Ticket);
 
 impl Handshakes {
-    pub fn new(tls: TlsAcceptors) -> Arc<Self> {
+    pub fn new(tls: TlsAcceptors, shedding: Arc<Shedding>) -> Arc<Self> {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         // Waiting handshakes must not evict the connections that have completed theirs.
         let queue = Queue::new(UNAUTHENTICATED.capacity() / 4 * 3);
         let state = Mutex::new(State { queue, spare_threads: cores });
-        Arc::new(Handshakes { tls, hasher: RandomState::new(), state })
+        Arc::new(Handshakes { tls, shedding, hasher: RandomState::new(), state })
     }
 
     pub async fn accept(self: &Arc<Self>, socket: TcpStream, client: IpAddr) -> io::Result<TlsStream<TcpStream>> {
@@ -94,6 +99,9 @@ impl Handshakes {
             if !is_closed(&job.start.io) {
                 // A panic must cost one connection, and not the thread that all of them need.
                 let _ = catch_unwind(AssertUnwindSafe(|| drop(job.done.send(self.tls.acceptor().accept(job.start)))));
+                if self.shedding.is_active() {
+                    std::thread::sleep(SHEDDING_PAUSE);
+                }
             }
         }
     }

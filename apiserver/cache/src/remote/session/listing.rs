@@ -20,7 +20,7 @@ use crate::resource::{DecodedValue, Resource};
 /// Most resources are small, so round trips take most of their time.
 const CONCURRENT_RANGES: usize = 4;
 /// Chunks that are being decoded, for each worker. On a busy runtime, this determines the load's share of the CPU.
-const CHUNKS_PER_WORKER: usize = 16;
+const CHUNKS_PER_WORKER: usize = 6;
 
 /// Reads from one member.
 #[derive(Clone)]
