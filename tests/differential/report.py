@@ -1,6 +1,6 @@
 """Sums up exchanges, of any number of seeds and suites, and prints them as Markdown."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 
@@ -10,6 +10,7 @@ from .intended import classify
 from .pair import Exchange
 
 ALL = "all"
+CASES_SHOWN = 20
 
 
 @dataclass
@@ -19,7 +20,7 @@ class Report:
     differing: Counter[str] = field(default_factory=Counter)
     unlisted: Counter[str] = field(default_factory=Counter)
     reasons: Counter[str] = field(default_factory=Counter)
-    groups: Counter[str] = field(default_factory=Counter)
+    groups: defaultdict[str, list[str]] = field(default_factory=lambda: defaultdict(list))  # The cases of each.
     examples: dict[str, str] = field(default_factory=dict)  # By group.
     failures: list[str] = field(default_factory=list)  # What could not be run.
     varying: int = 0
@@ -46,10 +47,10 @@ class Report:
         self.differing += other.differing
         self.unlisted += other.unlisted
         self.reasons += other.reasons
-        self.groups += other.groups
         self.failures += other.failures
         self.varying += other.varying
         for name, example in other.examples.items():
+            self.groups[name] += other.groups[name]
             self.examples[name] = min(example, self.examples.get(name, example), key=len)
 
     def summary(self) -> Iterator[str]:
@@ -65,8 +66,12 @@ class Report:
 
     def details(self) -> Iterator[str]:
         """Yields each group of unlisted differences with its example, the most serious and frequent first."""
-        for name, count in sorted(self.groups.most_common(), key=lambda each: ASPECTS.index(each[0].split(":")[0])):
-            yield f"\n## {count} × {name}\n\n{self.examples[name]}"
+        for name in sorted(self.groups, key=lambda name: (ASPECTS.index(name.split(":")[0]), -len(self.groups[name]))):
+            cases, example = self.groups[name], self.examples[name]
+            yield f"\n## {len(cases)} × {name}\n\n{example}"
+            # The same symptom can have another cause in another case.
+            if others := [f"- `{case}`" for case in dict.fromkeys(cases) if f"`{case}`" not in example]:
+                yield "\n".join(["\nAlso in:\n", *others[:CASES_SHOWN]])
 
 
 def describe(case: str, example: list[Exchange]) -> str:

@@ -50,7 +50,7 @@ class Run:
                     report.count(exchange, [f"suite {self.suite}", f"gates {self.gates}", f"seed {self.seed}"])
                 )
                 if name and self._recurs(suite, case, name, report):
-                    report.groups[name] += 1
+                    report.groups[name].append(self._arguments(case))
                     size = sum(len(str(each.request)) for each in exchanges[:end])
                     if name not in smallest or size < smallest[name][0]:
                         smallest[name] = size, case, exchanges[:end]
