@@ -356,6 +356,7 @@ mod tests {
         encode(&decoded.value, &schema, &mut out);
         assert_eq!(String::from_utf8(out).unwrap(), text);
         // Metadata is typed, here as everywhere.
+        assert!(decode_json(br#"{"metadata":{"generation":1.0}}"#, &schema).is_ok());
         let error = decode_json(br#"{"metadata":{"labels":{"a":1}}}"#, &schema).unwrap_err();
         assert!(error.to_string().starts_with("json: cannot unmarshal number into Go struct field ObjectMeta."));
     }

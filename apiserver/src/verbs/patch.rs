@@ -195,7 +195,7 @@ pub fn apply(
     }
     let mut object = if decoded.value.is_object() { decoded.value } else { kuorum_schema::json!({}) };
     kind.set_type_meta(&mut object);
-    managed_fields::preserve_managed_fields_reset(&patched, &mut object);
+    managed_fields::preserve_managed_fields_reset(kind, &patched, &mut object);
     Ok(object)
 }
 

@@ -18,7 +18,7 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     let body = payload.read().await?;
     let options = WriteOptions::parse(request.query, WriteOperation::Update)?;
     let mut object = decode::replacement(request, &body, options.field_validation, &cached_object(request))?;
-    managed_fields::preserve_reset_from_body(&body, &mut object);
+    managed_fields::preserve_reset_from_body(request.kind, &body, &mut object);
     ensure_namespace_matches(request, &mut object)?;
     check_name(request, &object)?;
     dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);

@@ -48,21 +48,22 @@ pub fn manager_name<'a>(headers: &'a HeaderMap, options: &'a WriteOptions) -> Co
 }
 
 /// Restores an explicitly empty `managedFields`, which is a request to reset them. Decoding drops it like any empty
-/// list.
-pub fn preserve_managed_fields_reset(sent: &Value, object: &mut Value) {
-    if managed_fields_of(sent).as_array().is_some_and(Vec::is_empty) && managed_fields_of(object).is_null() {
+/// list. So does upstream in a custom resource, where only `[{}]` resets them.
+pub fn preserve_managed_fields_reset(kind: &Kind, sent: &Value, object: &mut Value) {
+    let is_reset = kind.custom.is_none() && managed_fields_of(sent).as_array().is_some_and(Vec::is_empty);
+    if is_reset && managed_fields_of(object).is_null() {
         set_managed_fields(object, Some(Value::Array(Default::default())));
     }
 }
 
 /// Like [`preserve_managed_fields_reset`], for a raw JSON or YAML body. The body is only parsed again in rare cases.
-pub fn preserve_reset_from_body(body: &[u8], object: &mut Value) {
+pub fn preserve_reset_from_body(kind: &Kind, body: &[u8], object: &mut Value) {
     let is_mentioned = memchr::memmem::find(body, b"managedFields").is_some();
     if is_mentioned
         && managed_fields_of(object).is_null()
         && let Ok(document) = kuorum_schema::yaml::to_json(body)
     {
-        preserve_managed_fields_reset(&document.value, object);
+        preserve_managed_fields_reset(kind, &document.value, object);
     }
 }
 

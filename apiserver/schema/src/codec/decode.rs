@@ -361,13 +361,19 @@ impl<'s, 't> Decoder<'s, 't> {
         }
         let number = match kind {
             ScalarKind::Int32 => text.parse::<i32>().ok().map(Number::from),
-            ScalarKind::Int64 => text.parse::<i64>().ok().map(Number::from),
+            ScalarKind::Int64 => text.parse::<i64>().ok().or_else(|| self.whole_float(text)).map(Number::from),
             _ => text.parse::<f64>().ok().and_then(whole_or_float),
         };
         if number.is_none() {
             self.record_mismatch(&format!("number {text}"), &schema.go_type);
         }
         Ok(number.map(Value::Number))
+    }
+
+    /// Go prints the metadata of a custom resource before it decodes it, which turns `1.0` into an integer.
+    fn whole_float(&self, text: &str) -> Option<i64> {
+        let Some(PathSegment::Field(_, root)) = self.path.first() else { return None };
+        if root.as_object()?.custom { whole_or_float(text.parse().ok()?)?.as_i64() } else { None }
     }
 
     fn decode_int_or_string(&mut self) -> ValueResult {

@@ -45,8 +45,9 @@ pub(super) fn compare_serialized(schema: &Schema, old: &Value, new: &Value) -> C
 
 /// Like [`compare`], but also returns whether every visited list item has a key.
 pub(super) fn compare_checking_keys(schema: &Schema, form: Form, old: &Value, new: &Value) -> (Comparison, bool) {
-    let order = if is_custom(schema) { ItemOrder::ByText } else { ItemOrder::ByElement };
-    let walker = CompareWalker { order, form, every_item_has_a_key: Cell::new(true) };
+    let is_built_in = !is_custom(schema);
+    let order = if is_built_in { ItemOrder::ByElement } else { ItemOrder::ByText };
+    let walker = CompareWalker { is_built_in, order, form, every_item_has_a_key: Cell::new(true) };
     let diff = walker.compare_values(TypeUse::new(schema), FieldPosition::Root, old, new);
     let changed = FieldSet::from_tree(diff.changed.children);
     let comparison = Comparison { changed, removed: FieldSet::from_tree(diff.removed.children) };
@@ -54,6 +55,7 @@ pub(super) fn compare_checking_keys(schema: &Schema, form: Form, old: &Value, ne
 }
 
 struct CompareWalker {
+    is_built_in: bool,
     order: ItemOrder,
     form: Form,
     every_item_has_a_key: Cell<bool>,
@@ -99,6 +101,14 @@ pub(super) fn equal(a: &Value, b: &Value) -> bool {
             a.len() == b.len() && a.iter().zip(b).all(|((x, a), (y, b))| x == y && equal(a, b))
         }
         _ => a == b,
+    }
+}
+
+/// Upstream compares the lists in a built-in atomic value with `reflect.DeepEqual`, which tells empty from nil.
+fn has_sent_empty_in_list(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => !value.is_stored() && members.values().any(has_sent_empty_in_list),
+        _ => value.has_sent_empty(),
     }
 }
 
@@ -187,8 +197,7 @@ impl CompareWalker {
                 diff.changed.children = self.all_fields(typed, FieldPosition::Other, new).into_children();
                 diff
             }
-            // Upstream compares two atomic lists with `reflect.DeepEqual`, which tells empty from nil.
-            _ => Diff::leaf(!equal(old, new) || (new.is_array() && new.has_sent_empty())),
+            _ => Diff::leaf(!equal(old, new) || (self.is_built_in && has_sent_empty_in_list(new))),
         }
     }
 
