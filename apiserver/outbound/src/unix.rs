@@ -1,7 +1,5 @@
 //! gRPC to a plugin on the same host, over a unix socket.
 
-use std::path::PathBuf;
-
 use hyper_util::rt::TokioIo;
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint, Uri};
@@ -13,14 +11,10 @@ pub fn channel(socket: &str) -> Channel {
 
 /// Like [`channel`], with the TLS settings and timeouts of `endpoint`.
 pub fn channel_with(endpoint: &Endpoint, socket: &str) -> Channel {
-    // Abstract socket addresses start with a NUL byte.
-    let path = match socket.strip_prefix('@') {
-        Some(name) => PathBuf::from(format!("\0{name}")),
-        None => PathBuf::from(socket),
-    };
+    let socket = socket.to_owned();
     let connect = tower::service_fn(move |_: Uri| {
-        let path = path.clone();
-        async move { UnixStream::connect(path).await.map(TokioIo::new) }
+        let address = kuorum_platform::unix_address(&socket);
+        async move { UnixStream::connect_addr(&address?.into()).await.map(TokioIo::new) }
     });
     endpoint.connect_with_connector_lazy(connect)
 }

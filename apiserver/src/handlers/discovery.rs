@@ -69,7 +69,7 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
         "buildDate": option_env!("KUORUM_BUILD_DATE").unwrap_or("1970-01-01T00:00:00Z"),
         "goVersion": "rust",
         "compiler": "rustc",
-        "platform": if cfg!(target_arch = "aarch64") { "linux/arm64" } else { "linux/amd64" },
+        "platform": kuorum_platform::go_platform(),
     });
     let mut out = Vec::new();
     kuorum_schema::codec::pretty(&encode(&body), &mut out);

@@ -14,9 +14,8 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
     exit_on_broken_pipe();
-    // Where huge pages are always on, they would inflate a heap of a few megabytes to tens. Older kernels reject this
-    // call.
-    let _ = nix::sys::prctl::set_thp_disable(true);
+    // Where huge pages are always on, they would inflate a heap of a few megabytes to tens.
+    kuorum_platform::disable_huge_pages();
     kuorum::run()
 }
 

@@ -2,9 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::os::linux::net::SocketAddrExt;
-use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
 use tokio::task::JoinHandle;
@@ -49,10 +47,7 @@ fn notify(message: &str) -> bool {
 
 /// Sends a message to `socket`, which is a path or an abstract name prefixed with `@`.
 fn send(socket: &OsStr, message: &str) -> io::Result<()> {
-    let address = match socket.as_bytes().strip_prefix(b"@") {
-        Some(name) => SocketAddr::from_abstract_name(name)?,
-        None => SocketAddr::from_pathname(socket)?,
-    };
+    let address = kuorum_platform::unix_address(socket)?;
     let sender = UnixDatagram::unbound()?;
     // A service manager that has stopped reading must not block a server thread for long.
     sender.set_write_timeout(Some(EXTEND_INTERVAL))?;
@@ -67,8 +62,8 @@ mod tests {
     fn path_and_abstract_sockets_are_supported() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("notify").display().to_string();
-        let by_name = UnixDatagram::bind_addr(&SocketAddr::from_abstract_name(&path).unwrap()).unwrap();
-        for (socket, manager) in [(format!("@{path}"), by_name), (path.clone(), UnixDatagram::bind(&path).unwrap())] {
+        for socket in [format!("@{path}"), path] {
+            let manager = UnixDatagram::bind_addr(&kuorum_platform::unix_address(&socket).unwrap()).unwrap();
             send(socket.as_ref(), "READY=1").unwrap();
             let mut message = [0; 16];
             let length = manager.recv(&mut message).unwrap();

@@ -1,7 +1,6 @@
 //! TCP listeners that treat addresses as Go's `net.Listen` does, since installers write their flags for Go programs.
 
 mod activation;
-mod sharing;
 
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -45,7 +44,9 @@ impl Port {
             bound @ SocketAddr::V6(_) => (new_ipv6_socket()?, bound),
         };
         socket.set_reuseaddr(true)?;
-        socket.set_reuseport(is_shared)?;
+        if is_shared {
+            kuorum_platform::share_port(&socket)?;
+        }
         socket.bind(bound)?;
         let mut address = canonical(address);
         address.set_port(socket.local_addr()?.port());
@@ -71,7 +72,7 @@ impl Port {
 
     /// Whether another socket listens on this shared port.
     pub fn has_other_listener(&self) -> bool {
-        self.is_shared && sharing::has_other_listener(&self.socket)
+        self.is_shared && kuorum_platform::has_other_listener(&self.socket)
     }
 
     /// Starts to accept connections. On a shared port, an earlier listener gets no more of them.
@@ -79,7 +80,7 @@ impl Port {
         let takes_over = self.has_other_listener();
         let socket = self.socket.listen(BACKLOG.into())?;
         if takes_over {
-            sharing::prefer_second_listener(&socket)?;
+            kuorum_platform::prefer_second_listener(&socket)?;
         }
         Ok(Listener { socket, address: self.address, is_shared: self.is_shared })
     }
@@ -101,7 +102,7 @@ impl Listener {
 
     /// Whether another socket listens on this shared port.
     pub fn has_other_listener(&self) -> bool {
-        self.is_shared && sharing::has_other_listener(&self.socket)
+        self.is_shared && kuorum_platform::has_other_listener(&self.socket)
     }
 
     /// Returns the address that was requested, with the port that the operating system chose for port 0.

@@ -17,9 +17,10 @@ impl FsUsage {
     ///
     /// # Errors
     /// If `statvfs` fails.
+    #[allow(clippy::useless_conversion, reason = "block counts have 32 bits on macOS")]
     pub fn measure(path: &Path) -> io::Result<Self> {
         let stats = statvfs(path)?;
         let unit = stats.fragment_size();
-        Ok(Self { free: stats.blocks_available() * unit, total: stats.blocks() * unit })
+        Ok(Self { free: u64::from(stats.blocks_available()) * unit, total: u64::from(stats.blocks()) * unit })
     }
 }

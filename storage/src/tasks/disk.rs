@@ -12,7 +12,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_raft::ports::DiskStatus;
-use nix::fcntl::{FallocateFlags, fallocate};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -196,18 +195,13 @@ fn release_ballast(ballast: &Path) -> io::Result<()> {
 }
 
 fn create_ballast(path: &Path) -> io::Result<()> {
-    let file = File::create(path)?;
-    match fallocate(&file, FallocateFlags::empty(), 0, BALLAST_BYTES as i64) {
-        Ok(()) => Ok(()),
-        Err(error) => {
-            drop(file);
+    match kuorum_platform::preallocate(&File::create(path)?, BALLAST_BYTES) {
+        Err(error) if error.kind() != io::ErrorKind::Unsupported => {
             fs::remove_file(path)?;
-            match error {
-                // The file system cannot preallocate. An empty file prevents further attempts.
-                nix::Error::EOPNOTSUPP => File::create(path).map(drop),
-                error => Err(error.into()),
-            }
+            Err(error)
         }
+        // If the file system cannot preallocate, the empty file prevents further attempts.
+        _ => Ok(()),
     }
 }
 

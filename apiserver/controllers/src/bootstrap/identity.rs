@@ -165,12 +165,11 @@ fn is_expired(lease: &Lease, now: i64) -> bool {
 
 /// Returns the host name if it is a valid label value.
 fn hostname() -> Option<String> {
-    let name = std::fs::read_to_string("/proc/sys/kernel/hostname").ok()?;
-    let name = name.trim();
+    let name = kuorum_platform::hostname()?;
     let plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     let ends = |byte: Option<&u8>| byte.is_some_and(u8::is_ascii_alphanumeric);
     let is_valid = plain && name.len() <= 63 && ends(name.as_bytes().first()) && ends(name.as_bytes().last());
-    is_valid.then(|| name.to_owned())
+    is_valid.then_some(name)
 }
 
 #[cfg(test)]

@@ -11,6 +11,11 @@ use socket2::SockRef;
 /// The state `TCP_LISTEN` in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
 
+/// Lets other processes of the same user bind the port that this socket is about to bind.
+pub fn share_port(socket: impl AsFd) -> io::Result<()> {
+    SockRef::from(&socket).set_reuse_port(true)
+}
+
 /// Whether a socket other than this one listens on its address.
 pub fn has_other_listener(socket: impl AsFd) -> bool {
     let socket = SockRef::from(&socket);
