@@ -1,4 +1,4 @@
-//! The kube-apiserver and etcd flags that have no effect in kuorum. `docs/compatibility.md` lists the same rows.
+//! The kube-apiserver and etcd flags that have no effect in kuorum. `docs/reference/ignored-flags.md` lists them too.
 
 mod etcd;
 mod kube_apiserver;

@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn the_docs_list_every_flag() {
-        let manual = include_str!("../../../../docs/compatibility.md");
+        let manual = include_str!("../../../../docs/reference/ignored-flags.md");
         let list =
             |prefix, words: &[&str]| words.iter().map(|w| format!("`{prefix}{w}`")).collect::<Vec<_>>().join(", ");
         for flags in KUBE_APISERVER.iter().chain(ETCD) {
