@@ -39,7 +39,7 @@ impl Connector for PlainConnector {
 /// Fake TLS layer. Trusts the sender's claimed id unless the test sets [`TEST_IDENTITY`].
 #[derive(Clone)]
 struct FakeTlsLayer {
-    /// Hides the mark of a stream for reads, which releases up to 0.2 do not know.
+    /// Hides the mark of a stream for reads, which release 0.1 does not know.
     is_earlier_release: bool,
 }
 
