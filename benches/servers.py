@@ -27,6 +27,7 @@ KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
 LOAD = Path(os.environ.get("KUORUM_LOAD", RELEASE / "kuorum-load"))
 PORT_SHARING = "--permit-port-sharing"
 TOKEN = "measure"
+COMMON_FLAGS = ["--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16"]
 ENVIRONMENT = {"KUORUM_BIN": str(KUORUM), "KUORUM_CONTROLLERS": "-*"}
 
 
@@ -82,6 +83,12 @@ class Figures:
     p50: float
     p99: float
 
+    @staticmethod
+    def of(report: Any) -> "Figures":
+        """Reads the JSON report of a load generator."""
+        micros = report["server_cpu_us_each"] or 0, report["latency_us"]["p50"], report["latency_us"]["p99"]
+        return Figures(report["per_second"], *(time / 1e6 for time in micros))
+
     def __str__(self) -> str:
         return f"{self.rate:,.{int(self.rate < 100)}f} /s" + (f", {duration(self.cpu)}" if self.cpu else "")
 
@@ -122,8 +129,7 @@ class Server:
             report = json.load(file)
         if report["failed"]:
             sys.exit(f"{arguments}: {report['failed']} failed: {report['example_failure']}")
-        micros = report["server_cpu_us_each"] or 0, report["latency_us"]["p50"], report["latency_us"]["p99"]
-        return Figures(report["per_second"], *(time / 1e6 for time in micros))
+        return Figures.of(report)
 
     def start_first(self, command: Command, environment: dict[str, str]) -> subprocess.Popen[bytes]:
         """Starts the successor of the first process."""
@@ -149,6 +155,13 @@ class Server:
         return [int(re.findall(rf"\n{key}:\s+(\d+)", Path(f"/proc/{pid}/{file}").read_text())[0]) * 1024 / 1e6 for pid in self.pids]
 
 
+def token_flag(directory: Path) -> str:
+    """Makes TOKEN an administrator's."""
+    tokens = directory / "tokens.csv"
+    tokens.write_text(f'{TOKEN},measure,measure,"system:masters"\n')
+    return f"--token-auth-file={tokens}"
+
+
 def rsa_serving_flags(pki: Path) -> list[str]:
     """Creates a cluster's CA, and a serving certificate with kubeadm's default key."""
     run(KUORUM, "pki", "init", "--dir", pki)
@@ -164,12 +177,10 @@ class Cluster(Server):
     def __init__(self, front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False) -> None:
         """`rsa` chooses the serving key. `port_sharing` applies if this release of kuorum has it."""
         self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
-        tokens = self.directory / "tokens.csv"
-        tokens.write_text(f'{TOKEN},measure,measure,"system:masters"\n')
         port = self.base_port = free_ports()
         self.url = f"https://127.0.0.1:{port + 1}"
         self.tls = ssl._create_unverified_context()
-        flags = [f"--token-auth-file={tokens}", "--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16"]
+        flags = [token_flag(self.directory), *COMMON_FLAGS]
         if rsa:
             flags += rsa_serving_flags(self.directory / "pki")
         if port_sharing and PORT_SHARING in run(KUORUM, "apiserver", "--help"):

@@ -9,6 +9,7 @@ mod dev;
 mod encryption;
 mod etcd_data;
 mod failover;
+mod figures;
 mod informers;
 mod installers;
 mod kubectl;

@@ -1,0 +1,173 @@
+"""The peer of the comparisons: kube-apiserver on three members of etcd, with the settings of `servers.Cluster`.
+
+PEER_APISERVER and PEER_ETCD name the two programs.
+"""
+
+import json
+import os
+import shutil
+import ssl
+import subprocess
+import sys
+import tempfile
+import time
+import urllib.request
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
+
+from servers import COMMON_FLAGS, KUORUM, PORT_SHARING, Server, free_ports, rsa_serving_flags, run, token_flag
+
+APISERVER = os.environ.get("PEER_APISERVER", "kube-apiserver")
+ETCD = os.environ.get("PEER_ETCD", "etcd")
+HAPROXY_TEMPLATE = Path(__file__).resolve().parents[1] / "deploy/local/haproxy.cfg.in"
+READY_SECONDS = 120
+# envtest's interval, which `start` relies on.
+PROBE_SECONDS = 0.1
+
+
+class Processes(ExitStack):
+    """Processes with a temporary directory and a range of ports. They are killed at the end of the `with` block."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(prefix="kuorum-measure-")))
+        self.base_port = free_ports()
+        self.started: dict[str, subprocess.Popen[bytes]] = {}
+
+    def start(self, name: str, *command: object) -> int:
+        with (self.directory / f"{name}.log").open("w") as log:
+            self.started[name] = self.enter_context(subprocess.Popen(list(map(str, command)), stdout=log, stderr=log))
+        self.callback(self.started[name].kill)
+        return self.pid(name)
+
+    def start_etcd(self, name: str, program: object, settings: Mapping[str, object]) -> int:
+        file = self.directory / f"{name}.json"
+        file.write_text(json.dumps({"name": name, "data-dir": str(self.directory / name), **settings}))
+        return self.start(name, program, "--config-file", file)
+
+    def pid(self, name: str) -> int:
+        return self.started[name].pid
+
+    def wait_for(self, name: str, url: str, tls: ssl.SSLContext | None = None) -> bytes:
+        """Returns the first successful response of that process."""
+        deadline = time.monotonic() + READY_SECONDS
+        while self.started[name].poll() is None and time.monotonic() < deadline:
+            with suppress(OSError), urllib.request.urlopen(url, context=tls, timeout=READY_SECONDS) as response:
+                return bytes(response.read())
+            time.sleep(PROBE_SECONDS)
+        sys.exit(f"{name} did not become ready:\n{(self.directory / f'{name}.log').read_text()[-2000:]}")
+
+
+def etcd_urls(client: str, peer: str) -> dict[str, str]:
+    return {
+        "listen-client-urls": client,
+        "advertise-client-urls": client,
+        "listen-peer-urls": peer,
+        "initial-advertise-peer-urls": peer,
+    }
+
+
+class Etcd:
+    """Three members with mutual TLS and kuorum's quota. They are healthy when the constructor returns."""
+
+    def __init__(self, processes: Processes) -> None:
+        self.processes, self.pki = processes, processes.directory / "pki/store"
+        ports = {f"etcd-{number}": processes.base_port + number for number in (1, 2, 3)}
+        self.urls = {name: f"https://127.0.0.1:{port + 100}" for name, port in ports.items()}
+        self.peer_urls = {name: f"https://127.0.0.1:{port + 200}" for name, port in ports.items()}
+        run(KUORUM, "pki", "init", "--dir", self.pki.parent, *(f"--member={name}=127.0.0.1" for name in ports))
+        self.pids = [processes.start_etcd(name, ETCD, self.settings(name)) for name in ports]
+        for name in ports:
+            self.get(name, "/health")
+
+    def settings(self, name: str) -> dict[str, object]:
+        tls = {
+            "cert-file": f"{self.pki}/{name}.crt",
+            "key-file": f"{self.pki}/{name}.key",
+            "trusted-ca-file": f"{self.pki}/ca.crt",
+            "client-cert-auth": True,
+        }
+        return {
+            **etcd_urls(self.urls[name], self.peer_urls[name]),
+            "initial-cluster": ",".join(map("=".join, self.peer_urls.items())),
+            "client-transport-security": tls,
+            "peer-transport-security": tls,
+            "quota-backend-bytes": 8 << 30,
+            "log-level": "error",
+        }
+
+    def get(self, name: str, path: str) -> bytes:
+        tls = ssl.create_default_context(cafile=self.pki / "ca.crt")
+        tls.load_cert_chain(self.pki / "front-end.crt", self.pki / "front-end.key")
+        return self.processes.wait_for(name, self.urls[name] + path, tls)
+
+
+class Peer(Server):
+    """Has the files and ports of a `Cluster`, and kube-apiserver comes first in `pids`."""
+
+    def __init__(self, processes: Processes, rsa: bool, port_sharing: bool) -> None:
+        self.processes, self.directory, self.etcd = processes, processes.directory, Etcd(processes)
+        self.base_port, self.pki = processes.base_port, self.directory / "pki"
+        self.tls = ssl.create_default_context(cafile=self.pki / "ca.crt")
+        serving = [f"--tls-cert-file={self.pki}/apiserver.crt", f"--tls-private-key-file={self.pki}/apiserver.key"]
+        flags = self.flags() + (rsa_serving_flags(self.pki) if rsa else serving) + [PORT_SHARING] * port_sharing
+        pids = [processes.start("kube-apiserver", APISERVER, *flags), *self.etcd.pids]
+        # `measure` names a column after the kubeconfig.
+        super().__init__(self.directory / "kube-apiserver", pids)
+        self.connect("kube-apiserver", self.base_port + 1, self.kubeconfig)
+        self.start_haproxy()
+
+    def flags(self) -> list[str]:
+        return [
+            *COMMON_FLAGS,
+            *standalone_flags(self.pki, self.base_port + 1),
+            token_flag(self.directory),
+            "--authorization-mode=Node,RBAC",
+            "--enable-admission-plugins=NodeRestriction",
+            f"--etcd-servers={','.join(self.etcd.urls.values())}",
+            f"--etcd-cafile={self.etcd.pki}/ca.crt",
+            f"--etcd-certfile={self.etcd.pki}/front-end.crt",
+            f"--etcd-keyfile={self.etcd.pki}/front-end.key",
+        ]
+
+    def start_haproxy(self) -> None:
+        address, lines = f"127.0.0.1:{self.base_port + 1}", []
+        servers = f"server apiserver {address}", f"server unready {address} backup no-check"
+        for line in HAPROXY_TEMPLATE.read_text().replace("@PORT@", str(self.base_port)).splitlines(keepends=True):
+            lines += [line.replace("@SERVERS@", server) for server in servers] if "@SERVERS@" in line else [line]
+        file = self.directory / "haproxy.cfg"
+        file.write_text("".join(lines))
+        self.processes.start("haproxy", shutil.which("haproxy") or "/usr/sbin/haproxy", "-db", "-f", file)
+        self.connect("haproxy", self.base_port, self.directory / "kubeconfig")
+
+    def connect(self, name: str, port: int, kubeconfig: Path) -> None:
+        """Writes a kubeconfig for that process once it is ready."""
+        url = f"https://127.0.0.1:{port}"
+        self.processes.wait_for(name, f"{url}/readyz", self.tls)
+        run(KUORUM, "kubeconfig", "--pki-dir", self.pki, "--server", url, "--output", kubeconfig)
+
+    def leader(self) -> int:
+        leaders = (name for name in self.etcd.urls if b"\netcd_server_is_leader 1" in self.etcd.get(name, "/metrics"))
+        return self.processes.pid(next(leaders))
+
+
+def standalone_flags(pki: Path, port: int) -> list[str]:
+    """What kube-apiserver needs to run on loopback, which is no valid endpoint of the `kubernetes` Service."""
+    return [
+        "--bind-address=127.0.0.1",
+        "--advertise-address=127.0.0.1",
+        "--endpoint-reconciler-type=none",
+        f"--secure-port={port}",
+        "--allow-privileged=true",
+        f"--client-ca-file={pki}/ca.crt",
+        "--service-account-issuer=https://kubernetes.default.svc.cluster.local",
+        f"--service-account-key-file={pki}/sa.pub",
+        f"--service-account-signing-key-file={pki}/sa.key",
+    ]
+
+
+@contextmanager
+def running_peer(*, rsa: bool = False, port_sharing: bool = False) -> Iterator[Peer]:
+    with Processes() as processes:
+        yield Peer(processes, rsa, port_sharing)

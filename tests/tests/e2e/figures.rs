@@ -1,0 +1,9 @@
+//! The manual's figures and the command that measures them. See `tests/figures/`.
+
+use anyhow::Result;
+use kuorum_tests::script;
+
+#[test]
+fn the_manual_shows_the_recorded_results() -> Result<()> {
+    script::run("figures", &mut script::python("figures/test_figures.py")).map(drop)
+}
