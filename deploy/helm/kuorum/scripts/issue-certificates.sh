@@ -1,0 +1,61 @@
+#!/bin/sh
+# Creates the certificates that are missing, renews those that expire soon, and writes the manifests of their Secrets.
+# The arguments go to `kuorum pki init`. The Secret NAME-pki keeps the whole directory between runs.
+set -eu
+umask 077
+mkdir -p /kuorum/work/pki/store
+cd /kuorum/work/pki
+
+if [ -e /kuorum/pki/archive.tar ]; then
+    tar -xf /kuorum/pki/archive.tar
+elif [ -e /kuorum/serving/ca.crt ]; then
+    echo "The Secret $NAME-serving exists without $NAME-pki, and new CAs would lock out every client." >&2
+    echo "Restore $NAME-pki, or set certificates.generate=false." >&2
+    exit 1
+fi
+
+# `init` keeps a serving certificate even if its names have changed.
+[ "$(cat arguments 2>/dev/null)" = "$*" ] || rm -f apiserver.crt apiserver.key
+echo "$*" >arguments
+kuorum pki init --dir . --days "$DAYS" "$@"
+
+# The group may read the front-ends' metrics. It is not a role of the store, so members allow nothing else either.
+for directory in . store; do
+    [ ! -e $directory/metrics.crt ] || continue
+    issued=$(kuorum kubeconfig --pki-dir $directory --user metrics --group system:monitoring --days "$DAYS")
+    echo "$issued" | sed -n 's/.*client-certificate-data: //p' | base64 -d >$directory/metrics.crt
+    echo "$issued" | sed -n 's/.*client-key-data: //p' | base64 -d >$directory/metrics.key
+done
+
+kuorum pki rotate --dir . --days "$DAYS" --expiring-within "$RENEW_BEFORE_DAYS"
+kuorum pki list --dir .
+kuorum kubeconfig --pki-dir . --name "$NAME" --server "$SERVER" >../kubeconfig
+tar -cf ../archive.tar -- *
+
+# secret NAME KEY=FILE...
+secret() {
+    printf -- '---\napiVersion: v1\nkind: Secret\nmetadata: {name: %s, labels: %s}\ndata:\n' "$1" "$LABELS"
+    shift
+    for entry; do
+        content=$(base64 -w0 "${entry#*=}")
+        echo "  ${entry%%=*}: $content"
+    done
+}
+
+# tls_secret NAME CERTIFICATE CA
+tls_secret() {
+    secret "$1" "tls.crt=$2.crt" "tls.key=$2.key" "ca.crt=$3.crt"
+    echo "type: kubernetes.io/tls"
+}
+
+{
+    # The CAs come first, so that an interrupted run leaves no certificate without them.
+    secret "$NAME-pki" archive.tar=../archive.tar
+    secret "$NAME-admin" kubeconfig=../kubeconfig
+    secret "$NAME-service-account" tls.key=sa.key
+    tls_secret "$NAME-serving" apiserver ca
+    tls_secret "$NAME-front-proxy" front-proxy-client front-proxy-ca
+    tls_secret "$NAME-apiserver-metrics" metrics ca
+    for client in front-end backup operator metrics; do tls_secret "$NAME-store-$client" "store/$client" store/ca; done
+    for member in $MEMBERS; do tls_secret "$member" "store/$member" store/ca; done
+} >../secrets.yaml

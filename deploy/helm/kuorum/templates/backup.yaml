@@ -1,0 +1,66 @@
+{{- if .Values.backup.enabled }}
+{{- $name := include "kuorum.name" . }}
+{{- $component := list . "backup" }}
+{{- $s3 := .Values.backup.s3 -}}
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}-backup
+  labels: {{ include "kuorum.labels" $component }}
+spec:
+  replicas: 1
+  # A location has one writer. The next one resumes where the files end.
+  strategy: {type: Recreate}
+  selector:
+    matchLabels: {{ include "kuorum.labels" $component }}
+  template:
+    {{- include "kuorum.pod" $component | nindent 4 }}
+      containers:
+        - name: backup
+          {{- include "kuorum.image" . | nindent 10 }}
+          {{- include "kuorum.container" $component | nindent 10 }}
+          command: [kuorum, ctl, backup, run]
+          args:
+            - $(LOCATION)
+            {{- /* The boolean flags of this command take no value. */}}
+            {{- include "kuorum.flags" (omit .Values.backup.flags "new-base" "take-over") | trim | nindent 12 }}
+            {{- range list "new-base" "take-over" }}
+            {{- if get $.Values.backup.flags . }}
+            - --{{ . }}
+            {{- end }}
+            {{- end }}
+          env:
+            - {name: LOCATION, value: {{ $s3.url | default "/kuorum/backup/files" | quote }}}
+            - {name: KUORUM_ENDPOINTS, value: {{ include "kuorum.clientURLs" . | quote }}}
+            - {name: KUORUM_CACERT, value: /kuorum/tls/ca.crt}
+            - {name: KUORUM_CERT, value: /kuorum/tls/tls.crt}
+            - {name: KUORUM_KEY, value: /kuorum/tls/tls.key}
+          {{- if $s3.url }}
+          envFrom:
+            - secretRef: {name: {{ quote $s3.secretName }}}
+          {{- end }}
+          volumeMounts:
+            - {name: tls, mountPath: /kuorum/tls, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+            {{- if not $s3.url }}
+            - {name: backup, mountPath: /kuorum/backup}
+            {{- end }}
+      volumes:
+        - name: tls
+          secret: {secretName: {{ $name }}-store-backup, defaultMode: 0440}
+        - name: tmp
+          emptyDir: {}
+{{- if not $s3.url }}
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ $name }}-backup}
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata:
+  name: {{ $name }}-backup
+  labels: {{ include "kuorum.labels" $component }}
+  annotations: {helm.sh/resource-policy: keep}
+spec:
+  {{- include "kuorum.claim" .Values.backup.volume | nindent 2 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,30 @@
+{{- /* Rejects what values.schema.json cannot express. This file renders nothing. */}}
+{{- $name := include "kuorum.name" . }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,43}$" $name) }}
+{{- fail (printf "choose another release name: %s must start with a letter, and have no dot and at most 44 characters" $name) }}
+{{- end }}
+
+{{- with .Values.certificates }}
+{{- if ge (int .renewBeforeDays) (int .days) }}
+{{- fail "certificates.renewBeforeDays must be less than certificates.days" }}
+{{- end }}
+{{- if and .extraSANs (not .generate) }}
+{{- fail "certificates.extraSANs needs certificates.generate" }}
+{{- end }}
+{{- end }}
+
+{{- if ne (empty .Values.backup.s3.url) (empty .Values.backup.s3.secretName) }}
+{{- fail "backup.s3.url and backup.s3.secretName must be set together" }}
+{{- end }}
+
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-store") }}
+{{- $members := get (first .spec.volumeClaimTemplates).metadata.annotations "kuorum/members" | int }}
+{{- if ne $members (int $.Values.store.replicas) }}
+{{- fail (printf "store.replicas must stay %d; to change it, restore a snapshot into a new release" $members) }}
+{{- end }}
+{{- /* A StatefulSet restarts its last pod even if another is down. Without a quorum, there is nothing to protect. */}}
+{{- $ready := int .status.readyReplicas }}
+{{- if and (lt $ready $members) (gt (mul 2 $ready) $members) (not $.Values.store.upgradeWhileDegraded) }}
+{{- fail (printf "only %d of %d members are ready, so a restart could lose the quorum; repair the store first, or set store.upgradeWhileDegraded" $ready $members) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,31 @@
+{{- $name := include "kuorum.name" . }}
+{{- $labels := include "kuorum.labels" (list . "jobs") }}
+{{- $pods := dict "setup" (include "kuorum.setupPod" .) }}
+{{- if .Values.certificates.generate }}
+{{- $_ := set $pods "certs" (include "kuorum.certsPod" .) -}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: {{ $name }}-certs
+  labels: {{ $labels }}
+spec:
+  schedule: "@daily"
+  concurrencyPolicy: Replace
+  successfulJobsHistoryLimit: 1
+  jobTemplate:
+    spec:
+      template:
+        {{- $pods.certs | nindent 8 }}
+{{- end }}
+{{- range $job, $pod := $pods }}
+---
+apiVersion: batch/v1
+kind: Job
+metadata:
+  # A Job's template is immutable, so a new one needs a new name.
+  name: {{ $name }}-{{ $job }}-{{ sha256sum $pod | trunc 8 }}
+  labels: {{ $labels }}
+spec:
+  template:
+    {{- $pod | nindent 4 }}
+{{- end }}

@@ -1,0 +1,40 @@
+{{- $name := include "kuorum.name" . -}}
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}
+  labels: {{ include "kuorum.labels" (list . "apiserver") }}
+  {{- with .Values.apiserver.service.annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  type: {{ .Values.apiserver.service.type }}
+  selector: {{ include "kuorum.labels" (list . "apiserver") }}
+  ports:
+    - {name: https, port: {{ .Values.apiserver.service.port }}, targetPort: https}
+---
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ $name }}-store
+  labels: {{ include "kuorum.labels" (list . "store") }}
+spec:
+  clusterIP: None
+  selector: {{ include "kuorum.labels" (list . "store") }}
+  ports:
+    - {name: https, port: 2379, targetPort: client}
+{{- range include "kuorum.members" . | splitList " " }}
+---
+# A member keeps this address. Its pod's old address would linger in DNS caches while an update stops the next member.
+apiVersion: v1
+kind: Service
+metadata:
+  name: {{ . }}
+  labels: {{ include "kuorum.labels" (list $ "member") }}
+spec:
+  publishNotReadyAddresses: true
+  selector: {statefulset.kubernetes.io/pod-name: {{ . }}}
+  ports:
+    - {name: client, port: 2379}
+    - {name: peer, port: 2380}
+{{- end }}
