@@ -9,6 +9,8 @@ export KUORUM_TOOLS ?= $(CARGO_TARGET_DIR)/tools
 export PATH := $(HOME)/.cargo/bin:$(PATH)
 BIN := $(CARGO_TARGET_DIR)/release/kuorum
 DIST_BIN := $(CARGO_TARGET_DIR)/dist/kuorum
+PREFIX ?= $(shell [ -w /usr/local/bin ] && echo /usr/local || echo ~/.local)
+INSTALL_DIR = $(PREFIX:~/%=$(HOME)/%)/bin
 
 # Arguments for `kuorum dev` (`make run ARGS="--secure-port 7443"`) or for deploy/scripts/test (`make test`).
 ARGS ?=
@@ -26,9 +28,14 @@ run: build ## Build and start `kuorum dev`: an API server with a one-member stor
 # `--workspace` resolves features as the tests do, so that `make test` reuses everything that this compiles.
 .PHONY: build
 build: setup-build ## Build the binary
-	@[ -x $(BIN) ] || echo "The first build takes about 9 minutes on two cores."
+	@[ -x $(BIN) ] || echo "The first build takes several minutes."
 	@KUORUM_PROGRESS=$$(tty <&2 || true) cargo build --release --workspace --bin kuorum
 	@echo "built $(BIN)"
+
+.PHONY: install
+install: build ## Copy the binary to PREFIX/bin: /usr/local if that is writable, otherwise ~/.local
+	install -D $(BIN) "$(DESTDIR)$(INSTALL_DIR)/kuorum"
+	@[ "$$(command -v kuorum)" -ef "$(INSTALL_DIR)/kuorum" ] || echo 'Put it on the PATH with: export PATH="$(INSTALL_DIR):$$PATH"'
 
 .PHONY: dist
 dist: setup-build ## An optimised binary as .deb, tarball and images, in DIST (deploy/out/dist)
@@ -36,6 +43,20 @@ dist: setup-build ## An optimised binary as .deb, tarball and images, in DIST (d
 	deploy/package/build $(DIST_BIN) $(or $(DIST),deploy/out/dist)
 	@if docker version >/dev/null 2>&1; then KUORUM_BIN=$(DIST_BIN) deploy/docker/build --kubeadm; \
 	  else echo "no Docker engine responds: the images were not built"; fi
+
+.PHONY: release
+release: ## Build deploy/out/release for amd64 and arm64, to be uploaded to BASE_URL and IMAGE; docs/installing.md
+	deploy/release/build $(STEPS)
+
+.PHONY: release-test
+release-test: ## Install and run the files in RELEASE_DIR (deploy/out/release); needs root and Docker
+	deploy/release/verify $(or $(RELEASE_DIR),deploy/out/release) $(ARGS)
+
+.PHONY: figures
+figures: ## Run all benchmarks and long tests on KUORUM_BIN, and update the manual; TOOLS=DIR has prebuilt tools; docs/performance.md
+	@deploy/scripts/setup bench
+	$(if $(TOOLS),,benches/build-tools $(KUORUM_TOOLS)/figures)
+	benches/figures --tools $(or $(TOOLS),$(KUORUM_TOOLS)/figures) $(ARGS)
 
 .PHONY: kubernetes
 kubernetes: setup-test ## Add VERSION=1.38.0 of Kubernetes to the catalog, and print what is new; docs/extending.md
@@ -57,6 +78,10 @@ check: setup-build setup-check ## Check formatting, dependency rules, lints and 
 	deploy/scripts/lint-scripts
 	cargo clippy --release --workspace --all-targets -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
+
+.PHONY: check-macos
+check-macos: setup-build ## Type-check the product for macOS
+	proto/platform/check-macos
 
 .PHONY: fix
 fix: setup-build ## Format the code and apply clippy's automatic fixes
