@@ -30,7 +30,7 @@ CONFIG_MAPS = "/api/v1/namespaces/default/configmaps"
 
 def run(*command, code=0, **options):
     """Returns the output, or the errors if the command is meant to fail. With code=None it may do either."""
-    done = subprocess.run(command, capture_output=True, text=True, timeout=1200, **options)
+    done = subprocess.run(command, check=False, capture_output=True, text=True, timeout=1200, **options)
     assert code in (None, done.returncode), f"{command}: {done.returncode}: {done.stdout}{done.stderr}"
     return done.stderr if code else done.stdout
 

@@ -1,0 +1,191 @@
+"""The Helm chart without a cluster: the test is the kubelet of its pods. helm_on_cluster.py uses a real one."""
+
+import base64
+import os
+import re
+import shutil
+import socket
+import ssl
+import subprocess
+import unittest
+from pathlib import Path
+
+import yaml
+from support import KUORUM, ROOT, Case, run, until
+
+CHART = ROOT / "deploy/helm/kuorum"
+HELM = Path(os.environ["KUORUM_TOOLS"]) / "helm/bin/helm"
+UNUSUAL = [
+    "store.replicas=5",
+    "store.antiAffinity=preferred",
+    "store.volume.storageClass=fast",
+    "store.nodeSelector.disk=ssd",
+    "apiserver.antiAffinity=required",
+    "apiserver.service.type=NodePort",
+    "apiserver.service.annotations.a=b",
+    "apiserver.extraVolumes[0].name=x",
+    "apiserver.extraVolumes[0].secret.secretName=x",
+    "apiserver.podAnnotations.a=b",
+    "apiserver.extraVolumeMounts[0].name=x",
+    "apiserver.extraVolumeMounts[0].mountPath=/x",
+    "imagePullSecrets[0].name=x",
+    "backup.s3.url=s3://bucket/prefix",
+    "backup.s3.secretName=aws",
+    "certificates.generate=false",
+    "jobs.tolerations[0].operator=Exists",
+    "priorityClassName=high",
+]
+
+
+def template(*settings, release="kuorum", code=0):
+    flags = [f"--set={setting}" for setting in settings]
+    return run(HELM, "template", release, CHART, "--namespace=default", *flags, code=code)
+
+
+def find(manifests, kind, name=""):
+    objects = filter(None, yaml.safe_load_all(manifests))
+    return next(found for found in objects if found["kind"] == kind and name in found["metadata"]["name"])
+
+
+def pod(manifests, kind, name=""):
+    return find(manifests, kind, name)["spec"]["template"]["spec"]
+
+
+def succeeds(*command):
+    return subprocess.run(command, check=False, capture_output=True).returncode == 0
+
+
+@unittest.skipUnless(HELM.exists(), "SKIPPED: no Helm")
+class Helm(Case):
+    def setUp(self):
+        super().setUp()
+        self.secrets = {}
+        (self.assets / "kuorum").symlink_to(KUORUM)
+
+    def secret_files(self, volume):
+        if "secret" in volume:
+            return self.secrets.get(volume["secret"]["secretName"], {})
+        sources = [source["secret"] for source in volume.get("projected", {}).get("sources", [])]
+        return {item["path"]: self.secrets[one["name"]][item["key"]] for one in sources for item in one["items"]}
+
+    def prepare(self, name, spec, container):
+        """Writes a container's volumes into the directory `name`, and returns its command line."""
+        volumes = {volume["name"]: volume for volume in spec["volumes"]}
+        for mount in container["volumeMounts"]:
+            directory = self.dir / name / Path(mount["mountPath"]).name
+            directory.mkdir(parents=True, exist_ok=True)
+            for path, content in self.secret_files(volumes.get(mount["name"], {})).items():
+                (directory / path).parent.mkdir(exist_ok=True)
+                (directory / path).write_bytes(content)
+        variables = {variable["name"]: variable.get("value", "") for variable in container.get("env", [])}
+        variables["KUORUM_NAME"] = name
+
+        def localize(word):
+            word = re.sub(r"\$\(([A-Z_]+)\)", lambda reference: variables[reference[1]], word)
+            return word.replace("/kuorum/", f"{self.dir / name}/").replace("//kuorum-store-0", "//127.0.0.1")
+
+        words = [*map("=".join, variables.items()), *container["command"], *container.get("args", [])]
+        return [*self.with_kuorum(), *map(localize, words)]
+
+    def with_kuorum(self):
+        return shutil.which("env"), f"PATH={self.assets}:{os.environ['PATH']}"
+
+    def issue(self, *settings, code=0):
+        """Runs the Job for the certificates, and returns the Secrets that it has changed, or its error."""
+        manifests = template(*settings)
+        spec = pod(manifests, "Job", "certs")
+        shutil.rmtree(self.dir / "job", ignore_errors=True)
+        log = run(*self.prepare("job", spec, spec["initContainers"][0]), code=code)
+        if code:
+            return log
+        before = dict(self.secrets)
+        for secret in yaml.safe_load_all((self.dir / "job/work/secrets.yaml").read_text()):
+            files = {key: base64.b64decode(value) for key, value in secret["data"].items()}
+            self.secrets[secret["metadata"]["name"]] = files
+        self.assertCountEqual(self.secrets, find(manifests, "Role")["rules"][-1]["resourceNames"])
+        return {name for name, files in self.secrets.items() if files != before.get(name)} - {"kuorum-pki"}
+
+    def start_pod(self, name, spec):
+        for container in spec.get("initContainers", []) + spec["containers"]:
+            process = self.start(*self.prepare(name, spec, container))
+            for probe in filter(None, (container.get(f"{kind}Probe") for kind in ("startup", "liveness", "readiness"))):
+                self.wait_for_probe(name, process, probe)
+
+    def wait_for_probe(self, name, process, probe):
+        if "httpGet" in probe:
+            self.wait_for(process, "https://127.0.0.1:6443" + probe["httpGet"]["path"])
+        else:
+            words = [word.replace("/kuorum/", f"{self.dir / name}/") for word in probe["exec"]["command"]]
+            until(words, lambda: succeeds(*self.with_kuorum(), *words) or self.assertIsNone(process.poll(), self.log()))
+
+    def scrape(self, monitor, port, path="/metrics"):
+        """Returns the status that Prometheus gets with the credentials of a ServiceMonitor."""
+        config = monitor["spec"]["endpoints"][0]["tlsConfig"]
+        references = config["ca"]["secret"], config["cert"]["secret"], config["keySecret"]
+        ca, certificate, key = (self.secrets[reference["name"]][reference["key"]] for reference in references)
+        (self.dir / "scraper.pem").write_bytes(certificate + key)
+        tls = ssl.create_default_context(cadata=ca.decode())
+        tls.load_cert_chain(self.dir / "scraper.pem")
+        connection = socket.create_connection(("127.0.0.1", port), timeout=60)
+        with tls.wrap_socket(connection, server_hostname=config["serverName"]) as stream:
+            stream.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
+            return int(stream.recv(100).split()[1])
+
+    def test_pods_run_and_accept_their_own_manifests(self):
+        flags = "store.flags.quota-backend-bytes=4000000000", "backup.flags.retention=14d", "backup.flags.new-base=true"
+        manifests = template("store.replicas=1", "serviceMonitor.enabled=true", *flags)
+        self.issue("store.replicas=1")
+        self.start_pod("kuorum-store-0", pod(manifests, "StatefulSet"))
+        for name in "apiserver", "backup":
+            self.start_pod(name, pod(manifests, "Deployment", name))
+        until("a backup", lambda: succeeds(KUORUM, "ctl", "backup", "verify", self.dir / "backup/backup/files"))
+
+        store, apiserver = (find(manifests, "ServiceMonitor", name) for name in ("store", "apiserver"))
+        self.assertEqual((self.scrape(store, 2379), self.scrape(apiserver, 6443)), (200, 200))
+        self.assertEqual(self.scrape(apiserver, 6443, "/api/v1/secrets"), 403)
+
+        (self.dir / "admin").write_bytes(self.secrets["kuorum-admin"]["kubeconfig"])
+        kubectl = [os.environ["KUBECTL"], f"--kubeconfig={self.dir}/admin", f"--cache-dir={self.dir}/cache"]
+        kubectl += ["--server=https://127.0.0.1:6443", "--warnings-as-errors"]
+        until("the default namespace", lambda: succeeds(*kubectl, "get", "namespace", "default"))
+        run(*kubectl, "label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted")
+        for text in template(), template(*UNUSUAL, release="x" * 37), (self.dir / "job/work/secrets.yaml").read_text():
+            run(*kubectl, "create", "--dry-run=server", "--validate=strict", "-f-", input=text)
+
+    def test_certificates_change_only_for_a_reason(self):
+        everything = self.issue()
+        self.assertEqual(self.issue(), set())
+        self.assertEqual(self.issue("certificates.extraSANs={*.example.com,2001:db8::1}"), {"kuorum-serving"})
+        authorities = [files.get("ca.crt") for files in self.secrets.values()]
+        renewed = self.issue("certificates.days=800", "certificates.renewBeforeDays=400")
+        self.assertEqual(renewed, everything - {"kuorum-service-account"})
+        self.assertEqual([files.get("ca.crt") for files in self.secrets.values()], authorities)
+        del self.secrets["kuorum-pki"]
+        self.assertIn("would lock out", self.issue(code=1))
+
+    def test_chart_is_clean_and_names_this_release(self):
+        run(HELM, "lint", "--strict", CHART)
+        chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
+        self.assertEqual({chart["version"], chart["appVersion"]}, {run(KUORUM, "--version").split()[1]})
+
+    def test_bad_values_are_named(self):
+        for setting in [
+            "store.replicas=2",
+            "store.replica=3",
+            "store.volume.size=lots",
+            "store.flags.initial-cluster-state=new",
+            "store.flags.bootstrap-with-majority=true",
+            "apiserver.flags.secure-port=1",
+            "apiserver.flags.--profiling=false",
+            "image.repository=kuorum:1",
+            "backup.s3.url=s3://bucket",
+            "certificates.days=30",
+            "certificates.extraSANs={https://example.com}",
+        ]:
+            with self.subTest(setting):
+                self.assertIn(setting.split("=")[0].split(".")[-1], template(setting, code=1))
+        self.assertIn("another release name", template(release="x" * 38, code=1))
+
+
+if __name__ == "__main__":
+    unittest.main()
