@@ -20,7 +20,7 @@
   value: {{ range $i, $member := include "kuorum.members" . | splitList " " }}{{ if $i }},{{ end }}{{ $member }}=https://{{ $member }}:2380{{ end }}
 {{- end }}
 
-{{/* Takes (list $ COMPONENT), as the next three templates do. A component is named after its key in the values. */}}
+{{/* Takes (list $ COMPONENT), as the next three templates do. Those read the values under that key. */}}
 {{- define "kuorum.labels" -}}
 {app.kubernetes.io/name: kuorum, app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}, app.kubernetes.io/component: {{ last . }}}
 {{- end }}
