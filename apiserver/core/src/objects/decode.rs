@@ -72,6 +72,24 @@ impl<'a> ExpectedKind<'a> {
             schema: &kind.schema,
         }
     }
+
+    fn api_version(self) -> String {
+        if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
+    }
+
+    /// Rejects a body that has this `kind` and `version`. Upstream: `transformDecodeError`.
+    fn cannot_handle(self, kind: &str, version: &str, reason: &str) -> ApiError {
+        let message = format!("{kind} in version {} cannot be handled as a {}: {reason}", quote(version), self.kind);
+        ApiError::bad_request(message).quoting_values(NOT_DECODED)
+    }
+
+    /// Rejects a body that has another `api_version`.
+    fn version_mismatch(self, api_version: &str) -> ApiError {
+        ApiError::bad_request(format!(
+            "the API version in the data ({api_version}) does not match the expected API version ({})",
+            self.api_version()
+        ))
+    }
 }
 
 /// Decodes a body of the requested kind, and sets its `kind` and `apiVersion`.
@@ -93,11 +111,10 @@ pub fn replacement(
     let expected = ExpectedKind::from_kind(request.kind);
     let object =
         typed_replacement(&served.registry, body, body_format(request)?, expected, validation, request.warnings, old)?;
-    request.kind.check_convertible(&object, old).map_err(|reason| {
-        let ExpectedKind { kind, version, .. } = expected;
-        ApiError::bad_request(format!("{kind} in version {} cannot be handled as a {kind}: {reason}", quote(version)))
-            .quoting_values(NOT_DECODED)
-    })?;
+    request
+        .kind
+        .check_convertible(&object, old)
+        .map_err(|reason| expected.cannot_handle(expected.kind, expected.version, &reason))?;
     Ok(object)
 }
 
@@ -118,22 +135,10 @@ fn decode_custom_resource(
     if meta.kind.is_empty() {
         return Err(unrecognized_error(expected, &missing_kind(body), body));
     }
-    let expected_version = &request.kind.api_version;
-    if meta.api_version != *expected_version {
-        return Err(ApiError::bad_request(format!(
-            "the API version in the data ({}) does not match the expected API version ({expected_version})",
-            meta.api_version
-        )));
+    if meta.api_version != request.kind.api_version {
+        return Err(expected.version_mismatch(&meta.api_version));
     }
-    let cannot_handle = |reason: &str| {
-        let (kind, version) = (&meta.kind, expected.version);
-        ApiError::bad_request(format!(
-            "{kind} in version {} cannot be handled as a {}: {reason}",
-            quote(version),
-            expected.kind
-        ))
-        .quoting_values(NOT_DECODED)
-    };
+    let cannot_handle = |reason: &str| expected.cannot_handle(&meta.kind, expected.version, reason);
     let decoded = decode(body, format, expected.schema, old);
     let decoded = well_formed(decoded).map_err(|reason| cannot_handle(&reason))?;
     apply_field_validation(&decoded, validation, request.warnings)
@@ -181,14 +186,7 @@ fn typed_replacement(
     let same = group == expected.group
         && kind == expected.kind
         && (version == expected.version || OLD_VERSIONS.contains(&gvk));
-    let cannot_handle = |reason: &str| {
-        ApiError::bad_request(format!(
-            "{kind} in version {} cannot be handled as a {}: {reason}",
-            quote(version),
-            expected.kind
-        ))
-        .quoting_values(NOT_DECODED)
-    };
+    let cannot_handle = |reason: &str| expected.cannot_handle(kind, version, reason);
     if !same {
         let is_known = registry.kind(group, version, kind).is_some() || catalog().kind(group, version, kind).is_some();
         if group == expected.group && kind == expected.kind && is_known {
@@ -208,12 +206,7 @@ fn typed_replacement(
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
     let mut value = decoded.value;
     if let Value::Object(map) = &mut value {
-        let api_version = if expected.group.is_empty() {
-            expected.version.to_owned()
-        } else {
-            format!("{}/{}", expected.group, expected.version)
-        };
-        map.insert(name::API_VERSION, api_version.into());
+        map.insert(name::API_VERSION, expected.api_version().into());
         map.insert(name::KIND, expected.kind.into());
     } else {
         value = kuorum_schema::json!({});
@@ -327,14 +320,7 @@ fn wrong_version_error(
     {
         let _ = apply_field_validation(&decoded, FieldValidation::Warn, warnings);
     }
-    let expected_version = if expected.group.is_empty() {
-        expected.version.to_owned()
-    } else {
-        format!("{}/{}", expected.group, expected.version)
-    };
-    ApiError::bad_request(format!(
-        "the API version in the data ({api_version}) does not match the expected API version ({expected_version})"
-    ))
+    expected.version_mismatch(api_version)
 }
 
 fn decode(body: &[u8], format: Format, schema: &Schema, old: &Value) -> Result<Decoded, DecodeError> {
