@@ -14,7 +14,7 @@ class Panel(NamedTuple):
 
 
 PANELS = {
-    "cpu": Panel("CPU time per request of a real cluster", "traffic", "geometric mean"),
+    "cpu": Panel("CPU time per typical request", "traffic", "geometric mean"),
     "memory": Panel("Memory after those requests", "traffic", "memory afterwards (PSS), all processes"),
     "start": Panel("Start time in a test suite", "start", "median"),
     "crds": Panel("Memory with a Crossplane provider's CRDs", "crds", "memory (PSS) after reading OpenAPI v2"),

@@ -1,5 +1,6 @@
 """The manual shows benches/results.json, and benches/figures records only what has happened."""
 
+import json
 import os
 import shutil
 import subprocess
@@ -39,8 +40,8 @@ class Command(unittest.TestCase):
         self.mock("server", "version 1")
         self.mock("benches/start", START)
 
-    def mock(self, name, output, status=0):
-        (self.root / name).write_text(f"#!/bin/sh\necho '{output}'\nexit {status}\n")
+    def mock(self, name, output, status=0, redirection=""):
+        (self.root / name).write_text(f"#!/bin/sh\necho '{output}' {redirection}\nexit {status}\n")
         (self.root / name).chmod(0o755)
 
     def figures(self, *arguments, status=0):
@@ -93,6 +94,22 @@ class Command(unittest.TestCase):
         self.figures("simulation", status=1)
         rows = "| seeds that passed | 7 |\n| seeds that failed | 2 |\n| operations | 1,200 |"
         self.assertIn(rows, self.read("docs/reliability.md"))
+
+    def test_torture_must_reach_its_operations(self):
+        report = dict.fromkeys(["events", "undecided", "cut_off", "violations"], 0)
+        report |= {"seed": 1, "seconds": 9, "operations": 400, "faults": {"kill": 2}}
+        self.mock("torture", json.dumps(report), redirection='>"${1#--json=}"')
+        self.assertIn("ended before", self.figures("torture", "--operations=1201", status=1))
+        self.figures("torture", "--operations=1200", "--again")
+        self.assertRegex(self.read("docs/reliability.md"), r"\| all [ |]+ 1,200 .*\n\n.*kill \(6\)")
+
+    def test_a_fuzz_target_that_crashes_fails_the_step(self):
+        for directory in "fuzz", "corpus":
+            (self.root / directory).mkdir()
+        for target, status in ("json", 77), ("yaml", 0):
+            self.mock(f"fuzz/{target}", "stat::number_of_executed_units: 50", status, ">&2")
+        self.figures("fuzz", status=1)
+        self.assertIn("| `json` | 50 | **failed** |\n| `yaml` | 50 | passed |", self.read("docs/reliability.md"))
 
     def test_conformance_does_not_pass_without_tests(self):
         self.mock("e2e.test", "v1.37.0")
