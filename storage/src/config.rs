@@ -19,6 +19,7 @@ pub use urls::{Address, Serves};
 
 /// Flags of `kuorum storage`.
 #[derive(Debug, Clone, clap::Args)]
+#[group(skip)]
 pub struct Config {
     /// Name of this member. It must be unique in the cluster, and the common name of its certificate with the peer role
     #[arg(long, default_value = "default", help_heading = "Member")]

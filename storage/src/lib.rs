@@ -54,7 +54,7 @@ pub use self::config::Config;
 pub use self::error::{Error, Result};
 pub use self::member::embedded::{Connector, Embedded};
 pub use self::member::{Readiness, run, run_on};
-pub use self::metrics::METRICS_TABLE;
+pub use self::metrics::{METRICS_TABLE, recorder as metrics_recorder};
 pub use self::service::ETCD_VERSION;
 pub use self::timing::wall_clock_ms;
 pub use self::tls::subject;

@@ -5,7 +5,7 @@ pub mod grpc;
 mod health;
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use axum::extract::State;
@@ -13,7 +13,7 @@ use axum::http::Extensions;
 use axum::routing::get;
 use kuorum_proto::release::{SUPPORTED_LEVEL, VERSION};
 use kuorum_raft::{Direction, Node, Status};
-use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusRecorder};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
@@ -35,25 +35,14 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Every metric of a member, one per line: name, type, labels and description, separated by tabs.
 pub const METRICS_TABLE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/metrics.tsv"));
 
-static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
+static RECORDER: OnceLock<PrometheusRecorder> = OnceLock::new();
 
-/// Returns the process's recorder, installing it on first use. If another recorder is already installed, `/metrics` is
-/// empty.
-fn recorder() -> &'static PrometheusHandle {
+/// Returns the recorder that `/metrics` renders. A process with another global recorder must forward to this one.
+pub fn recorder() -> &'static PrometheusRecorder {
     RECORDER.get_or_init(|| {
         let builder = PrometheusBuilder::new();
         let builder = builder.set_buckets_for_metric(Matcher::Suffix("_seconds".into()), FSYNC_BUCKETS);
-        let builder = builder.and_then(|b| b.set_buckets(COUNT_BUCKETS));
-        let recorder = match builder {
-            Ok(builder) => builder.build_recorder(),
-            Err(_) => PrometheusBuilder::new().build_recorder(),
-        };
-        let handle = recorder.handle();
-        if metrics::set_global_recorder(recorder).is_err() {
-            tracing::debug!("a metrics recorder is installed already");
-        }
-        describe();
-        handle
+        builder.and_then(|b| b.set_buckets(COUNT_BUCKETS)).unwrap_or_default().build_recorder()
     })
 }
 
@@ -69,9 +58,15 @@ fn describe() {
     }
 }
 
-/// Installs the recorder. Call before the first metric is recorded.
+/// Installs the recorder, unless the process has one. Call before the first metric is recorded.
 pub fn install() {
-    recorder();
+    static INSTALL: Once = Once::new();
+    INSTALL.call_once(|| {
+        if metrics::set_global_recorder(recorder()).is_err() {
+            tracing::debug!("a metrics recorder is installed already");
+        }
+        describe();
+    });
 }
 
 /// The member state that the endpoints report.
@@ -99,7 +94,7 @@ pub async fn run_upkeep(status: watch::Receiver<Status>) {
         loop {
             ticks.tick().await;
             if let Some(recorder) = RECORDER.get() {
-                recorder.run_upkeep();
+                recorder.handle().run_upkeep();
             }
         }
     };
@@ -162,9 +157,10 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
         metrics::gauge!("kuorum_prefix_history_bytes", &labels).set(quota.history_bytes as f64);
     }
     render_progress(&source.node);
-    metrics_process::Collector::default().collect();
-    recorder().run_upkeep();
-    let text = recorder().render();
+    metrics::with_local_recorder(recorder(), || metrics_process::Collector::default().collect());
+    let handle = recorder().handle();
+    handle.run_upkeep();
+    let text = handle.render();
     if extensions.get::<Identity>().is_none_or(|identity| identity.prefix.is_none()) {
         return text;
     }

@@ -7,9 +7,10 @@ mod recorders;
 pub mod result_metrics;
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, LazyLock, OnceLock};
+use std::sync::{LazyLock, OnceLock};
 use std::time::Duration;
 
+use metrics::Recorder;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use exporter::Exporter;
@@ -21,25 +22,23 @@ const UPKEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// Every metric of a front-end, one per line: name, type, labels and description, separated by tabs.
 pub const METRICS_TABLE: &str = include_str!(concat!(env!("CARGO_MANIFEST_DIR"), "/metrics.tsv"));
 
-static RECORDERS: OnceLock<Arc<Recorders>> = OnceLock::new();
+static RECORDERS: OnceLock<Recorders> = OnceLock::new();
 /// The counters of `/metrics/slis`. They are kept apart so that this endpoint is cheap enough for frequent scrapes.
 static SLIS: LazyLock<Exporter> = LazyLock::new(Exporter::default);
 static GENERATION: AtomicU64 = AtomicU64::new(0);
 
-/// Installs the recorder; later calls do nothing.
+/// Installs the recorder, unless it is in use already.
 pub fn start() {
     if RECORDERS.get().is_none()
-        && let Err(error) = install()
+        && let Err(error) = metrics::set_global_recorder(recorder())
     {
         tracing::warn!(%error, "metrics recorder could not be installed; /metrics lacks request metrics");
     }
 }
 
-fn install() -> Result<(), Box<dyn std::error::Error>> {
-    let recorders = Arc::new(Recorders::default());
-    metrics::set_global_recorder(recorders.clone())?;
-    drop(RECORDERS.set(recorders));
-    Ok(())
+/// Returns the recorder that `/metrics` renders. The caller must install it, or a recorder that forwards to it.
+pub fn recorder() -> &'static (dyn Recorder + Sync) {
+    RECORDERS.get_or_init(Recorders::default)
 }
 
 /// Folds the observations of `recorders` into their histograms periodically, until it returns `None`.
@@ -82,7 +81,7 @@ pub fn render() -> String {
 /// Like [`render`], merged with the `texts` of other recorders.
 pub fn render_with(mut texts: Vec<String>) -> String {
     metrics_process::Collector::default().collect();
-    texts.extend(RECORDERS.get().into_iter().flat_map(|recorders| recorders.render()));
+    texts.extend(RECORDERS.get().into_iter().flat_map(Recorders::render));
     render_slis_with(texts)
 }
 

@@ -3,17 +3,16 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
-use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
-use kuorum_apiserver_core::overload::cpu_isolation::watchdog::WORKERS_MIN;
 use kuorum_apiserver_options::observability::Process;
 use kuorum_schema::features::Release;
 
 use crate::drop_in::{self, Program, assets, tables, unsupported};
+use crate::runtime::{self, install_crypto, serve};
 use crate::settings::Environment;
-use crate::{completion, dev, kubeconfig, logging, manual, pki, probe, servers, settings};
+use crate::{completion, dev, kubeconfig, logging, manual, pki, probe, servers, settings, standalone};
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
@@ -34,6 +33,8 @@ struct Cli {
 pub enum Command {
     /// Run an API server and a single-member store in one process, with generated certificates
     Dev(Box<dev::DevArgs>),
+    /// Run a front-end and a store member in one process, for production
+    Standalone(Box<standalone::StandaloneArgs>),
     /// Run a front-end: the stateless API server of a cluster
     Apiserver(Box<servers::ApiserverArgs>),
     /// Run a member of the Raft store
@@ -64,9 +65,6 @@ pub struct VersionArgs {
     json: bool,
 }
 
-/// How long background tasks may take to finish after a server has stopped.
-const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
-
 /// A failure to parse the command line.
 pub enum ParseError {
     /// Invalid flags or a help request, which clap prints.
@@ -83,8 +81,12 @@ pub struct Invocation {
 }
 
 /// The server subcommands, each with the kube-apiserver or etcd flags that it also accepts.
-const SERVERS: [(&str, &[unsupported::FlagGroup]); 3] =
-    [("dev", tables::KUBE_APISERVER), ("apiserver", tables::KUBE_APISERVER), ("storage", tables::ETCD)];
+const SERVERS: [(&str, &[unsupported::FlagGroup]); 4] = [
+    ("dev", tables::KUBE_APISERVER),
+    ("standalone", tables::KUBE_APISERVER),
+    ("apiserver", tables::KUBE_APISERVER),
+    ("storage", tables::ETCD),
+];
 
 /// Parses the command line, adding settings from the environment and the configuration file.
 pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocation, ParseError> {
@@ -114,6 +116,7 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
     let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
     match &mut command {
         Command::Dev(args) => args.config.observability.process = process,
+        Command::Standalone(args) => args.front_end.observability.process = process,
         Command::Apiserver(args) => args.config.observability.process = process,
         _ => {}
     }
@@ -146,9 +149,10 @@ fn find_server<'a>(command: &'a clap::Command, arguments: &[OsString]) -> Option
 /// Runs a subcommand to completion.
 pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
     match command {
-        Command::Dev(args) => serve(front_end_runtime(), dev::run(*args, &warnings)),
-        Command::Apiserver(args) => serve(front_end_runtime(), servers::apiserver(*args, &warnings)),
-        Command::Storage(args) => serve(member_runtime(), servers::storage(*args, &warnings)),
+        Command::Dev(args) => serve(runtime::front_end(), dev::run(*args, &warnings)),
+        Command::Standalone(args) => serve(runtime::member(), standalone::run(*args, &warnings)),
+        Command::Apiserver(args) => serve(runtime::front_end(), servers::apiserver(*args, &warnings)),
+        Command::Storage(args) => serve(runtime::member(), servers::storage(*args, &warnings)),
         Command::Ctl(args) => {
             install_crypto();
             kuorum_ctl::run(*args)
@@ -172,63 +176,9 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
     }
 }
 
-/// A store member runs one worker thread per this many cores. RocksDB and the Raft log have their own threads.
-const STORAGE_CORES_PER_WORKER: usize = 4;
-
-/// A front-end's busy worker checks for I/O events after this many polls. With tokio's default of 61, a request that competes with
-/// many large responses waits milliseconds for each socket operation.
-const EVENT_INTERVAL: u32 = 7;
-
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
-}
-
-fn front_end_runtime() -> tokio::runtime::Builder {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(cores().max(WORKERS_MIN)).event_interval(EVENT_INTERVAL);
-    builder
-}
-
-/// A member's work is a pipeline (log, apply, publish), and moving it between cores costs more than it gains.
-fn member_runtime() -> tokio::runtime::Builder {
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(cores().div_ceil(STORAGE_CORES_PER_WORKER));
-    builder
-}
-
-/// Runs a server on the runtime that `builder` describes.
-fn serve(mut builder: tokio::runtime::Builder, server: impl Future<Output = Result<()>>) -> Result<()> {
-    install_crypto();
-    raise_file_limit();
-    let runtime = builder.enable_all().build().context("start the runtime")?;
-    let result = runtime.block_on(server);
-    // All essential work is done, so a stuck blocking call must not keep the process alive.
-    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
-    result
-}
-
-/// Builds the clap command. `kuorum dev` takes the flags of `kuorum apiserver`, with some defaults changed for local
-/// use.
+/// Builds the clap command.
 pub fn command() -> clap::Command {
-    Cli::command().mut_subcommand("dev", |dev| {
-        dev.mut_arg("bind_address", |arg| arg.default_value("127.0.0.1"))
-            .mut_arg("controllers", |arg| arg.default_value("*"))
-            .mut_arg("leader_elect", |arg| arg.default_value("false"))
-            .mut_arg("log_level", |arg| arg.default_value("warn"))
-    })
-}
-
-/// Raises the open file limit, as Go's runtime does. The usual soft limit of 1,024 is too low for a thousand kubelets.
-fn raise_file_limit() {
-    use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
-    // On failure, the operator's limit stays in effect.
-    let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
-}
-
-/// Installs `ring`, the only provider compiled in, as the process-wide rustls crypto provider.
-fn install_crypto() {
-    // An error means that a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    Cli::command().mut_subcommand("dev", dev::adapt_flags).mut_subcommand("standalone", standalone::adapt_flags)
 }
 
 fn print_version(args: &VersionArgs) {
@@ -300,6 +250,30 @@ mod tests {
         let values = ["storage-servers", "secure-port", "tls-cert-file"].map(|name| flags[name].as_str());
         assert_eq!(values, ["a:1,b:2", "6443", ""]);
         assert!(!flags.contains_key("watch-cache") && !flags.contains_key("help"));
+    }
+
+    /// clap checks this only in a debug build of its own.
+    #[test]
+    fn the_flags_that_standalone_combines_are_distinct() {
+        let root = command();
+        let server = root.find_subcommand("standalone").unwrap().clone();
+        let server = server.args(unsupported::arguments(tables::KUBE_APISERVER));
+        for arg in server.get_arguments() {
+            let is_same = |other: &&clap::Arg| other.get_id() == arg.get_id() || other.get_long() == arg.get_long();
+            assert_eq!(server.get_arguments().filter(is_same).count(), 1, "{}", arg.get_id());
+        }
+    }
+
+    #[test]
+    fn standalone_gives_each_server_its_flags() {
+        let line =
+            "kuorum standalone --tls-min-version=VersionTLS12 --member-tls-min-version=TLS1.3 --watch-cache=false";
+        let invocation = parsed(line);
+        let settings = format!("{:?}", invocation.command);
+        for expected in [r#"tls_min_version: "VersionTLS12""#, "tls_min_version: Tls13", "https://127.0.0.1:2379"] {
+            assert!(settings.contains(expected), "{expected} in {settings}");
+        }
+        assert_eq!(invocation.warnings.len(), 1);
     }
 
     #[test]

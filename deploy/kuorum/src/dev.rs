@@ -19,7 +19,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::socket::StoreSocket;
 use crate::logging::{self, LogArgs};
-use crate::pki::layout::{FRONT_PROXY_CLIENT, Layout};
+use crate::pki::layout::Layout;
 use crate::probe::{self, Trust};
 use crate::{files, kubeconfig, pki};
 
@@ -42,6 +42,15 @@ pub struct DevArgs {
     pub config: Config,
     #[command(flatten)]
     log: LogArgs,
+}
+
+/// Changes some defaults of `kuorum apiserver` for local use.
+pub fn adapt_flags(command: clap::Command) -> clap::Command {
+    command
+        .mut_arg("bind_address", |arg| arg.default_value("127.0.0.1"))
+        .mut_arg("controllers", |arg| arg.default_value("*"))
+        .mut_arg("leader_elect", |arg| arg.default_value("false"))
+        .mut_arg("log_level", |arg| arg.default_value("warn"))
 }
 
 /// Runs until a signal arrives or the store fails.
@@ -139,18 +148,7 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
         tracing::info!(path = %path.display(), "certificate was about to expire; renewed it");
     }
     pki::ensure_serving_names(layout, &spec)?;
-
-    if config.tls_cert_file.is_none() {
-        let pair = layout.apiserver();
-        (config.tls_cert_file, config.tls_private_key_file) = (Some(pair.cert), Some(pair.key));
-    }
-    config.client_ca_file.get_or_insert_with(|| layout.ca().cert);
-    configure_client_certificates(layout, config);
-    let signs_locally = config.authentication.service_account_signing_endpoint.is_none();
-    if signs_locally && config.service_account_key_file.is_empty() {
-        config.service_account_key_file.push(layout.service_account_public_key());
-        config.service_account_signing_key_file.get_or_insert_with(|| layout.service_account_key());
-    }
+    pki::defaults::front_end(layout, config);
     Ok(())
 }
 
@@ -185,28 +183,4 @@ async fn is_ready(endpoint: &str) -> bool {
 /// Replaces an unspecified bind address with the loopback address that every host has.
 fn reachable(address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, address.port()).into() } else { address }
-}
-
-/// Sets the client certificates for kubelets and extension API servers, unless flags specify them.
-fn configure_client_certificates(layout: &Layout, config: &mut Config) {
-    let (backends, proxy) = (&mut config.backends, &mut config.authentication);
-    backends.kubelet_client_certificate.get_or_insert(layout.kubelet_client().cert);
-    backends.kubelet_client_key.get_or_insert(layout.kubelet_client().key);
-    if backends.proxy_client_cert_file.is_some() || proxy.requestheader_client_ca_file.is_some() {
-        return;
-    }
-    backends.proxy_client_cert_file = Some(layout.front_proxy_client().cert);
-    backends.proxy_client_key_file = Some(layout.front_proxy_client().key);
-    proxy.requestheader_client_ca_file = Some(layout.front_proxy_ca().cert);
-    for (list, default_value) in [
-        (&mut proxy.requestheader_allowed_names, FRONT_PROXY_CLIENT),
-        (&mut proxy.requestheader_username_headers, "X-Remote-User"),
-        (&mut proxy.requestheader_uid_headers, "X-Remote-Uid"),
-        (&mut proxy.requestheader_group_headers, "X-Remote-Group"),
-        (&mut proxy.requestheader_extra_headers_prefix, "X-Remote-Extra-"),
-    ] {
-        if list.is_empty() {
-            list.push(default_value.to_owned());
-        }
-    }
 }

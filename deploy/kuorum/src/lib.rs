@@ -14,8 +14,10 @@ mod pki;
 mod probe;
 #[cfg(test)]
 mod reference;
+mod runtime;
 mod servers;
 mod settings;
+mod standalone;
 mod systemd;
 
 use std::process::ExitCode;

@@ -6,6 +6,7 @@
 //! usage.
 
 pub mod ca;
+pub mod defaults;
 mod inspect;
 pub mod layout;
 pub mod self_signed;

@@ -21,19 +21,30 @@ fn flags_page(root: &Command) -> String {
     let mut page = format!("{GENERATED}\n# Commands and flags\n\n{}\n\n", escape(&about));
     page += "`kuorum ctl` has [its own page](ctl.md).\n";
     page += &argument_tables(root.get_arguments());
-    let apiserver = root.find_subcommand("apiserver").unwrap();
     for command in root.get_subcommands().filter(|command| command.get_name() != "ctl") {
-        if command.get_name() != "dev" {
-            page += &command_sections("kuorum", command);
-            continue;
-        }
-        page += &introduction("kuorum dev", command);
-        page += "\nIt takes every flag of [`kuorum apiserver`](#kuorum-apiserver) except `--cert-dir` and `--replace-pid`. ";
-        page += "These flags are added or have another default:\n";
-        let is_inherited = |arg: &Arg| apiserver.get_arguments().any(|other| table_row(other) == table_row(arg));
-        page += &table(command.get_arguments().filter(|arg| !is_inherited(arg)));
+        page += &match command.get_name() {
+            "dev" => derived_section(root, command, &["apiserver"]),
+            "standalone" => derived_section(root, command, &["apiserver", "storage"]),
+            _ => command_sections("kuorum", command),
+        };
     }
     page
+}
+
+/// The section of a command that takes the flags of `servers`. It lists only the differences.
+fn derived_section(root: &Command, command: &Command, servers: &[&str]) -> String {
+    let links: Vec<_> = servers.iter().map(|name| format!("[`kuorum {name}`](#kuorum-{name})")).collect();
+    let theirs: Vec<_> = servers.iter().flat_map(|name| root.find_subcommand(name).unwrap().get_arguments()).collect();
+    let is_missing = |long: &&str| command.get_arguments().all(|arg| arg.get_long() != Some(*long));
+    let missing = theirs.iter().filter_map(|arg| arg.get_long()).filter(is_missing);
+    let is_inherited = |arg: &Arg| theirs.iter().any(|other| table_row(other) == table_row(arg));
+    format!(
+        "{}\nIt takes every flag of {}, except {}. These flags are added or have another default:\n{}",
+        introduction(&format!("kuorum {}", command.get_name()), command),
+        links.join(" and "),
+        missing.map(|long| format!("`--{long}`")).collect::<Vec<_>>().join(", "),
+        table(command.get_arguments().filter(|arg| !is_inherited(arg)))
+    )
 }
 
 fn ctl_page(root: &Command) -> String {

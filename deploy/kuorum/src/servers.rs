@@ -70,7 +70,7 @@ pub async fn storage(args: StorageArgs, warnings: &[String]) -> Result<()> {
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("joining the cluster");
     let report = move |readiness| match readiness {
-        Readiness::AwaitingPeers => start.complete("no quorum: waiting for other members to start"),
+        Readiness::AwaitingPeers => start.complete(systemd::NO_QUORUM),
         Readiness::CaughtUp => start.complete("serving"),
     };
     Ok(kuorum_storage::run(args.config, shutdown, Box::new(report)).await?)

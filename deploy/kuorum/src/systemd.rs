@@ -7,6 +7,9 @@ use std::time::Duration;
 
 use tokio::task::JoinHandle;
 
+/// The status of a member whose start is complete because too few others are running.
+pub const NO_QUORUM: &str = "no quorum: waiting for other members to start";
+
 const EXTEND_INTERVAL: Duration = Duration::from_secs(1);
 /// How far each notification extends the start timeout.
 const EXTENSION: Duration = Duration::from_secs(90);

@@ -20,7 +20,8 @@ pub struct TlsOptions {
     #[arg(long, value_name = "FILE", requires = "peer_client_cert_file")]
     pub peer_client_key_file: Option<PathBuf>,
     /// Minimum TLS version of client and peer connections
-    #[arg(long, value_name = "VERSION", default_value = "TLS1.2")]
+    // The ID differs from that of the front-end's flag, because `kuorum standalone` has both.
+    #[arg(id = "member_tls_min_version", long = "tls-min-version", value_name = "VERSION", default_value = "TLS1.2")]
     pub tls_min_version: Version,
     /// Maximum TLS version of client and peer connections
     #[arg(long, value_name = "VERSION", default_value = "TLS1.3")]

@@ -1,6 +1,7 @@
 //! kuorum in real deployments: under test tools, kubeadm, Prometheus, a browser and systemd. See `tests/deployments/`.
 
 use anyhow::Result;
+use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::{compose, isolated, lock_machine, paths, script};
 
 #[test]
@@ -14,8 +15,23 @@ fn kubeadm() -> Result<()> {
 }
 
 #[test]
+fn helm_chart() -> Result<()> {
+    isolated::python("deployments/test_helm.py")
+}
+
+#[test]
+fn release() -> Result<()> {
+    isolated::python("deployments/test_release.py")
+}
+
+#[test]
 fn load_balancer() -> Result<()> {
     isolated::python("deployments/test_load_balancer.py")
+}
+
+#[test]
+fn standalone() -> Result<()> {
+    isolated::python("deployments/test_standalone.py")
 }
 
 #[test]
@@ -40,7 +56,9 @@ fn package() -> Result<()> {
         return Ok(());
     }
     let _machine = lock_machine();
-    script::run("package", script::python("deployments/test_package.py").env("KUORUM_BIN", paths::kuorum())).map(drop)
+    let mut test = script::python("deployments/test_package.py");
+    test.env("KUORUM_BIN", paths::kuorum()).env("KUBECTL", Kubectl::newest("unused".as_ref())?.program());
+    script::run("package", &mut test).map(drop)
 }
 
 #[test]

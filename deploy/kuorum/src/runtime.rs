@@ -1,0 +1,57 @@
+//! The tokio runtime of each server, and the process-wide set-up that servers need.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use kuorum_apiserver_core::overload::cpu_isolation::watchdog::WORKERS_MIN;
+
+/// How long background tasks may take to finish after a server has stopped.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A store member runs one worker thread per this many cores. RocksDB and the Raft log have their own threads.
+const STORAGE_CORES_PER_WORKER: usize = 4;
+
+/// A front-end's busy worker checks for I/O events after this many polls. With tokio's default of 61, a request that competes with
+/// many large responses waits milliseconds for each socket operation.
+const EVENT_INTERVAL: u32 = 7;
+
+fn cores() -> usize {
+    std::thread::available_parallelism().map_or(1, usize::from)
+}
+
+pub fn front_end() -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(cores().max(WORKERS_MIN)).event_interval(EVENT_INTERVAL);
+    builder
+}
+
+/// A member's work is a pipeline (log, apply, publish), and moving it between cores costs more than it gains.
+pub fn member() -> tokio::runtime::Builder {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.worker_threads(cores().div_ceil(STORAGE_CORES_PER_WORKER));
+    builder
+}
+
+/// Runs a server on the runtime that `builder` describes.
+pub fn serve(mut builder: tokio::runtime::Builder, server: impl Future<Output = Result<()>>) -> Result<()> {
+    install_crypto();
+    raise_file_limit();
+    let runtime = builder.enable_all().build().context("start the runtime")?;
+    let result = runtime.block_on(server);
+    // All essential work is done, so a stuck blocking call must not keep the process alive.
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
+    result
+}
+
+/// Raises the open file limit, as Go's runtime does. The usual soft limit of 1,024 is too low for a thousand kubelets.
+fn raise_file_limit() {
+    use nix::sys::resource::{Resource::RLIMIT_NOFILE, getrlimit, setrlimit};
+    // On failure, the operator's limit stays in effect.
+    let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
+}
+
+/// Installs `ring`, the only provider compiled in, as the process-wide rustls crypto provider.
+pub fn install_crypto() {
+    // An error means that a provider is already installed.
+    let _ = rustls::crypto::ring::default_provider().install_default();
+}
