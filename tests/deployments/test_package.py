@@ -1,5 +1,5 @@
-"""The .deb in a clean Debian with systemd: three members and a front-end from the units and the sample settings."""
-import subprocess, tempfile, unittest
+"""The .deb in a clean Debian with systemd: clusters from the units and the sample settings, and the commands of docs/standalone.md."""
+import os, re, shutil, subprocess, tempfile, unittest
 from pathlib import Path
 from support import KUORUM, ROOT, run, until
 
@@ -40,6 +40,33 @@ CURL = "cd /etc/kuorum/pki; curl -sSf -m 20 --cacert ca.crt --cert admin.crt --k
 CTL = "cd /etc/kuorum/pki/store; kuorum ctl --cacert ca.crt --cert operator.crt --key operator.key --endpoints https://10.0.1.1:2379"
 
 
+def steps(heading):
+    """The commands of each code block under a heading of docs/standalone.md."""
+    section = (ROOT / "docs/standalone.md").read_text().split(f"\n## {heading}\n")[1].split("\n## ")[0]
+    return [re.sub(r"(?m)^ *\$ ", "", block) for block in re.findall(r"(?s)```console\n(.*?)```", section)]
+
+
+class Machine:
+    """A root shell on a machine of docs/standalone.md, with the package installed and the page's variables set."""
+
+    def __init__(self, container, network, name):
+        self.container, self.name = container, name
+        run("docker", "network", "disconnect", "none", container)
+        run("docker", "network", "connect", network, container)
+        self.address = run("docker", "inspect", "--format={{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", container)
+        self.variables = f"NAME={name} ADDRESS={self.address} API_HOST=api.test"
+        self.exports = []
+        self.run("dpkg --install /dist/*.deb; echo $ADDRESS $API_HOST >>/etc/hosts")
+
+    def run(self, *lines):
+        script = "\n".join([self.variables, *self.exports, *lines])
+        self.exports += re.findall(r"(?m)^export .*", "\n".join(lines))
+        return run("docker", "exec", self.container, "bash", "-euc", script)
+
+    def wait_for(self, command):
+        until(command, lambda: self.run(f"if {{ {command}; }} &>/dev/null; then echo passed; fi"), seconds=120)
+
+
 class Package(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
@@ -50,13 +77,17 @@ class Package(unittest.TestCase):
         run(ROOT / "deploy/docker/make-base-images", "--for-package")
 
     def setUp(self):
+        self.container = self.boot()
+        self.shell = ["docker", "exec", self.container, "bash", "-ec"]
+
+    def boot(self):
         container = run("docker", "run", "--detach", "--network=none", "--cgroupns=private", "--cap-add=SYS_ADMIN", "--cap-add=NET_ADMIN",
                         "--security-opt=apparmor=unconfined", "--tmpfs=/run", "--env=container=docker", f"--volume={self.dist}:/dist:ro",
                         "kuorum-test-systemd:bookworm", "sh", "-c", BOOT).split()[0]
         self.addCleanup(run, "docker", "rm", "--force", container)
-        self.shell = ["docker", "exec", container, "bash", "-ec"]
-        self.addCleanup(lambda: print(self.inside("journalctl --lines=30")))
-        self.wait_for("systemctl is-active basic.target")
+        self.addCleanup(lambda: print(run("docker", "exec", container, "journalctl", "--lines=30")))
+        until("systemd", lambda: run("docker", "exec", container, "sh", "-c", "systemctl is-active basic.target || true") == "active")
+        return container
 
     def inside(self, script):
         return run(*self.shell, script)
@@ -168,6 +199,55 @@ class Package(unittest.TestCase):
         inside(f"systemctl restart kuorum-apiserver; {CURL}/api/v1/namespaces/kept")
         self.assertEqual(inside("find /var/lib/kuorum -mindepth 1 ! -user kuorum-storage"), "")
         self.assertEqual(self.show(MEMBERS, "User").split(), ["kuorum-storage"] * 3)
+
+    def test_a_standalone_server_is_restored_and_grows(self):
+        network = run("docker", "network", "create", "--internal", f"kuorum-test-{self.container[:12]}")
+        self.addClassCleanup(run, "docker", "network", "rm", network)
+        run("docker", "cp", "--follow-link", shutil.which(os.environ["KUBECTL"]), f"{self.container}:/usr/bin/kubectl")
+        first = Machine(self.container, network, "store-1")
+        first.run(*steps("Set-up"), *steps("Controllers"), *steps("Webhooks"))
+        first.wait_for("kubectl --kubeconfig my-operator.kubeconfig create configmap kept")
+        self.back_up_and_restore(first)
+        self.assertEqual(self.keys_of("kuorum"), [*FRONT_END_KEYS, "store-1.key"])
+        self.assertEqual(self.keys_of("kuorum-backup"), ["backup.key"])
+        self.grow(first, [Machine(self.boot(), network, f"store-{n}") for n in (2, 3)])
+        first.run("dpkg --purge kuorum; test -e /var/lib/kuorum/store-1/MEMBER")
+        self.assertEqual(first.run("systemctl list-units --no-legend --state=running,activating,failed 'kuorum*'"), "")
+
+    def back_up_and_restore(self, machine):
+        machine.run(*steps("Backup"))
+        machine.wait_for("kuorum ctl backup verify /var/lib/kuorum-backup")
+        revision = machine.run("kubectl create configmap after-the-base -o jsonpath={.metadata.resourceVersion}")
+        machine.wait_for(f"kuorum ctl snapshot restore /var/lib/kuorum-backup --revision {revision} --data-dir /tmp/drill")
+        read = "kubectl get configmap kept after-the-base -o jsonpath={..uid}"
+        uids = machine.run(read)
+        # Without its data, the server must not serve an empty cluster.
+        machine.run("systemctl stop kuorum-standalone@$NAME; rm -r /var/lib/kuorum/$NAME; ! systemctl start kuorum-standalone@$NAME")
+        machine.run(*steps("Restore"))
+        self.assertEqual(machine.run(read), uids)
+
+    def grow(self, first, others):
+        add, join, check = steps("Growing to three members")
+        read = "get configmap kept after-the-base -o json"
+        objects = first.run(f"kubectl {read}")
+        first.run("kubectl get --raw '/api/v1/namespaces/default/configmaps?watch' &>/tmp/events &")
+        first.wait_for("grep kept /tmp/events")
+        for new in others:
+            members = re.search(r"--initial-cluster=(\S+)", first.run(new.variables, add))[1]
+            run("sh", "-c", f"docker cp {first.container}:/{new.name}.tar - | docker cp - {new.container}:/")
+            new.run(f"INITIAL_CLUSTER={members}", join)
+            until("the promotion", lambda: "true" not in first.run(check).split())
+            first.run(f"kubectl create configmap with-{new.name}")
+            first.wait_for(f"grep with-{new.name} /tmp/events")
+
+        first.run("systemctl stop kuorum-standalone@$NAME")
+        self.assertEqual(self.show("kuorum-standalone@store-1", "Result"), "success")
+        for other in others:
+            kubectl = f"kubectl --server https://{other.address}:6443 --tls-server-name $API_HOST"
+            first.wait_for(f"{kubectl} label --overwrite namespace default by={other.name}")
+            self.assertEqual(first.run(f"{kubectl} {read}"), objects)
+        first.run("systemctl start kuorum-standalone@$NAME; kubectl get --raw /readyz")
+        first.wait_for("kuorum ctl hashkv --cluster")
 
 
 if __name__ == "__main__":
