@@ -17,21 +17,20 @@ pub fn steps<const N: usize>(heading: &str) -> Result<[Step; N]> {
     runbook::steps("../../README.md", heading)
 }
 
-/// A reader's terminal, after `make build`. It remembers the variables that commands export.
+/// A reader's terminal, after installing kuorum. It remembers the variables that commands export.
 pub struct Terminal {
     root: TempDir,
     exports: Vec<String>,
 }
 
 impl Terminal {
-    /// Creates a home directory with the build's output, and the parts of a checkout that the README uses.
+    /// Creates a home directory with kuorum and kubectl, and the parts of a checkout that the README uses.
     pub fn new() -> Result<Self> {
         let root = tempfile::Builder::new().prefix("kuorum-readme-").tempdir()?;
-        let (release, bin) = (root.path().join(".cache/kuorum-target/release"), root.path().join("bin"));
-        for directory in [&release, &bin, &root.path().join("deploy")] {
-            fs::create_dir_all(directory)?;
+        for directory in ["bin", "deploy"] {
+            fs::create_dir(root.path().join(directory))?;
         }
-        symlink(paths::kuorum().canonicalize()?, release.join("kuorum"))?;
+        symlink(paths::kuorum().canonicalize()?, root.path().join("bin/kuorum"))?;
         symlink(paths::repository().join("deploy/local"), root.path().join("deploy/local"))?;
         let terminal = Self { root, exports: Vec::new() };
         terminal.install(Kubectl::newest(Path::new("unused"))?.program())?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use kuorum_tests::etcd::{self, Etcd};
 use kuorum_tests::process::Process;
 use kuorum_tests::readme::{Terminal, steps};
@@ -21,11 +21,11 @@ fn start(terminal: &Terminal, name: &str, line: &str, text: &str) -> Result<Proc
     Ok(process)
 }
 
-/// Follows the section "Try it", with what `make run` starts after the build.
+/// Follows the section "Try it" from its second command. `tests/deployments/test_release.py` runs the first.
 fn try_it(terminal: &mut Terminal) -> Result<Process> {
-    let [make_run, second_terminal] = steps("Try it")?;
-    ensure!(make_run.len() == 1 && make_run[0].starts_with("make run "));
-    let dev = start(terminal, "dev.log", ".cache/kuorum-target/release/kuorum dev", "next:")?;
+    let [first_terminal, second_terminal] = steps("Try it")?;
+    ensure!(first_terminal.len() == 2 && first_terminal[0].contains("/install.sh | sh"));
+    let dev = start(terminal, "dev.log", &first_terminal[1], "next:")?;
     terminal.run_all(&second_terminal)?;
     Ok(dev)
 }
@@ -37,7 +37,7 @@ fn expect_failure(terminal: &mut Terminal, line: &str, reason: &str) -> Result<(
 }
 
 #[test]
-fn undo_works_after_make_run() -> Result<()> {
+fn undo_works_on_the_development_server() -> Result<()> {
     isolated::run(|| {
         let mut terminal = Terminal::new()?;
         let mut dev = try_it(&mut terminal)?;
@@ -57,9 +57,23 @@ fn undo_works_after_make_run() -> Result<()> {
 }
 
 #[test]
+fn undo_works_on_a_standalone_server() -> Result<()> {
+    isolated::run(|| {
+        let [lines] = steps("An API server without containers")?;
+        let (server, set_up) = lines.split_last().context("no commands")?;
+        let mut terminal = Terminal::new()?;
+        terminal.run_all(set_up)?;
+        let _server = start(&terminal, "standalone.log", server, "front-end is serving")?;
+        terminal.run("export KUBECONFIG=admin.kubeconfig")?;
+        wait::until("readiness", || Ok(terminal.run("kubectl get --raw /readyz").ok()))?;
+        terminal.undo()
+    })
+}
+
+#[test]
 fn undo_works_on_a_cluster_of_processes() -> Result<()> {
     isolated::run(|| {
-        let [_, without_docker] = steps("A cluster of three")?;
+        let [_, without_docker] = steps("A cluster")?;
         let [_, second_terminal] = steps("Try it")?;
         let down = "deploy/local/down --dir ./kuorum-cluster";
         let mut terminal = Terminal::new()?;

@@ -90,11 +90,10 @@ fn run_faults(cluster: &Compose) -> Result<()> {
 
 /// Runs the README's commands that follow `up`, with the binary on the host.
 fn follow_the_readme(cluster: &Compose) -> Result<()> {
-    let ([_, second_terminal], [with_docker, _]) = (readme::steps("Try it")?, readme::steps("A cluster of three")?);
+    let [with_docker, _] = readme::steps("A cluster")?;
     ensure!(with_docker[0].contains("deploy/docker/build") && with_docker[1].contains("-f deploy/compose.yaml up -d"));
     let mut terminal = Terminal::new()?;
     std::os::unix::fs::symlink(cluster.kubeconfig().with_file_name(""), terminal.dir().join("deploy/out"))?;
-    terminal.run(&second_terminal[0])?;
     terminal.run_all(&with_docker[2..])?;
     wait::until("all members through the proxy", || Ok(terminal.run("kuorum ctl health --cluster").ok()))?;
     terminal.undo()?;
