@@ -16,7 +16,7 @@ fn layer(directory: &Path) -> usize {
 }
 
 /// Whether a crate is for tests or benchmarks only.
-fn is_test_code(directory: &Path) -> bool {
+pub fn is_test_code(directory: &Path) -> bool {
     directory.starts_with("tests") || directory.starts_with("benches") || directory.ends_with("testing")
 }
 

@@ -16,7 +16,8 @@ static PATH_TO_ANCESTOR: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\b(crat
 static TOKEN: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"\w+|[{},*]").unwrap());
 static IMPORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"use (?:crate::|self::)?(\w+)::([^;]*);").unwrap());
 
-fn production_code(file: &Path) -> String {
+/// Returns a file without its tests and comments.
+pub fn production_code(file: &Path) -> String {
     let text = fs::read_to_string(file).unwrap_or_default();
     let lines = text.lines().take_while(|line| *line != "mod tests {");
     lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
@@ -50,7 +51,7 @@ fn root_names(code: &str, depth: usize) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the names of the modules in a directory, without tests and crate roots.
-fn modules_in(directory: &Path) -> Vec<String> {
+pub fn modules_in(directory: &Path) -> Vec<String> {
     let files = fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().file_name());
     let names = files.filter_map(|file| Some(file.to_str()?.strip_suffix(".rs")?.to_owned()));
     names.filter(|name| !name.ends_with("tests") && !["lib", "main"].contains(&name.as_str())).collect()
