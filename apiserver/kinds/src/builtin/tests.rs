@@ -8,7 +8,7 @@ mod writes;
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::{Value, json};
 
-use crate::field::FieldError;
+use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::kind::Kind;
 
@@ -35,17 +35,21 @@ fn kind_of(object: &Value, features: Features) -> Kind {
     Kind::new(descriptor.under(features), schema)
 }
 
+fn prepare_and_validate(kind: &Kind, object: &mut Value, old: Option<&Value>, context: &Context) -> Errors {
+    if let Some(old) = old {
+        kind.prepare_update(object, old, context);
+        kind.validate_update(object, old, context)
+    } else {
+        kind.prepare_create(object, context);
+        kind.validate_create(object, context)
+    }
+}
+
 fn write(mut object: Value, old: Option<&Value>, subresource: &str, features: Features) -> Outcome {
     let kind = kind_of(&object, features);
     let context = Context { subresource, features, ..Context::default() };
     kind.default(&mut object);
-    let errors = if let Some(old) = old {
-        kind.prepare_update(&mut object, old, &context);
-        kind.validate_update(&object, old, &context)
-    } else {
-        kind.prepare_create(&mut object, &context);
-        kind.validate_create(&object, &context)
-    };
+    let errors = prepare_and_validate(&kind, &mut object, old, &context);
     if errors.is_empty() {
         return Ok(object);
     }

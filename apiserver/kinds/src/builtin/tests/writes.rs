@@ -12,7 +12,7 @@ use kuorum_schema::api::Items;
 use kuorum_schema::features::{Features, Release};
 use kuorum_schema::{Value, codec, json, yaml};
 
-use super::kind_of;
+use super::{kind_of, prepare_and_validate};
 use crate::descriptor::Scope;
 use crate::field::FieldError;
 use crate::hooks::Context;
@@ -41,13 +41,7 @@ fn run(case: &Value) -> Result<(), String> {
         object
     });
     let (old, context) = (case.get("stored").map(|_| &old), Context { subresource, features, ..Context::default() });
-    let errors = if let Some(old) = old {
-        kind.prepare_update(&mut new, old, &context);
-        kind.validate_update(&new, old, &context)
-    } else {
-        kind.prepare_create(&mut new, &context);
-        kind.validate_create(&new, &context)
-    };
+    let errors = prepare_and_validate(&kind, &mut new, old, &context);
     check_messages(&errors.iter().map(FieldError::full_message).collect::<Vec<_>>(), &case["errors"])?;
     check_messages(&kind.warnings(&new, old, subresource, &errors), &case["warnings"])?;
     if case.get("result").is_none_or(|fields| has_fields(&new, fields)) { Ok(()) } else { Err(new.to_string()) }
