@@ -9,6 +9,7 @@ use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{Request, Response};
 use kuorum_apiserver_core::overload::fairness::{Classification, queue_deadline};
+use kuorum_apiserver_core::overload::pacing::PacingPermit;
 use kuorum_apiserver_core::overload::priority::Priority;
 use kuorum_apiserver_core::overload::transfer::{Postponed, Transfer, TransferGuard};
 use kuorum_apiserver_core::overload::{Overloaded, Permit, SeatRequest};
@@ -17,7 +18,6 @@ use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::Reason;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_schema::Verb;
-use tokio::sync::SemaphorePermit;
 
 use super::{Stage, StageResult};
 
@@ -85,12 +85,12 @@ async fn admit(request: &Request) -> Result<(Permit<'_>, Option<Classification>)
 }
 
 /// Paces what all nodes send at once after a restart: watches, and while the front-end loads, all but heartbeats.
-async fn pace_node(request: &Request) -> Result<Option<SemaphorePermit<'_>>, Overloaded> {
+async fn pace_node(request: &Request) -> Result<Option<PacingPermit<'_>>, Overloaded> {
     let is_loading = || !request.app.can_authorize(&request.user);
     if request.info().verb != Verb::Watch && (request.priority() == Priority::Critical || !is_loading()) {
         return Ok(None);
     }
-    let permit = request.app.shedding.pacer.wait(request.deadline, is_loading).await;
+    let permit = request.app.shedding.pacer.wait(&request.user.name, request.deadline, is_loading).await;
     permit.map(Some).ok_or(Overloaded { retry_after_seconds: 1 })
 }
 
