@@ -54,6 +54,8 @@ const LAG: Duration = Duration::from_millis(50);
 const RECONNECT: Duration = Duration::from_millis(1500);
 /// One write in this many is dropped.
 const DROP_INTERVAL: u64 = 100;
+/// A write stream is cut in place of the response to this commit. A timer would often find no write in flight.
+const LOST_COMMIT: u64 = 20;
 const MESSAGE_BYTES_MAX: usize = 64 << 20;
 const QUEUE: usize = 1024;
 /// The key prefix of the workload's registers. Other keys are left alone so that controllers keep working.
@@ -132,10 +134,10 @@ impl ArmedTampering {
         if *self.armed.borrow() { self.tampering } else { Tampering::None }
     }
 
-    /// Resolves when the connection should be cut, which some modes require.
+    /// Resolves when the connection should be cut, which one mode requires.
     async fn disconnect(mut self) {
         let armed = self.armed.wait_for(|armed| *armed).await.is_ok();
-        if armed && matches!(self.tampering, Tampering::LostEvent | Tampering::DuplicateWrite) {
+        if armed && self.tampering == Tampering::LostEvent {
             tokio::time::sleep(RECONNECT).await;
         } else {
             std::future::pending::<()>().await;
@@ -256,13 +258,18 @@ impl Store for ProxyService {
         });
         let upstream = self.member().write(requests).await?.into_inner();
         let mut upstream = Box::pin(upstream.take_until(self.mode.clone().disconnect()));
-        let last_revision = self.revision.clone();
+        let (mode, last_revision) = (self.mode.clone(), self.revision.clone());
         tokio::spawn(async move {
+            let mut commits = 0;
             while let Some(message) = upstream.next().await {
                 for result in message.iter().flat_map(|message| &message.results) {
                     if let Some(Outcome::Committed(revision)) = result.outcome {
                         last_revision.fetch_max(revision, Ordering::SeqCst);
+                        commits += 1;
                     }
+                }
+                if commits >= LOST_COMMIT && mode.current() == Tampering::DuplicateWrite {
+                    break;
                 }
                 if sender.send(message).await.is_err() {
                     return;
