@@ -32,6 +32,7 @@ pub mod upgrade;
 
 pub use kuorum_checker::{linearizability, register, timeline};
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -44,7 +45,7 @@ use disasters::IdleCluster;
 use faults::{Fault, FaultPlan, FaultStep, PlanLimits};
 use inject::{Injector, RECOVERY_TIMEOUT};
 use load::{Contents, Load, LoadSize};
-use recorder::Recorder;
+use recorder::{Counter, Recorder};
 
 /// The settings of one run.
 #[derive(Clone, Debug)]
@@ -55,6 +56,10 @@ pub struct Settings {
     pub duration: Duration,
     /// The maximum number of steps.
     pub steps_max: usize,
+    /// No new fault starts once this many operations have been checked.
+    pub operations_max: u64,
+    /// A directory on a real disk for the members' data, which is otherwise in memory.
+    pub disk: Option<PathBuf>,
     /// The size of the cluster.
     pub cluster_size: ClusterSize,
     /// The size of the workload.
@@ -96,6 +101,8 @@ fn retry<T>(action: &str, mut call: impl FnMut() -> Result<T>) -> Result<T> {
 pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
     let recorder = Arc::new(Recorder::default());
     start_watchdog(settings.duration + OVERTIME);
+    // It is declared first so that it is removed after the members have stopped.
+    let disk = settings.disk.as_ref().map(tempfile::tempdir_in).transpose().context("use the directory of --disk")?;
     let cluster = Arc::new(Cluster::new(settings.cluster_size, recorder.clone())?);
     let mut limits = PlanLimits {
         members: settings.cluster_size.members,
@@ -104,6 +111,11 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
         skipped: settings.skipped.clone(),
     };
     skip_unsupported_faults(&cluster, &recorder, &mut limits);
+    if let Some(disk) = &disk {
+        disks::mount_real_disk(&cluster, disk.path())?;
+        recorder.log("SKIPPED full disk: the disk is real");
+        limits.skipped.push("full disk".to_owned());
+    }
     cluster.start()?;
     recorder.log(format!("{} members and {} front-ends are ready", limits.members, limits.front_ends));
 
@@ -164,7 +176,8 @@ fn run_plan(
     let mut load = start(epoch)?;
     let end = Instant::now() + settings.duration;
     for step in plan.take(settings.steps_max) {
-        if Instant::now() >= end || !recorder.violations().is_empty() {
+        let has_enough = recorder.counter_value(Counter::Checked) >= settings.operations_max;
+        if has_enough || Instant::now() >= end || !recorder.violations().is_empty() {
             break;
         }
         if let [fault @ Fault::Disaster(disaster)] = step.faults[..] {

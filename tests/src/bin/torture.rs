@@ -9,7 +9,11 @@ use clap::Parser;
 use clap::builder::PossibleValuesParser;
 use kuorum_tests::torture::cluster::ClusterSize;
 use kuorum_tests::torture::load::LoadSize;
+use kuorum_tests::torture::recorder::Recorder;
 use kuorum_tests::torture::{Settings, defects, faults, report, run, upgrade, with_sandbox};
+
+/// Most defects are visible to clients only in some interleavings of their requests, which one short run can lack.
+const DEFECT_RUNS_MAX: usize = 3;
 
 /// Injects faults into a cluster under load, and checks its consistency guarantees
 #[derive(Parser)]
@@ -23,6 +27,15 @@ struct Arguments {
     /// Stop after this many steps of the plan, even if time is left
     #[arg(long, env = "STEPS")]
     steps: Option<usize>,
+    /// Stop after this many checked operations, even if time is left
+    #[arg(long, env = "OPERATIONS", conflicts_with_all = ["defects", "defect", "upgrade_from"])]
+    operations: Option<u64>,
+    /// Keep the members' data in this directory instead of in memory; skips the fault `full disk`
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["defects", "defect", "upgrade_from"])]
+    disk: Option<PathBuf>,
+    /// Also write the summary to this file, as JSON
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["defects", "defect"])]
+    json: Option<PathBuf>,
     /// Number of store members; by default three or five, depending on the seed
     #[arg(long, env = "MEMBERS", value_parser = clap::value_parser!(u8).range(3..=9))]
     members: Option<u8>,
@@ -71,7 +84,7 @@ fn start() -> Result<()> {
     let seed = arguments.seed.unwrap_or_else(|| rand::random_range(0..1_000_000));
     let variables = [("SEED", seed.to_string())];
     if let Some(previous) = &arguments.upgrade_from {
-        return with_sandbox(&variables, || check_upgrade(previous, arguments.workers, seed));
+        return with_sandbox(&variables, || check_upgrade(&arguments, previous, seed));
     }
     match &arguments.defect[..] {
         [] => with_sandbox(&variables, || torture(&arguments, seed)),
@@ -87,20 +100,29 @@ fn torture(arguments: &Arguments, seed: u64) -> Result<()> {
         seed,
         duration: Duration::from_secs(arguments.duration),
         steps_max: arguments.steps.unwrap_or(usize::MAX),
+        operations_max: arguments.operations.unwrap_or(u64::MAX),
+        disk: arguments.disk.clone(),
         cluster_size: ClusterSize { members, front_ends: arguments.front_ends },
         load_size: LoadSize { workers: arguments.workers, watchers: 4 },
         hold_max: Duration::from_secs(arguments.hold),
         skipped: skipped_faults(arguments),
     };
     let recorder = run(&settings)?;
-    println!("\n{}", report::summary(seed, &recorder));
-    ensure!(recorder.violations().is_empty(), "{} violations, with seed {seed}", recorder.violations().len());
-    Ok(())
+    report_run(arguments, seed, &recorder)
 }
 
-fn check_upgrade(previous: &Path, workers: usize, seed: u64) -> Result<()> {
-    let recorder = upgrade::run(previous, LoadSize { workers, watchers: 4 }, seed)?;
-    println!("\n{}", report::summary(seed, &recorder));
+fn check_upgrade(arguments: &Arguments, previous: &Path, seed: u64) -> Result<()> {
+    let recorder = upgrade::run(previous, LoadSize { workers: arguments.workers, watchers: 4 }, seed)?;
+    report_run(arguments, seed, &recorder)
+}
+
+/// Prints the summary, and fails if there are violations.
+fn report_run(arguments: &Arguments, seed: u64, recorder: &Recorder) -> Result<()> {
+    println!("\n{}", report::summary(seed, recorder));
+    if let Some(path) = &arguments.json {
+        let summary = report::to_json(seed, recorder).to_string();
+        std::fs::write(path, summary).with_context(|| format!("write {}", path.display()))?;
+    }
     ensure!(recorder.violations().is_empty(), "{} violations, with seed {seed}", recorder.violations().len());
     Ok(())
 }
@@ -112,22 +134,34 @@ fn skipped_faults(arguments: &Arguments) -> Vec<String> {
     kinds.filter(|kind| skip.contains(kind) || !(only.is_empty() || only.contains(kind))).collect()
 }
 
-/// Runs each defect in its own process, because a cluster needs the whole sandbox.
 fn check_each_defect(names: &[&str]) -> Result<()> {
     let mut missed = Vec::new();
     for name in names {
-        let started = Instant::now();
-        let output = Command::new(std::env::current_exe()?).args(["--defect", *name]).output()?;
-        let outcome = if output.status.success() { "ok" } else { "FAILED" };
-        println!("{name}: {outcome}, {:.1} s", started.elapsed().as_secs_f64());
-        if !output.status.success() {
-            println!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        if !passes_defect_check(name)? {
             missed.push(*name);
         }
     }
     ensure!(missed.is_empty(), "defect checks failed: {}", missed.join(", "));
     println!("all planted defects were detected");
     Ok(())
+}
+
+/// Checks a defect in a process of its own, because a cluster needs the whole sandbox.
+fn passes_defect_check(name: &str) -> Result<bool> {
+    // A violation without a defect is a real one, and must not be hidden by another run.
+    let runs = if name == "none" { 1 } else { DEFECT_RUNS_MAX };
+    for run in 1..=runs {
+        let started = Instant::now();
+        let output = Command::new(std::env::current_exe()?).args(["--defect", name]).output()?;
+        let seconds = started.elapsed().as_secs_f64();
+        if output.status.success() {
+            println!("{name}: ok, {seconds:.1} s");
+            return Ok(true);
+        }
+        println!("{name}: FAILED in run {run} of {runs}, {seconds:.1} s");
+        println!("{}{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    }
+    Ok(false)
 }
 
 fn check_defect(name: &str, seed: u64) -> Result<()> {

@@ -1,5 +1,5 @@
-//! Damages data directories. Rolling a member's directory back to an earlier copy is equivalent to a power failure on a
-//! member that acknowledges writes before syncing them.
+//! Places and damages data directories. Rolling a member's directory back to an earlier copy is equivalent to a power
+//! failure on a member that acknowledges writes before syncing them.
 
 use std::path::Path;
 use std::process::Command;
@@ -8,6 +8,22 @@ use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 
 use super::cluster::Cluster;
+use super::sandbox;
+
+/// Mounts a subdirectory of `directory` over the in-memory disk of each member, before any has started.
+///
+/// # Errors
+/// Outside the sandbox, or if a mount fails.
+pub fn mount_real_disk(cluster: &Cluster, directory: &Path) -> Result<()> {
+    ensure!(sandbox::is_inside(), "--disk needs root; without root, the data is in $TMPDIR");
+    for member in cluster.voters() {
+        let source = directory.join(&member);
+        std::fs::create_dir(&source)?;
+        let target = cluster.disk(&member);
+        sandbox::run_tool(&["mount", "--bind", &source.to_string_lossy(), &target.to_string_lossy()], None)?;
+    }
+    Ok(())
+}
 
 /// Takes a crash-consistent copy of a running member's data directory.
 ///

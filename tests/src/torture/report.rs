@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use serde_json::{Map, Value, json};
+
 use super::recorder::{Counter, Recorder};
 use crate::paths;
 
@@ -51,6 +53,31 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
         text += &format!("objects whose linearizability check was aborted: {}\n", count(Counter::Undecided));
     }
     text + &format!("violations: {}", recorder.violations().len())
+}
+
+/// Returns the summary as data.
+pub fn to_json(seed: u64, recorder: &Recorder) -> Value {
+    let count = |counter| recorder.counter_value(counter);
+    let mut by_kind = Map::new();
+    for (kind, mut pauses) in recorder.failover_times().pauses().clone() {
+        pauses.sort_unstable();
+        let seconds = |percent| quantile(&pauses, percent).as_secs_f64();
+        by_kind.insert(kind.to_owned(), json!({"times": pauses.len(), "median": seconds(50), "longest": seconds(100)}));
+    }
+    json!({
+        "seed": seed,
+        "seconds": Duration::from_nanos(recorder.now()).as_secs(),
+        "operations": count(Counter::Checked),
+        "without_response": count(Counter::Unknown),
+        "rejected": count(Counter::Rejected),
+        "cut_off": count(Counter::CutOff),
+        "undecided": count(Counter::Undecided),
+        "events": count(Counter::Events),
+        "restores": count(Counter::Restores),
+        "faults": recorder.faults(),
+        "pauses": by_kind,
+        "violations": recorder.violations().len(),
+    })
 }
 
 /// Returns the nearest-rank percentile.
