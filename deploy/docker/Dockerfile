@@ -4,6 +4,9 @@
 # Where no image can be pulled, deploy/docker/make-base-images makes the base images under these names.
 
 FROM debian:bookworm-slim AS base
+# For buckets, webhooks and OIDC issuers with public certificates. The images of make-base-images have them already.
+RUN [ -s /etc/ssl/certs/ca-certificates.crt ] \
+ || { apt-get update && apt-get install -y --no-install-recommends ca-certificates && rm -rf /var/lib/apt/lists/*; }
 # The id is fixed, so that volumes keep their owner from one version to the next; a new volume takes the owner of the
 # directory it is mounted over.
 RUN groupadd --gid 10001 kuorum \
