@@ -94,6 +94,15 @@ class Standalone(Case):
         self.assertEqual(json.loads(self.admin("get widgets -o json"))["items"], [kept])
         self.assertIn("https://127.0.0.1:2379", self.kuorum("ctl member list"))
 
+    def test_tokens_work_while_a_rotation_adds_a_key(self):
+        self.kuorum("pki init --dir next")
+        self.serve("--service-account-key-file=next/sa.pub")
+        self.admin("create serviceaccount robot")
+        token = self.admin("create token robot").strip()
+        review = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
+        status = json.loads(self.admin("create -o json -f -", input=json.dumps(review)))["status"]
+        self.assertEqual(status["user"]["username"], "system:serviceaccount:default:robot")
+
     def test_a_webhook_behind_an_external_name(self):
         issue(self.dir / "webhook-ca", "/CN=ca")
         issue(self.dir / "webhook", "/CN=webhook", by="webhook-ca", hosts="DNS:my-webhook.default.svc")

@@ -149,6 +149,9 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
     }
     pki::ensure_serving_names(layout, &spec)?;
     pki::defaults::front_end(layout, config);
+    if config.service_account_key_file.is_empty() {
+        pki::defaults::token_signer(layout, config, layout.service_account_public_key());
+    }
     Ok(())
 }
 

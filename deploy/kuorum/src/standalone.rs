@@ -88,6 +88,7 @@ fn configure(args: StandaloneArgs) -> Result<(MemberConfig, FrontEndConfig)> {
     let layout = Layout::new(pki_dir);
     defaults::member(&layout, &mut member)?;
     defaults::front_end(&layout, &mut front_end);
+    defaults::token_signer(&layout, &mut front_end, layout.service_account_key());
     defaults::store_client(&layout, &mut front_end);
     member.validate()?;
     front_end.validate()?;

@@ -12,11 +12,18 @@ pub fn front_end(layout: &Layout, config: &mut Config) {
     set_pair(&mut config.tls_cert_file, &mut config.tls_private_key_file, layout.apiserver());
     config.client_ca_file.get_or_insert(layout.ca().cert);
     let backends = &mut config.backends;
-    set_pair(&mut backends.kubelet_client_certificate, &mut backends.kubelet_client_key, layout.kubelet_client());
+    backends.kubelet_client_certificate.get_or_insert(layout.kubelet_client().cert);
+    backends.kubelet_client_key.get_or_insert(layout.kubelet_client().key);
     front_proxy(layout, config);
+}
+
+/// Signs service account tokens with the directory's key, unless a flag names a signer. `verifying_key` verifies them,
+/// in addition to the keys that a rotation adds.
+pub fn token_signer(layout: &Layout, config: &mut Config, verifying_key: PathBuf) {
     let signs_locally = config.authentication.service_account_signing_endpoint.is_none();
-    if signs_locally && config.service_account_key_file.is_empty() {
-        config.service_account_signing_key_file.get_or_insert(layout.service_account_key());
+    if signs_locally && config.service_account_signing_key_file.is_none() {
+        config.service_account_signing_key_file = Some(layout.service_account_key());
+        config.service_account_key_file.push(verifying_key);
     }
 }
 
