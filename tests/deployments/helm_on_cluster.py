@@ -11,6 +11,7 @@ import contextlib
 import http.client
 import json
 import os
+import re
 import socket
 import ssl
 import subprocess
@@ -179,6 +180,8 @@ def degraded_store_is_protected(client):
     kubectl("create quota no-new-pods --hard=pods=0")
     kubectl(f"delete pod {MEMBERS[0]}")
     wait_for_ready(2)
+    exception = re.search(r"store.upgradeWhileDegraded=\d+", helm(code=1))[0]
+    run("helm", "upgrade", "kuorum", CHART, "--namespace", NAMESPACE, "--reuse-values", "--set", exception)
     assert "only 2 of 3 members" in helm(code=1)
     eviction = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": MEMBERS[1]}})
     evict = f"create --raw /api/v1/namespaces/{NAMESPACE}/pods/{MEMBERS[1]}/eviction -f -"

@@ -1,6 +1,7 @@
 """The Helm chart without a cluster: the test is the kubelet of its pods. helm_on_cluster.py uses a real one."""
 
 import base64
+import json
 import os
 import re
 import shutil
@@ -48,7 +49,8 @@ def find(manifests, kind, name=""):
 
 
 def pod(manifests, kind, name=""):
-    return find(manifests, kind, name)["spec"]["template"]["spec"]
+    workload = find(manifests, kind, name)
+    return workload["spec"].get("jobTemplate", workload)["spec"]["template"]["spec"]
 
 
 def succeeds(*command):
@@ -90,10 +92,10 @@ class Helm(Case):
     def with_kuorum(self):
         return shutil.which("env"), f"PATH={self.assets}:{os.environ['PATH']}"
 
-    def issue(self, *settings, code=0):
+    def issue(self, *settings, kind="Job", code=0):
         """Runs the Job for the certificates, and returns the Secrets that it has changed, or its error."""
         manifests = template(*settings)
-        spec = pod(manifests, "Job", "certs")
+        spec = pod(manifests, kind, "certs")
         shutil.rmtree(self.dir / "job", ignore_errors=True)
         log = run(*self.prepare("job", spec, spec["initContainers"][0]), code=code)
         if code:
@@ -157,11 +159,35 @@ class Helm(Case):
         self.assertEqual(self.issue(), set())
         self.assertEqual(self.issue("certificates.extraSANs={*.example.com,2001:db8::1}"), {"kuorum-serving"})
         authorities = [files.get("ca.crt") for files in self.secrets.values()]
-        renewed = self.issue("certificates.days=800", "certificates.renewBeforeDays=400")
+        renewed = self.issue("certificates.days=800", "certificates.renewBeforeDays=400", kind="CronJob")
         self.assertEqual(renewed, everything - {"kuorum-service-account"})
         self.assertEqual([files.get("ca.crt") for files in self.secrets.values()], authorities)
         del self.secrets["kuorum-pki"]
         self.assertIn("would lock out", self.issue(code=1))
+
+    def test_a_renewal_never_creates_authorities(self):
+        self.assertIn("never creates", self.issue(kind="CronJob", code=1))
+        self.issue()
+        archive = self.dir / "job/work/archive.tar"
+        run("tar", "--delete", "-f", archive, "store")
+        self.secrets["kuorum-pki"]["archive.tar"] = archive.read_bytes()
+        self.assertIn("lacks store/ca.key", self.issue(kind="CronJob", code=1))
+
+    def test_the_exception_for_a_degraded_store_lasts_one_revision(self):
+        self.start("kuorum", "dev", f"--data-dir={self.dir}/host")
+        kubeconfig = f"--kubeconfig={self.dir}/host/kubeconfig"
+        kubectl = os.environ["KUBECTL"], kubeconfig, f"--cache-dir={self.dir}/cache"
+        until("the default namespace", lambda: succeeds(*kubectl, "get", "namespace", "default"))
+        helm = "env", f"KUBECACHEDIR={self.dir}/cache", HELM, kubeconfig
+        run(*helm, "install", "kuorum", CHART)
+        store = "/apis/apps/v1/namespaces/default/statefulsets/kuorum-store/status"
+        degraded = json.loads(run(*kubectl, "get", "--raw", store)) | {"status": {"replicas": 3, "readyReplicas": 2}}
+        run(*kubectl, "replace", "--raw", store, "-f-", input=json.dumps(degraded))
+
+        upgrade = *helm, "upgrade", "kuorum", CHART, "--reset-then-reuse-values"
+        self.assertIn("store.upgradeWhileDegraded=2", run(*upgrade, code=1))
+        run(*upgrade, "--set=store.upgradeWhileDegraded=2")
+        self.assertIn("only 2 of 3 members", run(*upgrade, code=1))
 
     def test_chart_is_clean_and_names_this_release(self):
         run(HELM, "lint", "--strict", CHART)
@@ -172,6 +198,7 @@ class Helm(Case):
         for setting in [
             "store.replicas=2",
             "store.replica=3",
+            "store.upgradeWhileDegraded=true",
             "store.volume.size=lots",
             "store.flags.initial-cluster-state=new",
             "store.flags.bootstrap-with-majority=true",
@@ -179,6 +206,7 @@ class Helm(Case):
             "apiserver.flags.--profiling=false",
             "image.repository=kuorum:1",
             "backup.s3.url=s3://bucket",
+            "backup.flags.take-over=true",
             "certificates.days=30",
             "certificates.extraSANs={https://example.com}",
         ]:

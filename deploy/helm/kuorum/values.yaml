@@ -20,8 +20,8 @@ store:
   flags: {}
   # Whether separate nodes are `required` or `preferred`.
   antiAffinity: required
-  # Allows an upgrade while a member is not ready, at the risk of an outage.
-  upgradeWhileDegraded: false
+  # The one revision of the release that may be rolled out while a member is not ready, at the risk of an outage.
+  upgradeWhileDegraded: 0
   resources:
     requests: {cpu: 100m, memory: 256Mi}
   nodeSelector: {}

@@ -14,6 +14,14 @@ elif [ -e /kuorum/serving/ca.crt ]; then
     exit 1
 fi
 
+# Without this, the CronJob would replace lost CAs unattended, or race with the first Job.
+for file in ca.key front-proxy-ca.key store/ca.key sa.key; do
+    if [ "$MODE" = renew ] && [ ! -e $file ]; then
+        echo "The Secret $NAME-pki is missing or lacks $file, which a renewal never creates. Restore that Secret." >&2
+        exit 1
+    fi
+done
+
 # `init` keeps a serving certificate even if its names have changed.
 [ "$(cat arguments 2>/dev/null)" = "$*" ] || rm -f apiserver.crt apiserver.key
 echo "$*" >arguments

@@ -3,8 +3,13 @@ image: {{ quote .Values.kubectlImage }}
 {{ include "kuorum.container" (list . "jobs") }}
 {{- end }}
 
-{{/* The pod that issues and renews the certificates. Helm's own functions cannot put a role into a subject. */}}
+{{/*
+The pod that issues and renews the certificates. Helm's own functions cannot put a role into a subject.
+It takes the root context and a mode: `issue` may create the CAs, and `renew` may not.
+*/}}
 {{- define "kuorum.certsPod" -}}
+{{- $mode := last . }}
+{{- with first . }}
 {{- $name := include "kuorum.name" . }}
 {{- $host := printf "%s.%s" $name .Release.Namespace -}}
 {{ include "kuorum.pod" (list . "jobs") }}
@@ -28,6 +33,7 @@ image: {{ quote .Values.kubectlImage }}
         {{- end }}
       env:
         - {name: NAME, value: {{ $name }}}
+        - {name: MODE, value: {{ $mode }}}
         - {name: MEMBERS, value: {{ include "kuorum.members" . }}}
         - {name: SERVER, value: "https://{{ $host }}.svc:{{ .Values.apiserver.service.port }}"}
         - {name: LABELS, value: {{ include "kuorum.labels" (list . "certificates") | quote }}}
@@ -50,6 +56,7 @@ image: {{ quote .Values.kubectlImage }}
     {{- end }}
     - name: work
       emptyDir: {medium: Memory}
+{{- end }}
 {{- end }}
 
 {{/* The pod that records the store's first start, after which empty members never found a cluster. */}}

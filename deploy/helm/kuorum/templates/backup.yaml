@@ -23,11 +23,9 @@ spec:
           args:
             - $(LOCATION)
             {{- /* The boolean flags of this command take no value. */}}
-            {{- include "kuorum.flags" (omit .Values.backup.flags "new-base" "take-over") | trim | nindent 12 }}
-            {{- range list "new-base" "take-over" }}
-            {{- if get $.Values.backup.flags . }}
-            - --{{ . }}
-            {{- end }}
+            {{- include "kuorum.flags" (omit .Values.backup.flags "new-base") | trim | nindent 12 }}
+            {{- if get .Values.backup.flags "new-base" }}
+            - --new-base
             {{- end }}
           env:
             - {name: LOCATION, value: {{ $s3.url | default "/kuorum/backup/files" | quote }}}

@@ -17,6 +17,10 @@
 {{- fail "backup.s3.url and backup.s3.secretName must be set together" }}
 {{- end }}
 
+{{- if hasKey .Values.backup.flags "take-over" }}
+{{- fail "backup.flags.take-over would apply at every restart; docs/helm.md shows how to take over a location once" }}
+{{- end }}
+
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-store") }}
 {{- $members := get (first .spec.volumeClaimTemplates).metadata.annotations "kuorum/members" | int }}
 {{- if ne $members (int $.Values.store.replicas) }}
@@ -24,7 +28,9 @@
 {{- end }}
 {{- /* A StatefulSet restarts its last pod even if another is down. Without a quorum, there is nothing to protect. */}}
 {{- $ready := int .status.readyReplicas }}
-{{- if and (lt $ready $members) (gt (mul 2 $ready) $members) (not $.Values.store.upgradeWhileDegraded) }}
-{{- fail (printf "only %d of %d members are ready, so a restart could lose the quorum; repair the store first, or set store.upgradeWhileDegraded" $ready $members) }}
+{{- /* Later upgrades reuse the values, so the exception names its revision. */}}
+{{- $excepted := eq (int $.Values.store.upgradeWhileDegraded) $.Release.Revision }}
+{{- if and (lt $ready $members) (gt (mul 2 $ready) $members) (not $excepted) }}
+{{- fail (printf "only %d of %d members are ready, so a restart could lose the quorum; repair the store first, or set store.upgradeWhileDegraded=%d" $ready $members $.Release.Revision) }}
 {{- end }}
 {{- end }}

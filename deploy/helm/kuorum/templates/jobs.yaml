@@ -2,7 +2,7 @@
 {{- $labels := include "kuorum.labels" (list . "jobs") }}
 {{- $pods := dict "setup" (include "kuorum.setupPod" .) }}
 {{- if .Values.certificates.generate }}
-{{- $_ := set $pods "certs" (include "kuorum.certsPod" .) -}}
+{{- $_ := set $pods "certs" (include "kuorum.certsPod" (list . "issue")) -}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -15,7 +15,7 @@ spec:
   jobTemplate:
     spec:
       template:
-        {{- $pods.certs | nindent 8 }}
+        {{- include "kuorum.certsPod" (list . "renew") | nindent 8 }}
 {{- end }}
 {{- range $job, $pod := $pods }}
 ---
