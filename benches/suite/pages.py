@@ -19,7 +19,6 @@ FIGURES = {
     for name, panel in chart.PANELS.items()
     for side, column in chart.COLUMNS.items()
 } | {
-    "torture.operations": ("torture", "all", "operations checked"),
     "simulation.seeds": ("simulation", "seeds that passed", "count"),
     "failover.median": ("failover", "SIGKILL", "median"),
 }
@@ -43,7 +42,18 @@ def blocks(results: Results, name: str) -> list[Block]:
     return [f"**This step failed:** {outcome.failure}.", *outcome.blocks] if outcome.failure else outcome.blocks
 
 
+def torture_verdict(results: Results) -> str:
+    """The claim is generated with its figure, so that no page makes it unless the step has passed."""
+    if "torture" not in results.steps:
+        return "was not run for this release"
+    if results.cell("torture", "all", "violations") != "0":
+        return "**failed** for this release"
+    return f"found no violation in {results.cell('torture', 'all', 'operations checked')} operations"
+
+
 def contents(results: Results, name: str) -> str:
+    if name == "torture.verdict":
+        return torture_verdict(results)
     if name in FIGURES:
         return results.cell(*FIGURES[name]) or "(not measured)"
     return "\n\n".join(["", *map(markdown, blocks(results, name)), ""])

@@ -13,7 +13,7 @@ from xml.etree import ElementTree
 ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "benches"))
 from suite import pages
-from suite.results import FILE, Results
+from suite.results import FILE, Outcome, Results
 from suite.steps import STEPS
 
 START = "| time | kuorum | kube-apiserver | ratio |\n|---|---|---|---|\n| median | 500 ms | 2 s | 4.0 × |"
@@ -26,6 +26,19 @@ class Manual(unittest.TestCase):
     def test_each_step_is_shown_once(self):
         names = [name for page in pages.PAGES for name in pages.MARKED.findall((ROOT / page).read_text())]
         self.assertCountEqual([name for name in names if name in STEPS], STEPS)
+
+    def test_the_readme_claims_consistency_only_after_torture_has_passed(self):
+        def torture(violations, failure=None):
+            table = [["seed", "operations checked", "violations"], ["all", "900", violations]]
+            return {"torture": Outcome([table], failure)}
+
+        def readme(steps):
+            return pages.filled(Results(steps=steps), ROOT / "README.md")
+
+        self.assertIn("found no violation in 900 operations", readme(torture("0")))
+        for steps, verdict in ({}, "was not run"), (torture("0", "a crash"), "failed"), (torture("1"), "failed"):
+            self.assertRegex(readme(steps), rf"torture.verdict -->\W*{verdict}")
+            self.assertNotIn("violation", readme(steps))
 
 
 class Command(unittest.TestCase):
