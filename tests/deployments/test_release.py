@@ -57,6 +57,47 @@ class Mirrored(Case):
         (self.served / name).write_text(text)
 
 
+class Pack(Case):
+    """Runs the step in a repository of its own, with mocks for the scripts that it starts."""
+
+    def commit(self, *files, script=""):
+        for file in (self.checkout / name for name in files):
+            file.parent.mkdir(parents=True, exist_ok=True)
+            file.write_text(f"#!/bin/sh\n{script}\n")
+            file.chmod(0o755)
+        self.inside("git", "add", ".")
+        self.inside("git", "-c", "user.name=test", "-c", "user.email=test@example.com", "commit", "-m", "Change")
+        return self.inside("git", "rev-parse", "HEAD")
+
+    def inside(self, *command, code=0):
+        variables = {"BASE_URL": MIRROR, "IMAGE": "example.com/kuorum", "CARGO_TARGET_DIR": self.dir}
+        path = f"{self.checkout}/bin:{os.environ['PATH']}"
+        return run(*command, code=code, cwd=self.checkout, env=variables | {"PATH": path})
+
+    def pack(self, compiled_from):
+        (self.dir / "cross").mkdir(exist_ok=True)
+        for architecture in "amd64", "arm64":
+            (self.dir / f"cross/kuorum-{architecture}").touch(0o755)
+            (self.dir / f"cross/kuorum-{architecture}.commit").write_text(f"{architecture} {compiled_from}\n")
+        return self.inside("deploy/release/build", "pack", code=1)
+
+    def test_binaries_must_be_of_the_same_sources(self):
+        self.checkout = self.dir / "checkout"
+        shutil.copytree(ROOT / "deploy/release", self.checkout / "deploy/release")
+        self.inside("git", "init")
+        self.commit("bin/uname", script="echo x86_64")
+        self.commit("deploy/scripts/setup")
+        compiled = self.commit("deploy/release/with-toolchain", script="echo packing; exit 1")
+
+        self.commit("docs/a.md", "benches/results.json", "deploy/helm/a", "deploy/release/image")
+        self.commit("tests/a.rs", "raft/tests/a.rs", "raft/src/tests.rs")
+        self.assertEqual(self.pack(compiled), "packing")
+        self.assertIn("unknown commit", self.pack("1" * 40))
+        inputs = "Cargo.lock", "raft/src/lib.rs", "storage/metrics.tsv", "deploy/release/toolchain.txt"
+        self.commit(*inputs)
+        self.assertCountEqual(self.pack(compiled).splitlines()[1:], inputs)
+
+
 class Lists(unittest.TestCase):
     def test_every_file_has_a_checksum(self):
         checked = run("sha256sum", "--check", "SHA256SUMS", cwd=release()).splitlines()
