@@ -70,7 +70,8 @@ class Image(InContainer):
 
     def test_amd64_serves_and_matches_the_dockerfile(self):
         image, reference = "kuorum-test-release:loaded", "kuorum-test-release:built"
-        run("skopeo", "copy", f"oci-archive:{IMAGE_ARCHIVE}", f"docker-daemon:{image}")
+        run("skopeo", "copy", f"oci-archive:{IMAGE_ARCHIVE}", f"docker-archive:{self.dir}/image.tar:{image}")
+        run("docker", "load", "--input", self.dir / "image.tar")
         self.addCleanup(run, "docker", "rmi", image)
         self.start_container(f"--volume={os.environ['KUBECTL']}:/usr/bin/kubectl:ro", image, "dev")
         self.assert_serves()
