@@ -23,7 +23,7 @@ COLUMNS = {"kuorum": "kuorum", "peer": "kube-apiserver", "ratio": "ratio"}
 UNITS = {"µs": 1e-6, "ms": 1e-3, "s": 1, "MB": 1}
 CAPTION = "Shorter is better. All server processes count, including etcd. The CPU time is a geometric mean."
 
-MARGIN, PANEL_WIDTH, PANEL_HEIGHT, LABEL_WIDTH, BAR_WIDTH = 20, 400, 100, 104, 208
+MARGIN, PANEL_WIDTH, PANEL_HEIGHT, LABEL_WIDTH, BAR_WIDTH = 20, 400, 100, 114, 198
 WIDTH, HEIGHT = 2 * (MARGIN + PANEL_WIDTH), 2 * (MARGIN + PANEL_HEIGHT) + 10
 # The chart has its own background, because a site's theme can differ from the browser's.
 STYLE = """
