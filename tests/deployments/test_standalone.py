@@ -207,7 +207,7 @@ class Standalone(Case):
         ports = "--listen-client-urls=https://127.0.0.1:3379 --listen-peer-urls=https://127.0.0.1:3380"
         for flags, message in [
             ("", "in use"),
-            ("--data-dir=lost --initial-cluster-state=existing", "existing"),
+            ("--data-dir=lost --initial-cluster-state=existing", "restore a backup"),
             ("--data-dir=other", "choose another port with --secure-port"),
         ]:
             self.assertIn(message, self.kuorum(f"standalone --name=store-1 {ports} {flags}", code=1))

@@ -86,7 +86,8 @@ impl Discovery {
         if self.joins {
             return Err(Error::Join(
                 "the data directory is empty, --initial-cluster-state is existing, and --initial-cluster names no other \
-                 member; if the member has lost its data, run `kuorum ctl member replace` and use the flags that it prints"
+                 member. If it has lost its data and was the only member, restore a backup or a snapshot. If other \
+                 members have a quorum, run `kuorum ctl member replace` and use the flags that it prints"
                     .into(),
             ));
         }
