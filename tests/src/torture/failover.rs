@@ -40,7 +40,9 @@ impl FailoverTimes {
         failover.longest_pause = failover.longest_pause.max(now.saturating_sub(failover.last_ack));
         failover.last_ack = now;
         if failover.in_effect.is_some_and(|in_effect| in_effect <= called) {
-            self.pauses.entry(failover.kind).or_default().push(Duration::from_nanos(failover.longest_pause));
+            let pauses = self.pauses.entry(failover.kind).or_default();
+            pauses.push(Duration::from_nanos(failover.longest_pause));
+            pauses.sort_unstable();
             self.current = None;
         }
     }
@@ -50,7 +52,7 @@ impl FailoverTimes {
         self.current.is_some()
     }
 
-    /// Returns the completed measurements.
+    /// Returns the completed measurements of each kind of fault, shortest first.
     pub fn pauses(&self) -> &BTreeMap<&'static str, Vec<Duration>> {
         &self.pauses
     }

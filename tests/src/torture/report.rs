@@ -36,13 +36,12 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
     }
     let faults: Vec<String> = recorder.faults().iter().map(|(kind, number)| format!("{number} {kind}")).collect();
     text += &format!("faults: {}\n", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") });
-    for (kind, mut pauses) in recorder.failover_times().pauses().clone() {
-        pauses.sort_unstable();
+    for (&kind, pauses) in recorder.failover_times().pauses() {
         text += &format!(
             "pause in writes, {kind}: p50 {} ms, p99 {} ms, longest {} ms, {} times\n",
-            quantile(&pauses, 50).as_millis(),
-            quantile(&pauses, 99).as_millis(),
-            quantile(&pauses, 100).as_millis(),
+            quantile(pauses, 50).as_millis(),
+            quantile(pauses, 99).as_millis(),
+            quantile(pauses, 100).as_millis(),
             pauses.len()
         );
     }
@@ -59,9 +58,8 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
 pub fn to_json(seed: u64, recorder: &Recorder) -> Value {
     let count = |counter| recorder.counter_value(counter);
     let mut by_kind = Map::new();
-    for (kind, mut pauses) in recorder.failover_times().pauses().clone() {
-        pauses.sort_unstable();
-        let seconds = |percent| quantile(&pauses, percent).as_secs_f64();
+    for (&kind, pauses) in recorder.failover_times().pauses() {
+        let seconds = |percent| quantile(pauses, percent).as_secs_f64();
         by_kind.insert(kind.to_owned(), json!({"times": pauses.len(), "median": seconds(50), "longest": seconds(100)}));
     }
     json!({
