@@ -15,7 +15,7 @@ from suite.results import Block, Failure
 from suite.runner import Runner
 
 # The number of members for each seed. One cluster mostly waits for its faults to end, so they run at the same time.
-TORTURE_SEEDS = {1: 3, 2: 3, 3: 5}
+TORTURE_SEEDS = {1: 3, 2: 3, 3: 5, 4: 3, 5: 3, 6: 5}
 TORTURE_SECONDS_MAX = 3600
 TORTURE_COLUMNS = {
     "operations": "operations checked",

@@ -110,7 +110,7 @@ class Command(unittest.TestCase):
 
     def test_torture_must_reach_its_operations(self):
         report = dict.fromkeys(["events", "undecided", "cut_off", "violations"], 0)
-        report |= {"seed": 1, "seconds": 9, "operations": 400, "faults": {"kill": 2}}
+        report |= {"seed": 1, "seconds": 9, "operations": 200, "faults": {"kill": 1}}
         self.mock("torture", json.dumps(report), redirection='>"${1#--json=}"')
         self.assertIn("ended before", self.figures("torture", "--operations=1201", status=1))
         self.figures("torture", "--operations=1200", "--again")
