@@ -11,7 +11,7 @@ PAGES = "README.md", "docs/performance.md", "docs/reliability.md"
 CHART = "docs/images/comparison.svg"
 BEGIN, END = "<!-- figures:", "<!-- end -->"
 MARKED = re.compile(rf"{BEGIN} (\S+) -->(?:(?!{BEGIN}).)*?{END}", re.DOTALL)
-NOT_MEASURED = "This was not measured for this release."
+NOT_MEASURED = "This was not measured in this run."
 
 # The step, row and column of each figure that a sentence can quote.
 FIGURES = {
