@@ -50,6 +50,14 @@ class Debian11(InContainer):
         self.assert_serves()
         print(f"{time.monotonic() - started:.1f} s from the install script to kubectl's response")
 
+    def test_the_undo_of_the_readme(self):
+        self.inside("KUORUM_BASE_URL=http://127.0.0.1 sh /release/install.sh; kuorum dev &>log &")
+        self.assert_serves()
+        self.inside(f"{KUBECTL} create namespace shop; {KUBECTL} create deployment web --image=nginx -n shop")
+        self.inside(f"{KUBECTL} delete namespace shop")
+        self.inside("KUBECONFIG=$PWD/kuorum-data/kubeconfig kuorum ctl recover --namespace shop --yes")
+        self.assertEqual(self.inside(f"{KUBECTL} get deployments -n shop -o name"), "deployment.apps/web")
+
     def test_the_install_script_with_wget_and_without_root(self):
         self.inside("rm /usr/bin/curl; ln -s /bin/busybox /usr/bin/wget; useradd --create-home user")
         self.inside("su - user -c 'KUORUM_BASE_URL=http://127.0.0.1 sh /release/install.sh'")
