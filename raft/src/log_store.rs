@@ -101,6 +101,7 @@ impl LogStore {
         };
         let (io, thread) = LogIo::spawn(disk, fatal)?;
         peers.saved_vote.set(loaded.vote.unwrap_or_default().into());
+        peers.commit_guard.record(loaded.committed.map(Into::into));
         Ok((Self { io, reader, peers }, thread))
     }
 
@@ -137,6 +138,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.state().write().committed = committed;
         committed.iter().for_each(|id| self.peers.record_commit(id.index));
+        self.peers.commit_guard.record(committed);
         self.io.save_committed(committed.map(Into::into));
         Ok(())
     }
@@ -193,6 +195,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn purge(&mut self, upto: LogId) -> io::Result<()> {
+        // An installed snapshot is followed by a purge, and not by `save_committed`.
+        self.peers.commit_guard.record(Some(upto));
         {
             let mut state = self.state().write();
             state.tail.purge(upto.index);

@@ -101,6 +101,7 @@ impl Monitor {
             // The other metrics change with every entry, so they are polled.
             let has_exited = tokio::select! {
                 biased;
+                diverged = self.peers.commit_guard.diverged() => return self.fail(diverged.to_string()),
                 changed = changes.changed() => changed.is_err(),
                 _ = link.changed() => false,
                 () = tokio::time::sleep(INTERVAL) => false,

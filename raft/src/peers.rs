@@ -2,6 +2,7 @@
 //! leader's streams and snapshot transfers. It stays readable while the Raft core is blocked.
 
 pub(crate) mod announcements;
+mod commit_guard;
 pub(crate) mod leader_link;
 mod log_writes;
 mod saved_vote;
@@ -19,8 +20,8 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, time::Instant};
 
 use self::{
-    announcements::Announcements, leader_link::LeaderLink, log_writes::LogWrites, saved_vote::SavedVote,
-    transfer::Transfers,
+    announcements::Announcements, commit_guard::CommitGuard, leader_link::LeaderLink, log_writes::LogWrites,
+    saved_vote::SavedVote, transfer::Transfers,
 };
 use crate::ports::{DiskSpace, DiskStatus, LogId, NodeId};
 
@@ -38,6 +39,7 @@ pub(crate) struct Peers {
     pub(crate) log_writes: Arc<LogWrites>,
     pub(crate) leader: LeaderLink,
     pub(crate) saved_vote: SavedVote,
+    pub(crate) commit_guard: CommitGuard,
     /// The highest commit index known, plus one. It is raised before this member applies or announces that index.
     committed_below: AtomicU64,
     states: Mutex<HashMap<NodeId, PeerState>>,

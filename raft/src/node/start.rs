@@ -52,14 +52,15 @@ async fn assemble(
     let (lag_tx, lag) = watch::channel(Lag::default());
 
     let snapshots = Arc::new(SnapshotStore::open(&config.snapshot_dir)?);
-    let has_applied = blocking(|| machine.applied())?.log_id.is_some();
+    let applied = blocking(|| machine.applied())?.log_id;
     let verifier = machine.snapshot_verifier();
     let peers = Arc::new(Peers::new(DiskStatus::new(disk.blocked_flag())));
+    peers.commit_guard.record(applied.map(Into::into));
     let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.announcements.clone());
     let (store, log_thread) = LogStore::open(disk, config.tail_bytes, peers.clone(), fatal_tx.clone()).await?;
     let mut log = store.reader();
     // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.
-    if has_applied && log.read_vote().await?.is_none() {
+    if applied.is_some() && log.read_vote().await?.is_none() {
         let lost = "the data directory is corrupt: state exists but the raft log and its votes are missing";
         return Err(StartError::Recovery(lost.into()));
     }

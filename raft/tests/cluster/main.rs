@@ -9,6 +9,7 @@ mod membership;
 mod partitions;
 mod reads;
 mod replication;
+mod rollbacks;
 mod snapshots;
 mod storage;
 mod transfers;

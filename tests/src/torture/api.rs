@@ -142,7 +142,11 @@ impl Api {
             .body(Full::new(body))
             .map_err(|error| SendOutcome::Lost(error.to_string()))?;
         self.http.request(request).await.map_err(|error| {
-            if error.is_connect() { SendOutcome::NotSent } else { SendOutcome::Lost(error.to_string()) }
+            if error.is_connect() {
+                SendOutcome::NotSent
+            } else {
+                SendOutcome::Lost(format!("{:#}", anyhow::Error::from(error)))
+            }
         })
     }
 

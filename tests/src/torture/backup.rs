@@ -96,8 +96,10 @@ impl<'a> Backup<'a> {
         let causes: &[&str] = match gap {
             "the backup fell behind compaction" => &["compaction", "full disk", faults::ERRORS],
             "files of the backup were deleted" => &[faults::MISSING_FILES],
-            "the cluster was restored or replaced" => &["restore", "lost quorum", "rolled-back directories"],
-            "the store has gone back in time" => &["rolled-back directories"],
+            "the cluster was restored or replaced" => {
+                &["restore", "lost quorum", "rolled-back directories", "rolled-back majority"]
+            }
+            "the store has gone back in time" => &["rolled-back directories", "rolled-back majority"],
             _ => &[],
         };
         let faults = self.recorder.faults();

@@ -169,7 +169,7 @@ fn unsynced(seed: u64) -> Result<Vec<String>> {
     let (cluster, members) = (&fixture.cluster, fixture.cluster.voters());
     let load = fixture.load(seed)?;
     std::thread::sleep(SHORT_LOAD);
-    members.iter().try_for_each(|member| disks::save_copy(cluster, member))?;
+    disks::save_copies(cluster, &members)?;
     std::thread::sleep(SHORT_LOAD);
     members.iter().try_for_each(|member| cluster.kill(member))?;
     members.iter().try_for_each(|member| disks::roll_back(cluster, member))?;
@@ -186,7 +186,7 @@ fn forgotten_vote() -> Result<Vec<String>> {
     let cluster = &fixture.cluster;
     let leader = cluster.leader().context("no leader")?;
     let voter = cluster.voters().into_iter().find(|name| *name != leader).context("no follower")?;
-    disks::save_copy(cluster, &voter)?;
+    disks::save_copies(cluster, std::slice::from_ref(&voter))?;
     cluster.kill(&leader)?;
     // Members respond one after another, so the voter may have reported its old term beside the new leader.
     let elected = crate::wait::until(format!("{voter} to follow another leader"), || {
@@ -231,7 +231,7 @@ fn reused_revision(seed: u64) -> Result<Vec<String>> {
     std::thread::sleep(SHORT_LOAD);
     let contents = fixture.runtime.block_on(load.finish())?;
     ensure!(fixture.recorder.violations().is_empty(), "violations were found before the defect was planted");
-    members.iter().try_for_each(|member| disks::save_copy(cluster, member))?;
+    disks::save_copies(cluster, &members)?;
     fixture.idle().create_registers(100)?;
     membership::stop_all(cluster)?;
     members.iter().try_for_each(|member| disks::roll_back(cluster, member))?;

@@ -2,8 +2,9 @@
 //! renumber writes by design, so each runs between two workloads. The front-ends keep running throughout.
 
 use std::fs;
+use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use http::Method;
 use serde_json::{Value, json};
 use tokio::runtime::Runtime;
@@ -17,6 +18,7 @@ use super::kinds::{Kind, RegisterObject};
 use super::load::Contents;
 use super::recorder::Recorder;
 use super::{disks, membership};
+use crate::wait;
 
 /// The number of writes that a restore or rollback discards.
 const DISCARDED_WRITES: u32 = 20;
@@ -48,6 +50,7 @@ impl IdleCluster<'_> {
             }
             Disaster::LostQuorum { offline } => membership::restore(self.cluster, epoch, &self.lose_quorum(offline)?)?,
             Disaster::Rollback => self.roll_back()?,
+            Disaster::MajorityRollback => self.roll_back_majority()?,
         }
         self.cluster.forget_terms();
         self.cluster.converge(RECOVERY_TIMEOUT)?;
@@ -76,9 +79,31 @@ impl IdleCluster<'_> {
 
     /// Reverts every member to a copy of its directory, as when virtual machines are reverted to a snapshot.
     fn roll_back(&self) -> Result<()> {
-        let (cluster, members) = (self.cluster, self.cluster.voters());
-        members.iter().try_for_each(|name| disks::save_copy(cluster, name))?;
+        let members = self.cluster.voters();
+        disks::save_copies(self.cluster, &members)?;
         self.create_registers(DISCARDED_WRITES)?;
+        self.restart_from_copies(&members)
+    }
+
+    /// Reverts all members but one. That one must exit instead of rejoining with different data, and is replaced.
+    fn roll_back_majority(&self) -> Result<()> {
+        let (cluster, mut reverted) = (self.cluster, self.cluster.voters());
+        let newer = reverted.pop().context("no members")?;
+        disks::save_copies(cluster, &reverted)?;
+        self.create_registers(DISCARDED_WRITES)?;
+        cluster.converge(RECOVERY_TIMEOUT)?;
+        cluster.stop(&newer)?;
+        self.restart_from_copies(&reverted)?;
+        // Until the others have committed something, the newer member could win an election, and nothing would be lost.
+        self.runtime.block_on(self.api.retry(Method::GET, RegisterObject::PATH, String::new()))?;
+        cluster.start_node(&newer)?;
+        let exit = wait::until(format!("{newer} to exit"), || Ok(cluster.check_processes().err()))?;
+        ensure!(format!("{exit:#}").contains("a majority was rolled back"), exit);
+        membership::replace_after_volume_loss(cluster, &newer, Duration::ZERO)
+    }
+
+    fn restart_from_copies(&self, members: &[String]) -> Result<()> {
+        let cluster = self.cluster;
         members.iter().try_for_each(|name| cluster.kill(name))?;
         members.iter().try_for_each(|name| disks::roll_back(cluster, name))?;
         members.iter().try_for_each(|name| cluster.start_node(name))

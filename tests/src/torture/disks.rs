@@ -25,15 +25,15 @@ pub fn mount_real_disk(cluster: &Cluster, directory: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Takes a crash-consistent copy of a running member's data directory.
+/// Takes crash-consistent copies of running members' data directories, all of the same instant.
 ///
 /// # Errors
-/// If the directory cannot be copied.
-pub fn save_copy(cluster: &Cluster, member: &str) -> Result<()> {
-    let copy = cluster.dir().join(format!("{member}.copy"));
-    cluster.signal(member, Signal::SIGSTOP)?;
-    let copied = copy_tree(&cluster.data(member), &copy);
-    cluster.signal(member, Signal::SIGCONT)?;
+/// If a directory cannot be copied.
+pub fn save_copies(cluster: &Cluster, members: &[String]) -> Result<()> {
+    let copy = |member: &String| copy_tree(&cluster.data(member), &cluster.dir().join(format!("{member}.copy")));
+    members.iter().try_for_each(|member| cluster.signal(member, Signal::SIGSTOP))?;
+    let copied = members.iter().try_for_each(copy);
+    members.iter().try_for_each(|member| cluster.signal(member, Signal::SIGCONT))?;
     copied
 }
 

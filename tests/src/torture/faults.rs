@@ -23,7 +23,7 @@ pub enum Target {
 }
 
 /// All fault kinds, as named by [`Fault::kind`].
-pub const KINDS: [&str; 27] = [
+pub const KINDS: [&str; 28] = [
     "kill",
     "kill of the leader",
     "freeze",
@@ -49,6 +49,7 @@ pub const KINDS: [&str; 27] = [
     "restore",
     "lost quorum",
     "rolled-back directories",
+    "rolled-back majority",
     "compaction",
     "leader transfer",
 ];
@@ -65,6 +66,8 @@ pub enum Disaster {
     },
     /// Every member's data directory is reverted to an earlier copy.
     Rollback,
+    /// As `Rollback`, except that one member keeps writes that the others lose.
+    MajorityRollback,
 }
 
 /// A fault, which is reverted at the end of its step.
@@ -145,6 +148,7 @@ impl Fault {
             Self::Disaster(Disaster::Restore) => "restore",
             Self::Disaster(Disaster::LostQuorum { .. }) => "lost quorum",
             Self::Disaster(Disaster::Rollback) => "rolled-back directories",
+            Self::Disaster(Disaster::MajorityRollback) => "rolled-back majority",
             Self::Compact => "compaction",
             Self::MoveLeader => "leader transfer",
         }
@@ -270,6 +274,7 @@ impl FaultPlan {
             Fault::SaveSnapshot,
             Fault::Disaster(Disaster::Restore),
             Fault::Disaster(Disaster::Rollback),
+            Fault::Disaster(Disaster::MajorityRollback),
             Fault::Compact,
             Fault::MoveLeader,
         ];

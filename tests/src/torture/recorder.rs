@@ -172,7 +172,10 @@ impl Recorder {
                     "a client of the load balancer got {code} during a graceful restart: {message}"
                 ));
             }
-            SendOutcome::NotSent | SendOutcome::Lost(_) => self.increment(Counter::CutOff),
+            SendOutcome::NotSent | SendOutcome::Lost(_) => {
+                self.log(format!("a client of the load balancer got no response: {outcome:?}"));
+                self.increment(Counter::CutOff);
+            }
         }
     }
 

@@ -26,8 +26,8 @@ fn cluster_stays_consistent_under_faults() -> Result<()> {
 #[test]
 fn cluster_recovers_from_disasters_and_mistakes() -> Result<()> {
     let kinds = "restore,lost quorum,rolled-back directories,mistaken removal,changed address,hung fsync,\
-                 membership change during elections";
-    torture(&["--seed", SEED, "--steps", "7", "--hold", "4", "--workers", "8", "--only", kinds])
+                 membership change during elections,rolled-back majority";
+    torture(&["--seed", SEED, "--steps", "8", "--hold", "4", "--workers", "8", "--only", kinds])
 }
 
 #[test]
