@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import time
+import urllib.error
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
@@ -231,6 +232,18 @@ class Cluster(Server):
         with urllib.request.urlopen(request, context=self.tls) as answer:
             return answer.read()
 
+    def wait_until_served(self, path: str) -> None:
+        """A CRD is established after its creation has returned."""
+        deadline = time.monotonic() + 60
+        while True:
+            try:
+                self.request(path)
+                return
+            except urllib.error.HTTPError as error:
+                if error.code != 404 or time.monotonic() > deadline:
+                    raise
+            time.sleep(0.002)
+
     def define(self, numbers: range) -> None:
         """Adds custom kinds of twenty fields, ten to a group, and makes an object of the last."""
         spec = {"type": "object", "properties": {f"field{i}": {"type": "string"} for i in range(20)}}
@@ -246,4 +259,5 @@ class Cluster(Server):
 
         with ThreadPoolExecutor(8) as clients:
             *_, version = clients.map(one, numbers)
+        self.wait_until_served(f"/apis/{version}/k{numbers[-1]}s")
         self.request(f"/apis/{version}/k{numbers[-1]}s", {"apiVersion": version, "kind": f"K{numbers[-1]}", "metadata": {"name": "a"}})
