@@ -85,13 +85,17 @@ pub async fn run(
         }
         let transitions = lease["spec"]["leaseTransitions"].as_u64().unwrap_or(0) + u64::from(!is_holder);
         let new = json!({
-            "metadata": {"name": "leader", "resourceVersion": (!version.is_empty()).then_some(version)},
+            "metadata": {
+                "name": "leader",
+                "resourceVersion": (!version.is_empty()).then_some(&version),
+                // A renewal must change the object, or the other candidates would not observe it. A counter would not
+                // do, because the Lease outlives the workload.
+                "annotations": {"replaces": version},
+            },
             "spec": {
                 "holderIdentity": if resigns { "" } else { &identity },
                 "leaseDurationSeconds": LEASE_DURATION.as_secs(),
                 "leaseTransitions": transitions,
-                // A renewal must change the object, or the other candidates would not observe it.
-                "renewTime": format!("2026-01-01T00:00:00.{:06}Z", round % 1_000_000),
             },
         });
         let (method, path) = if lease.is_null() { (Method::POST, LEASES) } else { (Method::PUT, LEASE) };
