@@ -112,21 +112,16 @@ impl RaftService {
     }
 }
 
-/// Checks that the certificate belongs to member `from`. If the local membership does not have the sender or its name
-/// yet (this member is joining or has not seen a membership change), any peer certificate whose name belongs to no
-/// other member is accepted.
+/// Checks that the certificate belongs to member `from`, as far as the local membership tells. That may be outdated, and
+/// only the leader can update it. An unknown id is therefore accepted even with a known name, which a replacement keeps.
 fn check_identity(membership: &crate::types::Membership, from: NodeId, peer: &PeerIdentity) -> Result<(), Status> {
     let PeerIdentity { name } = peer;
-    match membership.get_node(&from).filter(|member| !member.is_nameless(from)) {
-        Some(member) if member.name == *name => Ok(()),
-        Some(member) => {
-            Err(Status::permission_denied(format!("certificate name {name:?} does not match member {:?}", member.name)))
-        }
-        None => match membership.nodes().find(|(id, member)| **id != from && member.name == *name) {
-            Some((id, _)) => Err(Status::permission_denied(format!("{name:?} is member {id:016x}, not {from:016x}"))),
-            None => Ok(()),
-        },
+    let Some(sender) = membership.get_node(&from) else { return Ok(()) };
+    let is_unused = || membership.nodes().all(|(_, member)| member.name != *name);
+    if sender.name == *name || (sender.is_nameless(from) && is_unused()) {
+        return Ok(());
     }
+    Err(Status::permission_denied(format!("certificate name {name:?} does not match member {:?}", sender.name)))
 }
 
 fn metadata_u64(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
@@ -359,7 +354,7 @@ mod tests {
         let check = |from, name: &str| check_identity(&membership, from, &PeerIdentity { name: name.into() });
         assert!(check(1, "a").is_ok());
         assert!(check(1, "b").is_err());
-        assert!(check(3, "b").is_err());
+        assert!(check(3, "b").is_ok(), "it may have replaced member 2");
         assert!(check(3, "newcomer").is_ok());
         assert!(check(4, "newcomer").is_ok(), "it may lead before this member has the entry with its name");
         assert!(check(4, "4").is_ok(), "a connection without a certified name is given the recorded one");

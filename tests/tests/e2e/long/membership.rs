@@ -76,6 +76,20 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
     cluster.check_logs()
 }
 
+/// The member still has the leader's name under its former ID.
+#[test]
+fn member_that_missed_a_replacement_follows_it_as_leader() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start(5, 1)?;
+    let (outdated, replaced) = (cluster.crash("storage-5")?, cluster.crash("storage-1")?);
+    fs::remove_dir_all(cluster.dir().join("storage-1"))?;
+    wait::until("the replacement", || Ok(cluster.ctl(&["member", "replace", "storage-1"]).ok()))?;
+    replaced.start()?;
+    wait::until("the replacement to lead", || Ok(cluster.ctl(&["move-leader", "storage-1"]).ok()))?;
+    outdated.start()?;
+    wait_fully_replicated(&cluster)
+}
+
 /// Returns a command prefix that runs a program with an adjustable clock.
 fn with_clock(clocks: &Clocks, name: &str) -> Result<Vec<String>> {
     let mut env = Command::new("env");
