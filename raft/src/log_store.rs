@@ -102,6 +102,7 @@ impl LogStore {
         let (io, thread) = LogIo::spawn(disk, fatal)?;
         peers.saved_vote.set(loaded.vote.unwrap_or_default().into());
         peers.commit_guard.record(loaded.committed.map(Into::into));
+        peers.commit_guard.set_log(&reader.disk);
         Ok((Self { io, reader, peers }, thread))
     }
 

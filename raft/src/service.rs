@@ -205,7 +205,8 @@ impl IncomingAppends {
     async fn next(&mut self) -> Result<Option<AppendEntriesRequest<TypeConfig>>, Status> {
         let Some(message) = self.input.message().await? else { return Ok(None) };
         let request = append_from_wire(message, self.from)?;
-        self.peers.commit_guard.check(&request, &self.peers.saved_vote).map_err(stopped)?;
+        let checked = self.peers.commit_guard.check(&request, &self.peers.saved_vote);
+        checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
         self.peers.record_leader_contact(self.from, Instant::now());
         self.open.get_or_insert_with(|| self.peers.leader.open(request.vote.into()));
         if !request.entries.is_empty() {

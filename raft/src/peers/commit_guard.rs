@@ -4,20 +4,42 @@
 //! takes every entry up to the local commit index for a match, so the member would skip the leader's entries and keep
 //! different data.
 
-use openraft::raft::AppendEntriesRequest;
+use std::{
+    io,
+    sync::{Arc, OnceLock, Weak},
+};
+
+use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
 
 use super::saved_vote::SavedVote;
-use crate::types::{LogId, TypeConfig};
+use crate::{
+    ports::{LogEntry, LogRead, Payload},
+    threads::blocking,
+    types::{Command, Entry, LogId, TypeConfig},
+};
+
+/// More than a leader puts into one request.
+const COMPARED_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommitGuard {
     committed: Mutex<Option<LogId>>,
+    /// Weak, so that an open connection does not keep the database of a stopped member locked.
+    log: OnceLock<Weak<dyn LogRead>>,
     diverged: SetOnce<Diverged>,
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Rejection {
+    #[error("the member has stopped: {0}")]
+    Diverged(Diverged),
+    #[error("its log cannot be read: {0}")]
+    Unreadable(#[from] io::Error),
+}
+
+#[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error(
     "it has committed entries up to index {index} that the leader lacks, so a majority was rolled back. Its data \
      directory may have the only copy of those writes; see \"All members were rolled back\" in the disaster recovery \
@@ -28,21 +50,39 @@ pub(crate) struct Diverged {
 }
 
 impl CommitGuard {
+    pub(crate) fn set_log(&self, log: &Arc<dyn LogRead>) {
+        self.log.get_or_init(|| Arc::downgrade(log));
+    }
+
     pub(crate) fn record(&self, id: Option<LogId>) {
         let mut committed = self.committed.lock();
         *committed = id.max(*committed);
     }
 
     /// Rejects a request that contradicts the committed entries, and every request after it.
-    pub(crate) fn check(&self, request: &AppendEntriesRequest<TypeConfig>, vote: &SavedVote) -> Result<(), Diverged> {
+    pub(crate) fn check(&self, request: &AppendEntriesRequest<TypeConfig>, vote: &SavedVote) -> Result<(), Rejection> {
         let Some(committed) = *self.committed.lock() else { return Ok(()) };
         let entries = request.entries.iter().map(|entry| entry.log_id);
         let mut ids = entries.chain(request.prev_log_id).chain(request.leader_commit);
+        let conflicts = ids.any(|id| contradicts(id, committed)) || self.reuses_an_id(&request.entries, committed)?;
         // A deposed leader may have any entries. Its successor's vote is saved before anything is committed under it.
-        if ids.any(|id| contradicts(id, committed)) && vote.newer_than(request.vote) == Ok(None) {
+        if conflicts && vote.newer_than(request.vote) == Ok(None) {
             let _ = self.diverged.set(Diverged { index: committed.index });
         }
-        self.diverged.get().copied().map_or(Ok(()), Err)
+        self.diverged.get().map_or(Ok(()), |diverged| Err(Rejection::Diverged(*diverged)))
+    }
+
+    /// A majority that was reverted to before an election can repeat it. Its new entries then reuse ids.
+    /// Only probes and retries carry entries that are committed here, so steady replication reads nothing.
+    fn reuses_an_id(&self, entries: &[Entry], committed: LogId) -> io::Result<bool> {
+        let resent = &entries[..entries.partition_point(|entry| entry.log_id.index <= committed.index)];
+        let (Some(first), Some(last)) = (resent.first(), resent.last()) else { return Ok(false) };
+        let log = self.log.get().and_then(Weak::upgrade).ok_or_else(|| io::Error::other("it is closed"))?;
+        let stored = blocking(|| log.read(first.log_id.index, last.log_id.index + 1, COMPARED_BYTES_MAX))?;
+        Ok(stored.iter().any(|stored| {
+            let found = resent.binary_search_by_key(&LogId::from(stored.id), |entry| entry.log_id);
+            found.is_ok_and(|at| !has_same_command(stored, &resent[at]))
+        }))
     }
 
     /// Resolves when [`Self::check`] has failed.
@@ -54,6 +94,15 @@ impl CommitGuard {
 /// Returns whether no log can hold both entries. Within one log, ids ascend with the index.
 fn contradicts(id: LogId, committed: LogId) -> bool {
     id.cmp(&committed) != id.index.cmp(&committed.index)
+}
+
+/// Memberships are not compared: each founder writes the first one itself, and an older release drops unknown fields.
+fn has_same_command(stored: &LogEntry, sent: &Entry) -> bool {
+    match (&stored.payload, &sent.payload) {
+        (Payload::Command(stored), EntryPayload::Normal(Command(sent))) => stored == sent,
+        (Payload::Blank, EntryPayload::Blank) | (Payload::Membership(_), EntryPayload::Membership(_)) => true,
+        _ => false,
+    }
 }
 
 #[cfg(test)]
@@ -88,9 +137,9 @@ mod tests {
         vote.set(matching.vote);
         guard.record(Some(id(2, 2)));
         guard.record(None);
-        assert_eq!(guard.check(&heartbeat(3, id(3, 2)), &vote), Ok(()));
-        assert_eq!(guard.check(&matching, &vote), Ok(()));
-        assert_eq!(guard.check(&heartbeat(5, id(3, 2)), &vote), Err(Diverged { index: 2 }));
-        assert_eq!(guard.check(&matching, &vote), Err(Diverged { index: 2 }));
+        assert!(guard.check(&heartbeat(3, id(3, 2)), &vote).is_ok());
+        assert!(guard.check(&matching, &vote).is_ok());
+        assert!(matches!(guard.check(&heartbeat(5, id(3, 2)), &vote), Err(Rejection::Diverged(Diverged { index: 2 }))));
+        assert!(matches!(guard.check(&matching, &vote), Err(Rejection::Diverged(Diverged { index: 2 }))));
     }
 }

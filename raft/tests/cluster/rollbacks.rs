@@ -1,5 +1,6 @@
 //! A majority that was reverted to old copies of its logs, beside a member that was not.
 
+use bytes::Bytes;
 use kuorum_test_support::wait::until_some;
 
 use crate::harness::Cluster;
@@ -23,17 +24,61 @@ async fn a_member_stops_if_the_leader_lacks_its_committed_entries() {
         cluster.restart(0).await;
         cluster.restart(1).await;
         cluster.propose_many("later", later).await;
-
-        // A service manager starts it again.
-        for _ in 0..2 {
-            cluster.restart(NEWER).await;
-            let fatal = cluster.member(NEWER).node().fatal();
-            let reason = until_some("a fatal error", async || fatal.borrow().clone()).await;
-            assert!(reason.contains("a majority was rolled back"), "{reason}");
-            assert_eq!(cluster.member(NEWER).machine.commands(), kept);
-            cluster.kill(NEWER).await;
-        }
-        cluster.propose_many("afterwards", 1).await;
-        cluster.stop().await;
+        assert_newer_member_stops(cluster, &kept).await;
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_stops_if_a_repeated_election_reuses_the_ids_of_its_entries() {
+    // The term begins at the same index as the first time, or at a lower one.
+    for before_election in [0, 3] {
+        let mut cluster = Cluster::start(3).await;
+        move_leader(&cluster, NEWER).await;
+        // Of the two copies, only the longer one can win an election.
+        let shorter = cluster.member(0).log.after_power_loss();
+        let mut kept = cluster.propose_many("kept", 5).await;
+        cluster.converge().await;
+        let longer = cluster.member(1).log.after_power_loss();
+        kept.extend(cluster.propose_many("early", before_election).await);
+        move_leader(&cluster, 1).await;
+        kept.extend(cluster.propose_many("forgotten", 10).await);
+        cluster.converge().await;
+        let election = last_election(&cluster).await;
+
+        cluster.kill(NEWER).await;
+        cluster.replace_log(0, shorter).await;
+        cluster.replace_log(1, longer).await;
+        cluster.restart(0).await;
+        cluster.restart(1).await;
+        cluster.propose_many("later", 30).await;
+        assert_eq!(last_election(&cluster).await, election);
+        assert_newer_member_stops(cluster, &kept).await;
+    }
+}
+
+async fn move_leader(cluster: &Cluster, to: usize) {
+    let (leader, to) = (cluster.leader().await, cluster.member(to).id);
+    if leader.id != to {
+        leader.node().transfer_leader(Some(to)).await.unwrap();
+    }
+    cluster.converge().await;
+}
+
+async fn last_election(cluster: &Cluster) -> (u64, u64) {
+    let leader = cluster.leader().await;
+    (leader.node().status().borrow().term, leader.id)
+}
+
+async fn assert_newer_member_stops(mut cluster: Cluster, kept: &[Bytes]) {
+    // A service manager starts it again.
+    for _ in 0..2 {
+        cluster.restart(NEWER).await;
+        let fatal = cluster.member(NEWER).node().fatal();
+        let reason = until_some("a fatal error", async || fatal.borrow().clone()).await;
+        assert!(reason.contains("a majority was rolled back"), "{reason}");
+        assert_eq!(cluster.member(NEWER).machine.commands(), kept);
+        cluster.kill(NEWER).await;
+    }
+    cluster.propose_many("afterwards", 1).await;
+    cluster.stop().await;
 }

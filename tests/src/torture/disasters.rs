@@ -89,7 +89,13 @@ impl IdleCluster<'_> {
     fn roll_back_majority(&self) -> Result<()> {
         let (cluster, mut reverted) = (self.cluster, self.cluster.voters());
         let newer = reverted.pop().context("no members")?;
-        disks::save_copies(cluster, &reverted)?;
+        // A slow copy causes an election. With that later term, the newer member could depose the others' leader.
+        wait::until("copies without an election after them", || {
+            let term = cluster.term();
+            disks::save_copies(cluster, &reverted)?;
+            cluster.converge(RECOVERY_TIMEOUT)?;
+            Ok((cluster.term() == term).then_some(()))
+        })?;
         self.create_registers(DISCARDED_WRITES)?;
         cluster.converge(RECOVERY_TIMEOUT)?;
         cluster.stop(&newer)?;

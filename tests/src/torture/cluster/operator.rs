@@ -65,6 +65,11 @@ impl Cluster {
         statuses
     }
 
+    /// Returns the highest term of the reachable members.
+    pub fn term(&self) -> Option<u64> {
+        self.status().iter().filter_map(|status| status["raftTerm"].as_u64()).max()
+    }
+
     /// Forgets the members' terms, which a restore or a rollback lowers on purpose.
     pub fn forget_terms(&self) {
         lock(&self.terms).clear();
