@@ -1,7 +1,7 @@
-//! Fuzzes server-side apply against an object owned by another field manager. A second apply must change nothing, not
-//! even the manager's timestamp.
+//! Fuzzes server-side apply against an object owned by another field manager. A second apply must change nothing.
 #![no_main]
 
+use kuorum_apiserver_core::objects::managed_fields::keep_old_timestamps;
 use kuorum_fuzz::{Kind, add_recorded_seeds, check_decoded, object};
 use kuorum_schema::fields::{FieldTracker, ResetFields, SingleVersion};
 use kuorum_schema::yaml;
@@ -19,7 +19,10 @@ fn run(input: &[u8]) {
     let apply = |now, object, force| at(now, &kind).apply(Some(object), &config.value, "me", force);
     let Ok(once) = apply("2026-01-01T00:00:02Z", &object, true) else { return };
     check_decoded(&once, &kind.schema);
-    assert_eq!(apply("2026-01-01T00:00:03Z", &once, false).as_ref(), Ok(&once));
+    let mut twice = apply("2026-01-01T00:00:03Z", &once, false).expect("the manager owns its fields");
+    // As upstream, a value that decoding drops, such as a null, renews the timestamp, and the server then restores it.
+    keep_old_timestamps(&mut twice, &once);
+    assert_eq!(twice, once);
 }
 
 fn at<'k>(now: &'k str, kind: &'k Kind) -> FieldTracker<'k> {

@@ -1,7 +1,7 @@
 //! Fuzzes the protobuf envelope and the messages of every built-in kind. An object must survive a protobuf round trip.
 #![no_main]
 
-use kuorum_fuzz::{Step, add_recorded_seeds, kind, with_kind};
+use kuorum_fuzz::{Step, add_recorded_seeds, kind, to_json, with_kind};
 use kuorum_schema::{codec, protobuf};
 use libfuzzer_sys::fuzz_target;
 
@@ -26,5 +26,6 @@ fn run(input: &[u8]) {
     let Ok(object) = decode(message) else { return };
     let mut again = Vec::new();
     protobuf::encode(&object, &kind.schema, &mut again);
-    assert_eq!(decode(&again).as_ref(), Ok(&object));
+    let again = decode(&again).expect("an encoded object can be decoded");
+    assert_eq!(to_json(&again, &kind.schema), to_json(&object, &kind.schema));
 }

@@ -76,15 +76,17 @@ pub fn with_object(object: &Value, document: &[u8]) -> Option<Vec<u8>> {
 pub fn check_decoded(object: &Value, schema: &Schema) {
     let Some(again) = decode_again(print(object).as_bytes(), schema) else { return };
     assert_eq!(print(&again), print(object));
-    let encode = |object: &Value| {
-        let mut json = Vec::new();
-        codec::encode(object, schema, &mut json);
-        String::from_utf8(json).expect("JSON is text")
-    };
-    // Encoding is lossy, because it drops invalid field paths from `managedFields`. Compare the encoded forms.
-    let encoded = encode(object);
+    let encoded = to_json(object, schema);
     let again = decode_again(encoded.as_bytes(), schema).expect("the same times could be read before");
-    assert_eq!(encode(&again), encoded);
+    assert_eq!(to_json(&again, schema), encoded);
+}
+
+/// Encodes an object as in a response. Round trips compare this form, because every encoding drops invalid field paths
+/// from `managedFields`.
+pub fn to_json(object: &Value, schema: &Schema) -> String {
+    let mut json = Vec::new();
+    codec::encode(object, schema, &mut json);
+    String::from_utf8(json).expect("JSON is text")
 }
 
 /// Decodes previously decoded JSON. Returns `None` if a time zone offset has moved a timestamp outside the four-digit
