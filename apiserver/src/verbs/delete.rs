@@ -163,7 +163,23 @@ impl DeleteAttempt<'_> {
             object_meta_mut(&mut marked).resource_version_mut().set(revision.to_string());
             run_admission(self.objects.request, admission, &marked, self.options).await.map_err(AttemptError::Final)?;
         }
-        self.delete_key(Transaction::for_object(self.key(), Some(revision))).await
+        self.ensure_deleted(revision).await
+    }
+
+    /// Deletes the pod that was marked at `revision`, unless another client, such as its kubelet, does so first. A new
+    /// attempt would then respond with 404, or delete a new pod of the same name. Upstream: `ignoreNotFound`.
+    async fn ensure_deleted(&self, mut revision: u64) -> Result<u64, AttemptError> {
+        let uid = object_meta(&self.current.value).uid();
+        loop {
+            let stored = match self.delete_key(Transaction::for_object(self.key(), Some(revision))).await {
+                Err(AttemptError::Conflict { reason: PreconditionReason::Object, current }) => current,
+                outcome => return outcome,
+            };
+            match stored.map(|object| self.objects.decode(object)).transpose().map_err(AttemptError::Final)? {
+                Some(pod) if object_meta(&pod.value).uid() == uid => revision = pod.object.revision(),
+                _ => return Ok(revision),
+            }
+        }
     }
 
     /// Returns the revision of the deletion.

@@ -1,8 +1,13 @@
 //! Deletion: finalizers, preconditions, graceful pod termination and deletecollection.
 
-use kuorum_schema::json;
+use futures_util::FutureExt;
+use kuorum_cache_testing::InMemory;
+use kuorum_schema::{Value, json};
 
-use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
+use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map};
+
+const PODS: &str = "/api/v1/namespaces/default/pods";
+const POD: &str = "/api/v1/namespaces/default/pods/p";
 
 #[tokio::test]
 async fn finalizer_blocks_deletion() {
@@ -28,7 +33,7 @@ async fn preconditions_are_checked() {
     let server = Server::start().await;
     let created = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
     let path = format!("{CONFIG_MAPS}/a");
-    let options = |p: kuorum_schema::Value| json!({"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": p});
+    let options = |p: Value| json!({"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": p});
     server.call("DELETE", &path, Some(&options(json!({"uid": "other"})))).await.is(409);
     server.call("DELETE", &path, Some(&options(json!({"resourceVersion": "1"})))).await.is(409);
     server.call("DELETE", &path, Some(&options(json!({"uid": created["metadata"]["uid"]})))).await.is(200);
@@ -52,25 +57,86 @@ async fn a_collection_is_deleted_by_selector() {
     server.get(&format!("{CONFIG_MAPS}/c")).await.is(200);
 }
 
+async fn create_scheduled_pod(server: &Server) -> Value {
+    let spec = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}]});
+    server.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201).json()
+}
+
+async fn force_delete(server: &Server) -> TestResponse {
+    server.delete(&format!("{POD}?gracePeriodSeconds=0")).await
+}
+
+/// Runs `request` until it has set the pod's deletion timestamp. It continues when the result is awaited.
+async fn pause_when_terminating<F: Future>(server: &Server, request: F) -> impl Future<Output = F::Output> {
+    server.store.memory_backend().unwrap().interleave_transactions();
+    let mut request = Box::pin(request);
+    while server.get(POD).await.is(200).json()["metadata"]["deletionTimestamp"].is_null() {
+        assert!(request.as_mut().now_or_never().is_none(), "the request ended before it could be paused");
+        tokio::task::yield_now().await;
+    }
+    request
+}
+
 #[tokio::test]
 async fn a_scheduled_pod_is_terminated_gracefully() {
     let server = Server::start().await;
-    let pod = json!({
-        "apiVersion": "v1", "kind": "Pod", "metadata": {"name": "p"},
-        "spec": {"nodeName": "n", "containers": [{"name": "c", "image": "i"}]},
+    create_scheduled_pod(&server).await;
+    assert_eq!(server.delete(POD).await.is(200).json()["metadata"]["deletionGracePeriodSeconds"], 30);
+    server.get(POD).await.is(200);
+    force_delete(&server).await.is(200);
+    server.get(POD).await.is(404);
+    force_delete(&server).await.is(404);
+}
+
+#[tokio::test]
+async fn a_forced_deletion_succeeds_if_a_status_update_removes_the_pod_first() {
+    let server = Server::start().await;
+    let pod = create_scheduled_pod(&server).await;
+    let deletion = pause_when_terminating(&server, force_delete(&server)).await;
+    server.patch(&format!("{POD}/status"), MERGE, &json!({"status": {"phase": "Failed"}})).await.is(200);
+    server.get(POD).await.is(404);
+    assert_eq!(deletion.await.is(200).json()["metadata"]["uid"], pod["metadata"]["uid"]);
+}
+
+#[tokio::test]
+async fn a_forced_deletion_keeps_a_replacement_of_the_same_name() {
+    let server = Server::start().await;
+    create_scheduled_pod(&server).await;
+    let deletion = pause_when_terminating(&server, force_delete(&server)).await;
+    force_delete(&server).await.is(200);
+    let replacement = create_scheduled_pod(&server).await;
+    deletion.await.is(200);
+    assert_eq!(server.get(POD).await.is(200).json(), replacement);
+}
+
+#[tokio::test]
+async fn a_forced_deletion_removes_a_pod_that_has_changed_meanwhile() {
+    let server = Server::start().await;
+    create_scheduled_pod(&server).await;
+    let deletion = pause_when_terminating(&server, force_delete(&server)).await;
+    server.delete(&format!("{POD}?propagationPolicy=Foreground")).await.is(200);
+    server.get(POD).await.is(200);
+    deletion.await.is(200);
+    server.get(POD).await.is(404);
+}
+
+#[tokio::test]
+async fn an_eviction_succeeds_if_a_deletion_removes_the_pod_first() {
+    let server = Server::start().await;
+    create_scheduled_pod(&server).await;
+    let path = format!("{POD}/eviction");
+    let body = json!({
+        "apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p"},
+        "deleteOptions": {"gracePeriodSeconds": 0},
     });
-    server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
-    let path = "/api/v1/namespaces/default/pods/p";
-    assert_eq!(server.delete(path).await.is(200).json()["metadata"]["deletionGracePeriodSeconds"], 30);
-    server.get(path).await.is(200);
-    server.delete(&format!("{path}?gracePeriodSeconds=0")).await.is(200);
-    server.get(path).await.is(404);
+    let eviction = pause_when_terminating(&server, server.post(&path, &body)).await;
+    force_delete(&server).await.is(200);
+    eviction.await.is(201);
 }
 
 #[tokio::test]
 async fn pvc_is_protected_while_a_pod_uses_it() {
     const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
-    const PODS: &str = "/api/v1/namespaces/default/pods";
     let server = Server::start().await;
     let controllers = server.run_controllers("persistentvolumeclaim-protection-controller");
     for name in ["a-used", "free"] {
