@@ -165,6 +165,14 @@ class Helm(Case):
         del self.secrets["kuorum-pki"]
         self.assertIn("would lock out", self.issue(code=1))
 
+    def test_a_ca_is_replaced_in_phases(self):
+        store = {name for name in self.issue() if name.startswith("kuorum-store-")}
+        for phase, count in ("trust", 2), ("sign", 2), ("retire", 1):
+            settings = "certificates.replace.signers={store-ca}", f"certificates.replace.phase={phase}"
+            self.assertEqual(self.issue(*settings), store)
+            self.assertEqual(self.issue(*settings, kind="CronJob"), set())
+            self.assertEqual({self.secrets[name]["ca.crt"].count(b"BEGIN") for name in store}, {count})
+
     def test_a_renewal_never_creates_authorities(self):
         self.assertIn("never creates", self.issue(kind="CronJob", code=1))
         self.issue()

@@ -13,7 +13,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Deserializer};
 
-pub use key::{KeyError, PublicKey, VerifyError, keys_in_pem};
+pub use key::{KeyError, PublicKey, VerifyError, keys_in_pem, public_keys_in_pem};
 pub use sign::SigningKey;
 
 /// Longer tokens are not parsed. HTTP headers cannot be much longer anyway.

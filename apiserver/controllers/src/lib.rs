@@ -7,6 +7,7 @@ pub mod address_repair;
 pub mod api_services;
 mod background;
 pub mod bootstrap;
+mod ca_file;
 mod cluster_role_aggregation;
 pub mod crds;
 mod error;

@@ -1,7 +1,6 @@
 //! The root CA publisher maintains the ConfigMap `kube-root-ca.crt` in every namespace. Pods use it to verify the API
 //! server.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
@@ -15,6 +14,7 @@ use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, object};
 
 use super::Controller;
+use super::ca_file::CaFile;
 use super::queue::Queue;
 use crate::ControllerError;
 
@@ -26,8 +26,7 @@ const DESCRIPTION: &str = "Contains a CA bundle that can be used to verify the k
 pub struct RootCaPublisher {
     app: Arc<App>,
     queue: Arc<Queue>,
-    /// The PEM file of the CA that signed the serving certificates.
-    file: PathBuf,
+    ca: CaFile,
 }
 
 impl Controller for RootCaPublisher {
@@ -39,8 +38,7 @@ impl Controller for RootCaPublisher {
 impl RootCaPublisher {
     /// Creates the publisher and subscribes it to namespaces and ConfigMaps. Returns `None` if no CA is configured.
     pub fn new(app: Arc<App>) -> Result<Option<Self>, ApiError> {
-        let config = &app.config;
-        let Some(file) = config.root_ca_file.clone().or_else(|| config.client_ca_file.clone()) else { return Ok(None) };
+        let Some(ca) = CaFile::new(&app) else { return Ok(None) };
         let queue = Arc::new(Queue::default());
         let (_, namespaces) = app.resource_named("", "v1", "namespaces")?;
         let (_, config_maps) = app.resource_named("", "v1", "configmaps")?;
@@ -51,13 +49,14 @@ impl RootCaPublisher {
             let changed = before.or(after).filter(|config_map| config_map.name() == CONFIG_MAP);
             changed.map(|config_map| config_map.namespace().to_owned())
         });
-        Ok(Some(RootCaPublisher { app, queue, file }))
+        Ok(Some(RootCaPublisher { app, queue, ca }))
     }
 
     async fn work(&self) {
         let client = &Client::for_controller(self.app.clone(), "root-ca-cert-publisher");
         let work = |namespace: String| async move { self.publish(client, &namespace).await };
-        super::run_namespace_queue(&self.app, &self.queue, "failed to publish the root CA; retrying", work).await;
+        let work = super::run_namespace_queue(&self.app, &self.queue, "failed to publish the root CA; retrying", work);
+        self.ca.follow_during(&self.app, &self.queue, work).await;
     }
 
     async fn publish(&self, client: &Client, namespace: &str) -> Result<(), ControllerError> {
@@ -65,8 +64,7 @@ impl RootCaPublisher {
             return Ok(());
         }
         let (_, config_maps) = self.app.resource_named("", "v1", "configmaps")?;
-        // Read the file every time: it may have been rotated, and namespaces are rarely created.
-        let ca = tokio::fs::read_to_string(&self.file).await?;
+        let ca = self.ca.content()?;
         let path = format!("/api/v1/namespaces/{}/configmaps", escape_segment(namespace));
         let Some(cached) = config_maps.get(namespace, CONFIG_MAP) else {
             return super::ignore_not_found_or_conflict(client.post(&path, &desired_config_map(&ca)).await);

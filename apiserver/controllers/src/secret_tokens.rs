@@ -1,5 +1,5 @@
 //! The token controller populates Secrets of type `kubernetes.io/service-account-token` with a token for the annotated
-//! service account, and deletes them when that account is gone.
+//! service account, keeps their copy of the CA current, and deletes them when that account is gone.
 
 use std::sync::Arc;
 
@@ -20,6 +20,7 @@ use kuorum_schema::{Value, json, object};
 use serde::Deserialize;
 
 use super::Controller;
+use super::ca_file::CaFile;
 use super::queue::Queue;
 use crate::ControllerError;
 
@@ -31,6 +32,7 @@ pub struct TokenController {
     app: Arc<App>,
     /// The namespaces to sync.
     queue: Arc<Queue>,
+    ca: Option<CaFile>,
 }
 
 impl Controller for TokenController {
@@ -57,7 +59,7 @@ impl TokenController {
             // Only the creation or deletion of an account affects its tokens.
             before.xor(after).map(|account| account.namespace().to_owned())
         });
-        Ok(Some(TokenController { app, queue }))
+        Ok(Some(TokenController { ca: CaFile::new(&app), app, queue }))
     }
 
     async fn work(&self) {
@@ -65,13 +67,17 @@ impl TokenController {
         let user = User { name: "system:kube-controller-manager".to_owned(), ..User::loopback() };
         let client = &Client::acting_as(self.app.clone(), user);
         let work = |namespace: String| async move { self.sync_namespace(client, &namespace).await };
-        super::run_namespace_queue(
-            &self.app,
-            &self.queue,
-            "failed to sync service account token Secrets; retrying",
-            work,
-        )
-        .await;
+        let failure = "failed to sync service account token Secrets; retrying";
+        let work = super::run_namespace_queue(&self.app, &self.queue, failure, work);
+        match &self.ca {
+            Some(ca) => ca.follow_during(&self.app, &self.queue, work).await,
+            None => work.await,
+        }
+    }
+
+    /// Returns the value that `ca.crt` must have, if a CA is configured.
+    fn encoded_ca(&self) -> Result<Option<String>, ControllerError> {
+        Ok(self.ca.as_ref().map(CaFile::content).transpose()?.map(|ca| STANDARD.encode(ca.as_bytes())))
     }
 
     /// Reconciles a namespace's token Secrets with its service accounts.
@@ -81,7 +87,7 @@ impl TokenController {
         for secret in secrets {
             match self.account(namespace, &secret.account)? {
                 Some(account) if !secret.has_token => self.populate(client, namespace, &secret.name, &account).await?,
-                Some(_) => {}
+                Some(_) => self.update_ca(client, namespace, &secret).await?,
                 None => orphaned.push(secret),
             }
         }
@@ -121,13 +127,17 @@ impl TokenController {
         let token = issuer.and_then(|issuer| issuer.secret_token(namespace, account, secret));
         let token = token.ok_or(ControllerError::TokenSigning)?;
         let mut data = json!({"namespace": STANDARD.encode(namespace), "token": STANDARD.encode(token)});
-        let config = &self.app.config;
-        if let Some(file) = config.root_ca_file.as_ref().or(config.client_ca_file.as_ref()) {
-            let ca = tokio::fs::read(file).await?;
-            data["ca.crt"] = Value::from(STANDARD.encode(ca));
+        if let Some(ca) = self.encoded_ca()? {
+            data["ca.crt"] = Value::from(ca);
         }
         let change = object!(Secret { METADATA: ObjectMeta { ANNOTATIONS: {ACCOUNT_UID: account.uid} }, DATA: data });
         super::ignore_not_found_or_conflict(client.patch(&path(namespace, secret), &change).await)
+    }
+
+    async fn update_ca(&self, client: &Client, namespace: &str, secret: &TokenSecret) -> Result<(), ControllerError> {
+        let Some(ca) = self.encoded_ca()?.filter(|ca| *ca != secret.ca && !secret.is_immutable) else { return Ok(()) };
+        let change = object!(Secret { DATA: {"ca.crt": ca} });
+        super::ignore_not_found_or_conflict(client.patch(&path(namespace, &secret.name), &change).await)
     }
 
     /// Returns the referenced account, or `None` if it is absent or was recreated with another UID.
@@ -152,6 +162,9 @@ struct TokenSecret {
     uid: String,
     account: Reference,
     has_token: bool,
+    /// The value of `ca.crt`, in base64.
+    ca: String,
+    is_immutable: bool,
 }
 
 impl TokenSecret {
@@ -167,6 +180,8 @@ impl TokenSecret {
             uid: object_meta(&value).uid().to_owned(),
             account: Reference { name: annotation(ACCOUNT_NAME), uid: annotation(ACCOUNT_UID) },
             has_token: !Secret::of(&value).data().raw()["token"].is_null(),
+            ca: Secret::of(&value).data().raw()["ca.crt"].as_str().unwrap_or_default().to_owned(),
+            is_immutable: Secret::of(&value).immutable() == Some(true),
         })
     }
 }

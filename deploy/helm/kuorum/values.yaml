@@ -76,6 +76,8 @@ certificates:
   extraSANs: []
   days: 365
   renewBeforeDays: 60
+  # The arguments of `kuorum pki replace`, such as {signers: [store-ca], phase: trust}.
+  replace: {}
 
 # The Jobs for setup and renewal.
 jobs:

@@ -144,7 +144,7 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
         days: CERTIFICATE_DAYS,
     };
     pki::init(layout, &spec, false)?;
-    for path in pki::rotate(layout, Some(RENEW_DAYS), CERTIFICATE_DAYS)? {
+    for path in pki::renew::rotate(layout, &[], Some(RENEW_DAYS), CERTIFICATE_DAYS)? {
         tracing::info!(path = %path.display(), "certificate was about to expire; renewed it");
     }
     pki::ensure_serving_names(layout, &spec)?;
@@ -162,7 +162,7 @@ async fn announce(dir: &Path, layout: &Layout, address: oneshot::Receiver<Socket
     let endpoint = format!("https://{}", reachable(address));
     let path = dir.join("kubeconfig");
     let ca = std::fs::read_to_string(layout.ca().cert).context("read the CA certificate")?;
-    kubeconfig::write(&path, &kubeconfig::build(NAME, &endpoint, &ca, &kubeconfig::admin(layout, NAME)?))?;
+    kubeconfig::write(&path, &kubeconfig::build(NAME, &endpoint, &ca, &kubeconfig::admin(layout, NAME)?), &ca)?;
     while !is_ready(&endpoint).await {
         tokio::time::sleep(READY_INTERVAL).await;
     }

@@ -3,9 +3,10 @@
 use std::fs;
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
-use kuorum_files::{AtomicFile, write_atomic};
+use anyhow::{Context, Result};
+use kuorum_files::{AtomicFile, MODE_SECRET, write_atomic};
 
 /// Like [`write_atomic`], but preserves the replaced file's owner, group and group read permission, so that a server
 /// can reload a file that root has renewed. A secret stays unreadable to other users.
@@ -23,6 +24,31 @@ pub fn write_keeping_access(path: &Path, content: &[u8], mode: u32) -> io::Resul
     file.commit()
 }
 
+/// Copies a file that is about to be replaced into `dir`, with a number after its name, and tells the user.
+pub fn keep_copy(path: &Path, dir: &Path) -> Result<()> {
+    let copy = numbered_copy(path, dir).with_context(|| format!("copy {} to {}", path.display(), dir.display()))?;
+    eprintln!("kept the previous {} as {}", path.display(), copy.display());
+    Ok(())
+}
+
+/// Returns the copy, which may be from an earlier call.
+fn numbered_copy(path: &Path, dir: &Path) -> io::Result<PathBuf> {
+    let (content, mut number) = (fs::read(path)?, 0_u64);
+    create_private_dir(dir)?;
+    loop {
+        number += 1;
+        let copy = dir.join(format!("{}.{number}", path.file_name().unwrap_or_default().display()));
+        if fs::read(&copy).is_ok_and(|kept| kept == content) {
+            return Ok(copy);
+        }
+        if copy.symlink_metadata().is_err() {
+            let mut file = AtomicFile::create(&copy, MODE_SECRET)?;
+            file.write_all(&content)?;
+            return file.commit_new().map(|()| copy);
+        }
+    }
+}
+
 /// Creates `dir` and its parents with mode 0700. Existing directories are unchanged.
 pub fn create_private_dir(dir: &Path) -> io::Result<()> {
     fs::DirBuilder::new().recursive(true).mode(0o700).create(dir)
@@ -30,8 +56,6 @@ pub fn create_private_dir(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_files::MODE_SECRET;
-
     use super::*;
 
     #[test]

@@ -11,8 +11,11 @@ use kuorum_files::{MODE_SECRET, parent_of, write_atomic};
 use kuorum_schema::yaml;
 use kuorum_schema::{Map, Value, json};
 
-use crate::files::create_private_dir;
-use crate::pki;
+use crate::files::{create_private_dir, keep_copy};
+use crate::pki::bundle::Bundle;
+use crate::pki::ca::client_leaf;
+use crate::pki::directory::{load_ca, read};
+use crate::pki::embedded::{User, users};
 use crate::pki::layout::Layout;
 
 /// Arguments of `kuorum kubeconfig`.
@@ -62,8 +65,8 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
     let ca_pem = read(&layout.ca().cert)?;
     let client = match &args.user {
         Some(user) => {
-            let leaf = pki::client_leaf(user, args.group.as_deref().unwrap_or_default());
-            let issued = pki::cluster_ca(&layout)?.issue(&leaf, args.days)?;
+            let leaf = client_leaf(user, args.group.as_deref().unwrap_or_default());
+            let issued = load_ca(&layout.ca())?.issue(&leaf, args.days)?;
             ClientCredentials { name: user.clone(), cert_pem: issued.cert_pem, key_pem: issued.key_pem }
         }
         None => admin(&layout, &args.name)?,
@@ -74,13 +77,13 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
             Some(path) => path,
             None => default_path()?,
         };
-        merge_into(&path, &config)?;
+        merge_into(&path, &config, &ca_pem)?;
         println!("context {:?} is now the current one of {}", args.name, path.display());
     } else if let Some(path) = args.output {
         if path.exists() {
             bail!("{} exists: use --merge to add to it, or remove it", path.display());
         }
-        write(&path, &config)?;
+        write(&path, &config, &ca_pem)?;
     } else {
         print!("{}", yaml::write(&config));
     }
@@ -111,13 +114,22 @@ pub fn build(name: &str, server: &str, ca_pem: &str, client: &ClientCredentials)
     })
 }
 
-/// Writes `config` at `path`, readable by its owner only.
-pub fn write(path: &Path, config: &Value) -> Result<()> {
+/// Writes `config` at `path`, readable by its owner only. The previous file is kept if it has a key that would be lost,
+/// and that the CAs in `ca_pem` have not certified.
+pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
+    let previous = fs::read(path).ok().and_then(|text| crate::settings::parse_yaml(&text).ok()).unwrap_or_default();
+    let (cas, remaining) = (Bundle::parse(ca_pem), users(config));
+    let is_lost = |User { credentials: old, .. }: &User| {
+        !cas.has_signed(&old.cert_pem) && remaining.iter().all(|user| user.credentials.key_pem != old.key_pem)
+    };
+    if users(&previous).iter().any(is_lost) {
+        keep_copy(path, &parent_of(path))?;
+    }
     write_atomic(path, yaml::write(config).as_bytes(), MODE_SECRET).with_context(|| format!("write {}", path.display()))
 }
 
 /// Adds the entries of `config` to the file at `path`, which need not exist; entries of the same name are replaced.
-fn merge_into(path: &Path, config: &Value) -> Result<()> {
+fn merge_into(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
     // Resolve symlinks, because the rename would otherwise replace the link with a file.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_path_buf());
     let merged = match fs::read(&path) {
@@ -134,7 +146,7 @@ fn merge_into(path: &Path, config: &Value) -> Result<()> {
         }
         Err(error) => return Err(error).with_context(|| format!("read {}", path.display())),
     };
-    write(&path, &merged)
+    write(&path, &merged, ca_pem)
 }
 
 /// Merges the entries and the current context of `added` into `existing`.
@@ -173,13 +185,10 @@ fn default_path() -> Result<PathBuf> {
     Ok(Path::new(&home).join(".kube").join("config"))
 }
 
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::pki::ca::{CertificateAuthority, IssuedCertificate};
 
     fn config(name: &str, server: &str) -> Value {
         let client =
@@ -191,9 +200,9 @@ mod tests {
     fn merging_keeps_other_entries_and_replaces_those_with_the_same_name() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("deep/config");
-        merge_into(&path, &config("one", "https://a:1")).unwrap();
-        merge_into(&path, &config("two", "https://b:2")).unwrap();
-        merge_into(&path, &config("one", "https://c:3")).unwrap();
+        merge_into(&path, &config("one", "https://a:1"), "ca").unwrap();
+        merge_into(&path, &config("two", "https://b:2"), "ca").unwrap();
+        merge_into(&path, &config("one", "https://c:3"), "ca").unwrap();
         let merged = crate::settings::parse_yaml(&fs::read(&path).unwrap()).unwrap();
         assert_eq!(merged["current-context"], "one");
         assert_eq!(merged["clusters"].as_array().unwrap().len(), 2);
@@ -202,12 +211,30 @@ mod tests {
     }
 
     #[test]
+    fn merging_keeps_a_copy_of_the_key_of_another_cluster_with_the_same_name() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("config");
+        let [first, second] = [(); 2].map(|()| CertificateAuthority::create("ca", 1).unwrap());
+        let add = |ca: &IssuedCertificate, name: &str| {
+            let issued = CertificateAuthority::load(&ca.cert_pem, &ca.key_pem).unwrap().issue(&client_leaf("a", ""), 1);
+            let IssuedCertificate { cert_pem, key_pem } = issued.unwrap();
+            let client = ClientCredentials { name: name.to_owned(), cert_pem, key_pem };
+            merge_into(&path, &build(name, "https://a:1", &ca.cert_pem, &client), &ca.cert_pem).unwrap();
+            fs::read_dir(dir.path()).unwrap().count()
+        };
+        assert_eq!([add(&first, "a"), add(&first, "a"), add(&second, "b")], [1; 3]);
+        let before = read(&path).unwrap();
+        assert_eq!(add(&second, "a"), 2);
+        assert_eq!(read(&dir.path().join("config.1")).unwrap(), before);
+    }
+
+    #[test]
     fn an_invalid_kubeconfig_is_not_overwritten() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("config");
         for text in ["[1, 2]", "clusters: 7", "a: [", "'"] {
             fs::write(&path, text).unwrap();
-            assert!(merge_into(&path, &config("one", "https://a:1")).is_err(), "{text}");
+            assert!(merge_into(&path, &config("one", "https://a:1"), "ca").is_err(), "{text}");
             assert_eq!(fs::read_to_string(&path).unwrap(), text);
         }
     }

@@ -1,34 +1,38 @@
-//! `kuorum pki`: creates, lists and rotates a cluster's certificates.
+//! `kuorum pki`: creates, lists, renews and replaces a cluster's certificates.
 //!
 //! The cluster CA (serving and API client certificates) is separate from the store CA (members, front-ends and
 //! operators), so that a certificate stolen from one gives no access to the other. Existing files are kept: `init`
-//! creates only what is missing, and `rotate` reissues leaf certificates with new keys and the same subject, SANs and
-//! usage.
+//! creates only what is missing.
 
+pub mod bundle;
 pub mod ca;
 pub mod defaults;
-mod inspect;
+pub mod directory;
+pub mod embedded;
+pub mod inspect;
 pub mod layout;
+mod list;
+pub mod renew;
+mod replace;
 pub mod self_signed;
+mod signer;
 
 use std::collections::BTreeSet;
-use std::fs;
 use std::net::IpAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::str::FromStr;
-use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail, ensure};
-use ca::{CertificateAuthority, Leaf, Usage};
+use ca::{CertificateAuthority, Leaf, Usage, client_leaf};
 use clap::{Args, Subcommand};
-use kuorum_cli::table::Table;
-use kuorum_files::{MODE_PUBLIC, MODE_SECRET};
+use directory::{load_ca, lock, pair_exists, read, write_leaf, write_signer};
 use kuorum_proto::Prefix;
 use kuorum_storage::subject;
-use layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
-use time::{Duration, OffsetDateTime};
+use layout::{FRONT_PROXY_CLIENT, Layout};
+use replace::Phase;
+use signer::Signer;
 
-use crate::files::{create_private_dir, write_keeping_access};
+use crate::files::create_private_dir;
 
 /// The organization of a store certificate, which determines the connection's permissions.
 pub const ROLE_PEER: &str = "kuorum:peer";
@@ -39,8 +43,6 @@ pub const ROLE_OPERATOR: &str = "kuorum:operator";
 /// See [`ROLE_PEER`].
 pub const ROLE_BACKUP: &str = "kuorum:backup";
 
-/// Ten years, as in kubeadm. CAs are rotated manually and rarely.
-const CA_DAYS: u32 = 3650;
 /// The in-cluster DNS names of the API server.
 const SERVICE_NAMES: [&str; 4] =
     ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"];
@@ -61,6 +63,11 @@ enum PkiCommand {
     FrontEnd(FrontEndArgs),
     /// Renew certificates with new keys, keeping their subject, SANs and key usage
     Rotate(RotateArgs),
+    /// Replace a CA or the service account key while the cluster serves, in three phases
+    ///
+    /// Run the phases trust, sign and retire in this order. After each, give the changed files to all servers and
+    /// clients. Repeating a phase changes nothing. The old key is kept in the subdirectory `replaced`.
+    Replace(ReplaceArgs),
     /// List the certificates and their expiration dates
     List(ListArgs),
 }
@@ -82,7 +89,7 @@ struct InitArgs {
     /// Validity in days of leaf certificates
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
-    /// Replace existing certificates and keys, including the CAs
+    /// Replace existing certificates and keys, including the CAs. The old keys are kept in the subdirectory `replaced`
     #[arg(long)]
     overwrite: bool,
 }
@@ -117,6 +124,26 @@ struct RotateArgs {
     /// Validity in days of the renewed certificates
     #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
     days: u32,
+    #[command(flatten)]
+    kubeconfigs: Kubeconfigs,
+}
+
+#[derive(Debug, Args)]
+struct ReplaceArgs {
+    /// What to replace
+    #[arg(value_name = "SIGNER", value_enum, required = true)]
+    signers: Vec<Signer>,
+    /// The state to reach. This flag is never taken from the environment
+    #[arg(long = "phase", id = "command_line_only_phase", value_name = "PHASE", value_enum)]
+    phase: Phase,
+    /// Directory of certificates and keys
+    #[arg(long, value_name = "DIR", default_value = "pki")]
+    dir: PathBuf,
+    /// Validity in days of the certificates that the new CA issues
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    days: u32,
+    #[command(flatten)]
+    kubeconfigs: Kubeconfigs,
 }
 
 #[derive(Debug, Args)]
@@ -124,6 +151,16 @@ struct ListArgs {
     /// Directory of certificates and keys
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
+    #[command(flatten)]
+    kubeconfigs: Kubeconfigs,
+}
+
+#[derive(Debug, Args)]
+struct Kubeconfigs {
+    /// Include the cluster CA's certificates that this kubeconfig embeds. Can be repeated. This flag is never taken
+    /// from the environment
+    #[arg(long = "kubeconfig", id = "command_line_only_kubeconfig", value_name = "FILE")]
+    paths: Vec<PathBuf>,
 }
 
 /// A store member and its hosts, parsed from `NAME=HOST[,HOST...]`. Loopback is always included.
@@ -175,6 +212,7 @@ pub struct PkiSpec {
 
 /// Runs `kuorum pki`.
 pub fn run(args: PkiArgs) -> Result<()> {
+    let print = |verb: &str, paths: Vec<PathBuf>| paths.iter().for_each(|path| println!("{verb} {}", path.display()));
     match args.command {
         PkiCommand::Init(args) => {
             let spec = PkiSpec {
@@ -183,25 +221,21 @@ pub fn run(args: PkiArgs) -> Result<()> {
                 service_cluster_ip_range: args.service_cluster_ip_range,
                 days: args.days,
             };
-            for path in init(&Layout::new(args.dir), &spec, args.overwrite)? {
-                println!("wrote {}", path.display());
-            }
-            Ok(())
+            print("wrote", init(&Layout::new(args.dir), &spec, args.overwrite)?);
         }
-        PkiCommand::FrontEnd(args) => {
-            for path in issue_confined(&args)? {
-                println!("wrote {}", path.display());
-            }
-            Ok(())
+        PkiCommand::FrontEnd(args) => print("wrote", issue_confined(&args)?),
+        PkiCommand::Rotate(RotateArgs { dir, expiring_within, days, kubeconfigs }) => {
+            print("renewed", renew::rotate(&Layout::new(dir), &kubeconfigs.paths, expiring_within, days)?);
         }
-        PkiCommand::Rotate(args) => {
-            for path in rotate(&Layout::new(args.dir), args.expiring_within, args.days)? {
-                println!("renewed {}", path.display());
+        PkiCommand::Replace(ReplaceArgs { signers, phase, dir, days, kubeconfigs }) => {
+            for signer in signers {
+                print("wrote", replace::replace(&Layout::new(&dir), signer, phase, &kubeconfigs.paths, days)?);
+                println!("{}", phase.describe(signer));
             }
-            Ok(())
         }
-        PkiCommand::List(args) => list(&Layout::new(args.dir)),
+        PkiCommand::List(args) => list::list(&Layout::new(args.dir), &args.kubeconfigs.paths)?,
     }
+    Ok(())
 }
 
 /// Creates the missing files under `layout`, or all of them with `overwrite`, and returns the paths written.
@@ -212,11 +246,11 @@ pub fn run(args: PkiArgs) -> Result<()> {
 pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<PathBuf>> {
     let mut written = Vec::new();
     create_private_dir(&layout.store_dir()).with_context(|| format!("create {}", layout.store_dir().display()))?;
+    let _lock = lock(layout)?;
 
-    let cluster = ensure_ca(&layout.ca(), "kubernetes", overwrite, &mut written)?;
-    let store = ensure_ca(&layout.store_ca(), "kuorum-store-ca", overwrite, &mut written)?;
-
-    let front_proxy = ensure_ca(&layout.front_proxy_ca(), "front-proxy-ca", overwrite, &mut written)?;
+    let cluster = ensure_ca(layout, Signer::ClusterCa, overwrite, &mut written)?;
+    let store = ensure_ca(layout, Signer::StoreCa, overwrite, &mut written)?;
+    let front_proxy = ensure_ca(layout, Signer::FrontProxyCa, overwrite, &mut written)?;
     let mut leaves = vec![
         (&cluster, layout.apiserver(), serving_leaf(spec)?),
         (&cluster, layout.admin(), client_leaf("kubernetes-admin", "system:masters")),
@@ -241,14 +275,12 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
     }
     for (ca, pair, leaf) in leaves {
         if overwrite || !pair_exists(&pair)? {
-            write_pair(&pair, &ca.issue(&leaf, spec.days)?, &mut written)?;
+            write_leaf(&pair, &ca.issue(&leaf, spec.days)?, ca, &mut written)?;
         }
     }
-    let (key, public) = (layout.service_account_key(), layout.service_account_public_key());
-    if overwrite || !key.exists() {
-        let (key_pem, public_pem) = ca::generate_token_key_pair()?;
-        write(&key, &key_pem, MODE_SECRET, &mut written)?;
-        write(&public, &public_pem, MODE_PUBLIC, &mut written)?;
+    let tokens = Signer::ServiceAccountKey.paths(layout);
+    if overwrite || !tokens.key.exists() {
+        write_signer(&tokens, &Signer::ServiceAccountKey.create()?, &mut written)?;
     }
     Ok(written)
 }
@@ -258,37 +290,15 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
     let prefix = args.etcd_prefix.clone().map_or_else(|| args.name.parse(), Ok).map_err(anyhow::Error::msg)?;
     ensure!(prefix.as_str() != "/", "the prefix / contains all others, and confines nothing");
     let layout = Layout::new(&args.dir);
+    let _lock = lock(&layout)?;
     let (pair, organization) =
         (layout.confined_front_end(&args.name), format!("{}{prefix}", subject::PREFIX_ORGANIZATION));
     let mut written = Vec::new();
     if args.overwrite || !pair_exists(&pair)? {
-        let leaf = client_leaf(&args.name, &organization);
-        write_pair(&pair, &load_ca(&layout.store_ca())?.issue(&leaf, args.days)?, &mut written)?;
+        let (leaf, ca) = (client_leaf(&args.name, &organization), load_ca(&layout.store_ca())?);
+        write_leaf(&pair, &ca.issue(&leaf, args.days)?, &ca, &mut written)?;
     } else if inspect::inspect(&read(&pair.cert)?)?.leaf.organization != Some(organization) {
         bail!("{} exists, and is not confined to {prefix}: --overwrite replaces it", pair.cert.display());
-    }
-    Ok(written)
-}
-
-/// Renews the leaf certificates under `layout`, or only those that expire within `expiring_within` days.
-pub fn rotate(layout: &Layout, expiring_within: Option<u32>, days: u32) -> Result<Vec<PathBuf>> {
-    let mut written = Vec::new();
-    let now = OffsetDateTime::from(SystemTime::now());
-    for (dir, ca) in [(layout.dir().to_path_buf(), layout.ca()), (layout.store_dir(), layout.store_ca())] {
-        for cert in certificates_in(&dir)? {
-            if cert == ca.cert || cert == layout.front_proxy_ca().cert {
-                continue;
-            }
-            let pem = read(&cert)?;
-            let info = inspect::inspect(&pem).with_context(|| format!("read {}", cert.display()))?;
-            if expiring_within.is_some_and(|days| info.not_after > now + Duration::days(i64::from(days))) {
-                continue;
-            }
-            let is_front_proxy = cert == layout.front_proxy_client().cert;
-            let signer = if is_front_proxy { load_ca(&layout.front_proxy_ca())? } else { load_ca(&ca)? };
-            let pair = CertKeyPaths { key: cert.with_extension("key"), cert };
-            write_pair(&pair, &signer.issue(&info.leaf, days)?, &mut written)?;
-        }
     }
     Ok(written)
 }
@@ -304,42 +314,9 @@ pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
     }
     let added = info.leaf.hosts.iter().filter(|host| !leaf.hosts.contains(*host)).cloned().collect::<Vec<_>>();
     leaf.hosts.extend(added);
-    write_pair(&pair, &load_ca(&layout.ca())?.issue(&leaf, spec.days)?, &mut Vec::new())?;
+    let ca = load_ca(&layout.ca())?;
+    write_leaf(&pair, &ca.issue(&leaf, spec.days)?, &ca, &mut Vec::new())?;
     Ok(true)
-}
-
-/// Loads the CA that signs API client certificates.
-pub fn cluster_ca(layout: &Layout) -> Result<CertificateAuthority> {
-    load_ca(&layout.ca())
-}
-
-/// Describes a client certificate for this user and group.
-pub fn client_leaf(common_name: &str, organization: &str) -> Leaf {
-    Leaf {
-        common_name: common_name.to_owned(),
-        organization: (!organization.is_empty()).then(|| organization.to_owned()),
-        hosts: Vec::new(),
-        usage: Usage::Client,
-    }
-}
-
-fn list(layout: &Layout) -> Result<()> {
-    let mut table = Table::new(["CERTIFICATE", "SUBJECT", "EXPIRES", "DAYS LEFT", "AUTHORITY"]);
-    let now = OffsetDateTime::from(SystemTime::now());
-    for dir in [layout.dir().to_path_buf(), layout.store_dir()] {
-        for cert in certificates_in(&dir)? {
-            let info = inspect::inspect(&read(&cert)?).with_context(|| format!("read {}", cert.display()))?;
-            let subject = match &info.leaf.organization {
-                Some(organization) => format!("O={organization}, CN={}", info.leaf.common_name),
-                None => format!("CN={}", info.leaf.common_name),
-            };
-            let name = cert.strip_prefix(layout.dir()).unwrap_or(&cert).display().to_string();
-            let days = (info.not_after - now).whole_days().to_string();
-            table.row([name, subject, info.not_after.date().to_string(), days, info.issuer]);
-        }
-    }
-    print!("{table}");
-    Ok(())
 }
 
 fn serving_leaf(spec: &PkiSpec) -> Result<Leaf> {
@@ -387,59 +364,16 @@ fn first_address(range: &str) -> Result<IpAddr> {
 }
 
 fn ensure_ca(
-    pair: &CertKeyPaths,
-    name: &str,
+    layout: &Layout,
+    signer: Signer,
     overwrite: bool,
     written: &mut Vec<PathBuf>,
 ) -> Result<CertificateAuthority> {
-    if overwrite || !pair_exists(pair)? {
-        write_pair(pair, &CertificateAuthority::create(name, CA_DAYS)?, written)?;
+    let pair = signer.paths(layout);
+    if overwrite || !pair_exists(&pair)? {
+        write_signer(&pair, &signer.create()?, written)?;
     }
-    load_ca(pair)
-}
-
-fn load_ca(pair: &CertKeyPaths) -> Result<CertificateAuthority> {
-    CertificateAuthority::load(&read(&pair.cert)?, &read(&pair.key)?)
-        .with_context(|| format!("{}", pair.cert.display()))
-}
-
-/// Whether both files of a pair exist. Having only one is an error, because regenerating the pair would orphan the
-/// certificates that it signed.
-fn pair_exists(pair: &CertKeyPaths) -> Result<bool> {
-    if pair.cert.exists() != pair.key.exists() {
-        bail!("{} and {} must both exist or both be absent", pair.cert.display(), pair.key.display());
-    }
-    Ok(pair.exists())
-}
-
-/// Returns the certificate files in a directory, sorted by name.
-fn certificates_in(dir: &Path) -> Result<Vec<PathBuf>> {
-    let mut paths = Vec::new();
-    for entry in fs::read_dir(dir).with_context(|| format!("read {}", dir.display()))? {
-        let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == "crt") {
-            paths.push(path);
-        }
-    }
-    paths.sort();
-    Ok(paths)
-}
-
-fn read(path: &Path) -> Result<String> {
-    fs::read_to_string(path).with_context(|| format!("read {}", path.display()))
-}
-
-/// Writes the key first, so that a crash during creation leaves an incomplete pair, which the next run reports, rather
-/// than a mismatched one.
-fn write_pair(pair: &CertKeyPaths, issued: &ca::IssuedCertificate, written: &mut Vec<PathBuf>) -> Result<()> {
-    write(&pair.key, &issued.key_pem, MODE_SECRET, written)?;
-    write(&pair.cert, &issued.cert_pem, MODE_PUBLIC, written)
-}
-
-fn write(path: &Path, content: &str, mode: u32, written: &mut Vec<PathBuf>) -> Result<()> {
-    write_keeping_access(path, content.as_bytes(), mode).with_context(|| format!("write {}", path.display()))?;
-    written.push(path.to_path_buf());
-    Ok(())
+    load_ca(&pair)
 }
 
 #[cfg(test)]

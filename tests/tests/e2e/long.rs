@@ -20,6 +20,7 @@ mod migration;
 mod prefixes;
 mod recovery;
 mod reencrypt;
+mod replacing_cas;
 mod resource_limits;
 mod runbooks;
 mod torture;

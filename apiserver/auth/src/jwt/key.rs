@@ -281,6 +281,12 @@ pub fn keys_in_pem(pem: &[u8]) -> Result<Vec<PublicKey>, KeyError> {
     if keys.is_empty() { Err(failure) } else { Ok(keys) }
 }
 
+/// Returns the keys of the `PUBLIC KEY` blocks in a file.
+pub fn public_keys_in_pem(pem: &[u8]) -> Vec<PublicKey> {
+    let public = sections(pem).filter(|(kind, _)| *kind == SectionKind::PublicKey);
+    public.filter_map(|(kind, der)| key_in_section(kind, &der).ok().flatten()).collect()
+}
+
 fn key_in_section(kind: SectionKind, der: &[u8]) -> Result<Option<PublicKey>, KeyError> {
     let malformed = |e: x509_parser::nom::Err<x509_parser::error::X509Error>| KeyError::Unusable(e.to_string());
     Ok(Some(match kind {

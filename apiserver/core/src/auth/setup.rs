@@ -15,7 +15,7 @@ use kuorum_auth::authn::service_account::{Issuer, LegacyTokenUse, Verifier};
 use kuorum_auth::authn::static_tokens::{StaticTokens, TokenFileError};
 use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::webhook_tokens::{self, WebhookTokens};
-use kuorum_auth::jwt::{KeyError, PublicKey, SigningKey, keys_in_pem};
+use kuorum_auth::jwt::{KeyError, PublicKey, SigningKey, keys_in_pem, public_keys_in_pem};
 use kuorum_cache::Store;
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
@@ -77,7 +77,7 @@ pub fn authenticators(
         Some(path) => Some(signing_key(path)?),
         None => None,
     };
-    let keys = verifying_keys(&config.service_account_key_file, signing.as_ref())?;
+    let keys = verifying_keys(config, signing.as_ref())?;
     let has_tokens = !keys.is_empty() || flags.service_account_signing_endpoint.is_some();
     let keys = Arc::new(Keys::fixed(keys));
     let (uses, legacy_uses) = mpsc::channel(LEGACY_USES_MAX);
@@ -157,9 +157,10 @@ fn signing_key(path: &Path) -> Result<SigningKey, SetupError> {
     SigningKey::from_pem(&pem).map_err(|source| SetupError::Key { flag, path: path.display().to_string(), source })
 }
 
-/// Returns the deduplicated keys of `--service-account-key-file`, or else the public half of the signing key.
-fn verifying_keys(files: &[std::path::PathBuf], signing: Option<&SigningKey>) -> Result<Vec<PublicKey>, SetupError> {
-    let flag = "service-account-key-file";
+/// Returns the deduplicated keys of `--service-account-key-file`, or else the signing key and the public keys in its
+/// file, which `kuorum pki replace` puts there.
+fn verifying_keys(config: &Config, signing: Option<&SigningKey>) -> Result<Vec<PublicKey>, SetupError> {
+    let (flag, files) = ("service-account-key-file", &config.service_account_key_file);
     let mut keys: Vec<PublicKey> = Vec::new();
     for path in files {
         let pem = read(flag, path)?;
@@ -171,8 +172,10 @@ fn verifying_keys(files: &[std::path::PathBuf], signing: Option<&SigningKey>) ->
             }
         }
     }
-    if files.is_empty() {
-        keys.extend(signing.map(|key| key.public().clone()));
+    if let ([], Some(signing), Some(path)) = (&files[..], signing, &config.service_account_signing_key_file) {
+        let others = public_keys_in_pem(&read("service-account-signing-key-file", path)?);
+        keys.push(signing.public().clone());
+        keys.extend(others.into_iter().filter(|key| key.id() != signing.public().id()));
     }
     Ok(keys)
 }

@@ -36,6 +36,7 @@ for directory in . store; do
 done
 
 kuorum pki rotate --dir . --days "$DAYS" --expiring-within "$RENEW_BEFORE_DAYS"
+for signer in $REPLACE_SIGNERS; do kuorum pki replace "$signer" --phase "$REPLACE_PHASE" --dir . --days "$DAYS"; done
 kuorum pki list --dir .
 kuorum kubeconfig --pki-dir . --name "$NAME" --server "$SERVER" >../kubeconfig
 tar -cf ../archive.tar -- *

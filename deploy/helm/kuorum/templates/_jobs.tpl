@@ -39,6 +39,9 @@ It takes the root context and a mode: `issue` may create the CAs, and `renew` ma
         - {name: LABELS, value: {{ include "kuorum.labels" (list . "certificates") | quote }}}
         - {name: DAYS, value: {{ quote .Values.certificates.days }}}
         - {name: RENEW_BEFORE_DAYS, value: {{ quote .Values.certificates.renewBeforeDays }}}
+        {{- $replace := .Values.certificates.replace | default dict }}
+        - {name: REPLACE_SIGNERS, value: {{ $replace.signers | default list | join " " | quote }}}
+        - {name: REPLACE_PHASE, value: {{ $replace.phase | default "" | quote }}}
       volumeMounts:
         - {name: pki, mountPath: /kuorum/pki, readOnly: true}
         - {name: serving, mountPath: /kuorum/serving, readOnly: true}

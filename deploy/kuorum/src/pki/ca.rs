@@ -2,13 +2,16 @@
 
 use std::time::SystemTime;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
+use kuorum_certificates::{Purpose, Roots};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
 };
 use rsa::pkcs8::{EncodePrivateKey, EncodePublicKey, LineEnding};
 use time::{Duration, OffsetDateTime};
+
+use super::bundle::{Bundle, PublicKey};
 
 /// How far `notBefore` is backdated, so that a peer with a slow clock accepts a new certificate.
 const CLOCK_SKEW: Duration = Duration::minutes(5);
@@ -37,6 +40,16 @@ pub struct Leaf {
     pub usage: Usage,
 }
 
+/// Describes a client certificate for this user and group.
+pub fn client_leaf(common_name: &str, organization: &str) -> Leaf {
+    Leaf {
+        common_name: common_name.to_owned(),
+        organization: (!organization.is_empty()).then(|| organization.to_owned()),
+        hosts: Vec::new(),
+        usage: Usage::Client,
+    }
+}
+
 /// A certificate and its private key, both in PEM.
 #[derive(Clone)]
 pub struct IssuedCertificate {
@@ -46,9 +59,19 @@ pub struct IssuedCertificate {
     pub key_pem: String,
 }
 
+impl IssuedCertificate {
+    /// Whether the key is that of the certificate.
+    pub fn key_matches(&self) -> bool {
+        kuorum_certificates::identity(self.cert_pem.as_bytes(), self.key_pem.as_bytes()).is_ok()
+    }
+}
+
 /// A CA with its signing key.
 pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
+    public_key: PublicKey,
+    /// The CA's own certificate, which verifies what it issues.
+    roots: Roots,
 }
 
 impl CertificateAuthority {
@@ -63,14 +86,21 @@ impl CertificateAuthority {
         Ok(IssuedCertificate { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
     }
 
-    /// Loads a CA from PEM. In a bundle, the first certificate is the signer.
+    /// Loads a CA from PEM. In a bundle, the signer is the certificate that matches the key.
     pub fn load(cert_pem: &str, key_pem: &str) -> Result<Self> {
         let key = KeyPair::from_pem(key_pem).context("read the CA key")?;
-        let issuer = Issuer::from_ca_cert_pem(cert_pem, key).context("read the CA certificate")?;
-        Ok(Self { issuer })
+        let (bundle, public_key) = (Bundle::parse(cert_pem), PublicKey::of_private(key_pem)?);
+        ensure!(bundle.contains(&public_key), "no CA certificate matches the key");
+        let own = bundle.only(&public_key).to_string();
+        let issuer = Issuer::from_ca_cert_pem(&own, key).context("read the CA certificate")?;
+        Ok(Self { issuer, public_key, roots: Roots::from_pem(own.as_bytes())? })
     }
 
-    /// Issues a certificate with a new key, valid for `days`.
+    pub fn public_key(&self) -> &PublicKey {
+        &self.public_key
+    }
+
+    /// Issues a certificate with a new key, valid for `days`. Fails unless it verifies, as when the CA has expired.
     pub fn issue(&self, leaf: &Leaf, days: u32) -> Result<IssuedCertificate> {
         let key = new_key()?;
         let mut params = params_for(&leaf.common_name, leaf.organization.as_deref(), &leaf.hosts, days)?;
@@ -82,6 +112,10 @@ impl CertificateAuthority {
             Usage::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
         };
         let cert = params.signed_by(&key, &self.issuer).with_context(|| format!("sign {:?}", leaf.common_name))?;
+        let purpose = if leaf.usage == Usage::Server { Purpose::Server } else { Purpose::Client };
+        let now = OffsetDateTime::from(SystemTime::now()).unix_timestamp();
+        let verified = self.roots.verify(cert.der(), &[], purpose, now);
+        verified.with_context(|| format!("the CA cannot issue a valid certificate for {:?}", leaf.common_name))?;
         Ok(IssuedCertificate { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
     }
 }

@@ -1,12 +1,13 @@
 //! Reads a certificate's subject, SANs, usage and expiry, for renewal and listing.
 
 use std::net::IpAddr;
+use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail};
 use kuorum_storage::subject;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject;
-use time::OffsetDateTime;
+use time::{Duration, OffsetDateTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
@@ -24,6 +25,24 @@ pub struct CertificateInfo {
     pub issuer: String,
     /// The expiry time.
     pub not_after: OffsetDateTime,
+    /// Whether `leaf` has every attribute of the subject.
+    pub is_subject_reproducible: bool,
+}
+
+impl CertificateInfo {
+    /// Returns the time until the expiry, which is negative afterwards.
+    pub fn time_left(&self) -> Duration {
+        self.not_after - OffsetDateTime::from(SystemTime::now())
+    }
+}
+
+/// Whether the first certificate in a PEM text is a CA's. One of version 1 has no extensions, and is one if it is
+/// self-issued.
+pub fn is_ca(pem: &str) -> bool {
+    let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else { return false };
+    X509Certificate::from_der(&der).is_ok_and(|(_, cert)| {
+        cert.is_ca() || (cert.extensions().is_empty() && cert.subject().as_raw() == cert.issuer().as_raw())
+    })
 }
 
 /// Parses the first certificate in a PEM text.
@@ -58,6 +77,7 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
         Err(subject::Malformed) => Some(MALFORMED_ROLE.to_owned()),
     };
     Ok(CertificateInfo {
+        is_subject_reproducible: cert.subject().iter_attributes().count() == 1 + usize::from(organization.is_some()),
         leaf: Leaf { common_name, organization, hosts, usage },
         issuer: first_text(cert.issuer().iter_common_name()).unwrap_or_default(),
         not_after: cert.validity().not_after.to_datetime(),

@@ -3,6 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
+use kuorum_files::parent_of;
+
 /// File name and common name of the front proxy's certificate.
 pub const FRONT_PROXY_CLIENT: &str = "front-proxy-client";
 
@@ -30,6 +32,17 @@ impl CertKeyPaths {
     pub fn exists(&self) -> bool {
         self.cert.exists() && self.key.exists()
     }
+
+    /// Returns where the successor of this pair is during a replacement.
+    pub fn next(&self) -> Self {
+        let moved = |path: &Path| parent_of(path).join("next").join(path.file_name().unwrap_or_default());
+        Self { cert: moved(&self.cert), key: moved(&self.key) }
+    }
+}
+
+/// Returns the directory that keeps the earlier versions of a file.
+pub fn replaced_dir(file: &Path) -> PathBuf {
+    parent_of(file).join("replaced")
 }
 
 impl Layout {

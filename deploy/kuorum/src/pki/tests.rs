@@ -1,7 +1,14 @@
 //! Tests the files that `pki init` and `pki rotate` write.
 
-use std::os::unix::fs::PermissionsExt;
+mod replacement;
 
+use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+
+use kuorum_files::{MODE_PUBLIC, MODE_SECRET};
+
+use super::renew::rotate;
 use super::*;
 
 fn spec() -> PkiSpec {
@@ -50,8 +57,8 @@ fn rotate_keeps_names_and_cas_and_changes_keys() {
     let (ca, key) = (read(&layout.ca().cert).unwrap(), read(&layout.apiserver().key).unwrap());
     let before = hosts(&layout.apiserver().cert);
 
-    assert!(rotate(&layout, Some(7), 365).unwrap().is_empty(), "nothing expires within a week");
-    assert_eq!(rotate(&layout, Some(31), 365).unwrap().len(), 18, "nine leaves, two files each");
+    assert!(rotate(&layout, &[], Some(7), 365).unwrap().is_empty(), "nothing expires within a week");
+    assert_eq!(rotate(&layout, &[], Some(31), 365).unwrap().len(), 18, "nine leaves, two files each");
     let front_proxy = inspect::inspect(&read(&layout.front_proxy_client().cert).unwrap()).unwrap();
     assert_eq!(front_proxy.issuer, "front-proxy-ca");
     assert_eq!(read(&layout.ca().cert).unwrap(), ca);
@@ -103,7 +110,7 @@ fn confined_certificate_keeps_its_prefix() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
     create_private_dir(&layout.store_dir()).unwrap();
-    ensure_ca(&layout.store_ca(), "store", false, &mut Vec::new()).unwrap();
+    ensure_ca(&layout, Signer::StoreCa, false, &mut Vec::new()).unwrap();
     let issue = |prefix: &str| {
         let etcd_prefix = Some(prefix.parse().unwrap());
         issue_confined(&FrontEndArgs {
@@ -119,7 +126,7 @@ fn confined_certificate_keeps_its_prefix() {
     assert!(issue("/b").unwrap_err().to_string().contains("is not confined to /b"));
     assert!(issue("").is_err());
 
-    assert_eq!(rotate(&layout, None, 1).unwrap().len(), 2);
+    assert_eq!(rotate(&layout, &[], None, 1).unwrap().len(), 2);
     let renewed = inspect::inspect(&read(&layout.confined_front_end("a").cert).unwrap()).unwrap();
     assert_eq!(renewed.leaf.organization.as_deref(), Some("kuorum:front-end:/tenants/a"));
 }

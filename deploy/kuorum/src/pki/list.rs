@@ -1,0 +1,47 @@
+//! `kuorum pki list`: prints when the certificates of a directory and of kubeconfigs expire.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result};
+use clap::ValueEnum;
+use kuorum_certificates::pem;
+use kuorum_cli::table::Table;
+
+use super::directory::{certificates_in, read, read_bundle};
+use super::embedded::Kubeconfig;
+use super::inspect::{inspect, is_ca};
+use super::layout::Layout;
+use super::signer::Signer;
+
+pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
+    let mut table = Table::new(["CERTIFICATE", "SUBJECT", "EXPIRES", "DAYS LEFT", "AUTHORITY"]);
+    for path in [certificates_in(layout.dir())?, certificates_in(&layout.store_dir())?].concat() {
+        let (name, text) = (path.strip_prefix(layout.dir()).unwrap_or(&path).display().to_string(), read(&path)?);
+        table.row(row(&name, &text)?);
+        // During a replacement, a CA's file has two certificates.
+        for der in pem::certificates(text.as_bytes()).into_iter().skip(1).filter(|_| is_ca(&text)) {
+            table.row(row(&name, &pem::encode_certificates(&[der]))?);
+        }
+    }
+    let cas = read_bundle(&layout.ca().cert)?;
+    for path in kubeconfigs {
+        for user in Kubeconfig::open(path, &cas)?.users_of(&cas) {
+            table.row(row(&path.display().to_string(), &user.credentials.cert_pem)?);
+        }
+    }
+    print!("{table}");
+    for signer in Signer::value_variants().iter().filter(|signer| signer.paths(layout).next().exists()) {
+        println!("The replacement of {signer} is unfinished: see `kuorum pki replace`.");
+    }
+    Ok(())
+}
+
+fn row(name: &str, pem: &str) -> Result<[String; 5]> {
+    let info = inspect(pem).with_context(|| format!("read {name}"))?;
+    let subject = match &info.leaf.organization {
+        Some(organization) => format!("O={organization}, CN={}", info.leaf.common_name),
+        None => format!("CN={}", info.leaf.common_name),
+    };
+    let days = info.time_left().whole_days().to_string();
+    Ok([name.to_owned(), subject, info.not_after.date().to_string(), days, info.issuer])
+}

@@ -1,0 +1,113 @@
+//! `kuorum pki rotate`: reissues leaf certificates with new keys and the same subject, SANs and usage.
+
+use std::path::PathBuf;
+
+use anyhow::{Context, Result, ensure};
+use time::Duration;
+
+use super::ca::{CertificateAuthority, IssuedCertificate};
+use super::directory::{certificates_in, load_ca, lock, read, read_bundle, write_leaf};
+use super::embedded::{Kubeconfig, User};
+use super::inspect::{CertificateInfo, inspect, is_ca};
+use super::layout::{CertKeyPaths, Layout};
+
+/// A certificate in the directory that is not a CA's.
+pub struct LeafFile {
+    pub pair: CertKeyPaths,
+    pub pem: String,
+    pub info: CertificateInfo,
+    /// The CA that renews it.
+    pub ca: CertKeyPaths,
+    /// Whether none of the directory's CAs has signed it.
+    is_foreign: bool,
+}
+
+/// Returns the leaf certificates under `layout`.
+pub fn leaves(layout: &Layout) -> Result<Vec<LeafFile>> {
+    let mut leaves = Vec::new();
+    for cert in [certificates_in(layout.dir())?, certificates_in(&layout.store_dir())?].concat() {
+        let pem = read(&cert)?;
+        if is_ca(&pem) {
+            continue;
+        }
+        let info = inspect(&pem).with_context(|| format!("read {}", cert.display()))?;
+        let (usual, other) = if cert.starts_with(layout.store_dir()) {
+            (layout.store_ca(), None)
+        } else if cert == layout.front_proxy_client().cert {
+            (layout.front_proxy_ca(), None)
+        } else {
+            (layout.ca(), Some(layout.front_proxy_ca()))
+        };
+        let (ca, is_foreign) = match other {
+            _ if read_bundle(&usual.cert)?.has_signed(&pem) => (usual, false),
+            Some(other) if read_bundle(&other.cert)?.has_signed(&pem) => (other, false),
+            _ => (usual, true),
+        };
+        leaves.push(LeafFile {
+            pair: CertKeyPaths { key: cert.with_extension("key"), cert },
+            pem,
+            info,
+            ca,
+            is_foreign,
+        });
+    }
+    Ok(leaves)
+}
+
+/// Renews the leaf certificates under `layout` and in `kubeconfigs`, or only those that expire within `expiring_within`
+/// days. Returns the paths written.
+pub fn rotate(
+    layout: &Layout,
+    kubeconfigs: &[PathBuf],
+    expiring_within: Option<u32>,
+    days: u32,
+) -> Result<Vec<PathBuf>> {
+    let _lock = lock(layout)?;
+    let is_due =
+        |info: &CertificateInfo| expiring_within.is_none_or(|days| info.time_left() <= Duration::days(i64::from(days)));
+    // Nothing is written until every certificate is issued, so that an unusable CA changes nothing.
+    let mut renewed = Vec::new();
+    for leaf in leaves(layout)?.into_iter().filter(|leaf| is_due(&leaf.info)) {
+        // An unattended renewal must not replace a certificate with one that its clients do not trust.
+        if leaf.is_foreign && expiring_within.is_some() {
+            let (path, issuer) = (leaf.pair.cert.display(), &leaf.info.issuer);
+            eprintln!("Warning: {path} is due, but is not renewed, because another CA ({issuer:?}) has issued it.");
+            continue;
+        }
+        let ca = load_ca(&leaf.ca)?;
+        renewed.push((ca.issue(&leaf.info.leaf, days)?, ca, leaf.pair));
+    }
+    let mut written = Vec::new();
+    for (issued, ca, pair) in renewed {
+        write_leaf(&pair, &issued, &ca, &mut written)?;
+    }
+    // These come last, so that a missing kubeconfig does not let the servers' certificates expire.
+    let cas = read_bundle(&layout.ca().cert)?;
+    for path in kubeconfigs {
+        let mut kubeconfig = Kubeconfig::open(path, &cas)?;
+        for user in kubeconfig.users_of(&cas) {
+            if is_due(&inspect(&user.credentials.cert_pem)?) {
+                renew_user(&mut kubeconfig, &user, &load_ca(&layout.ca())?, days)?;
+            }
+        }
+        kubeconfig.save(&mut written)?;
+    }
+    Ok(written)
+}
+
+/// Gives a user of a kubeconfig a new certificate from `ca`.
+pub fn renew_user(kubeconfig: &mut Kubeconfig, user: &User, ca: &CertificateAuthority, days: u32) -> Result<()> {
+    let issued = reissue(&user.credentials, ca, days)
+        .with_context(|| format!("renew the user {:?} of {}", user.name, kubeconfig.path.display()))?;
+    kubeconfig.set_credentials(user, &issued);
+    Ok(())
+}
+
+fn reissue(old: &IssuedCertificate, ca: &CertificateAuthority, days: u32) -> Result<IssuedCertificate> {
+    // Certificates are public, so whoever can write a kubeconfig could otherwise obtain the administrator's.
+    ensure!(old.key_matches(), "its key does not match its certificate");
+    ensure!(!is_ca(&old.cert_pem), "its certificate is that of a CA");
+    let info = inspect(&old.cert_pem)?;
+    ensure!(info.is_subject_reproducible, "its subject has more than a name and one group, which would be lost");
+    ca.issue(&info.leaf, days)
+}
