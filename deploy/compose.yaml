@@ -85,7 +85,7 @@ x-apiserver: &apiserver
   stop_grace_period: 90s
 
 services:
-  pki:
+  pki: &pki
     image: ${KUORUM_IMAGE:-kuorum:latest}
     user: "0:0"
     network_mode: none
@@ -103,6 +103,14 @@ services:
       - certs-backup:/certs/backup
       - ${KUORUM_OUT:-./out}:/out
     healthcheck: {disable: true}
+
+  # It begins with a renewal, because a reboot restarts this service but not `pki`.
+  pki-renew:
+    <<: *pki
+    restart: unless-stopped
+    depends_on:
+      pki: {condition: service_completed_successfully}
+    entrypoint: ["/bin/sh", "-c", "trap exit TERM; while :; do sh /pki-init; sleep 1d & wait; done"]
 
   store-1:
     <<: *store

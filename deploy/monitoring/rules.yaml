@@ -73,3 +73,16 @@ groups:
     annotations:
       summary: A certificate or CA of a server expires within 2 days, or has expired.
       description: Without a valid {{ $labels.certificate }} certificate, new connections of {{ $labels.instance }} fail. Run `kuorum pki rotate`.
+  - alert: KuorumClientCertificateExpiresSoon
+    # Prometheus 3 writes a bucket's bound as a float.
+    expr: increase(apiserver_client_certificate_expiration_seconds_bucket{le=~"604800(.0)?"}[1h]) > 0
+    labels: {severity: warning}
+    annotations:
+      summary: A client uses a certificate that expires within 7 days.
+      description: The log of {{ $labels.instance }} names the user under `client certificate expires`. Run `kuorum pki rotate --kubeconfig FILE`.
+  - alert: KuorumClientCertificateExpired
+    expr: increase(apiserver_client_certificate_expiration_seconds_bucket{le=~"0(.0)?"}[15m]) > 0
+    labels: {severity: critical}
+    annotations:
+      summary: A client is rejected because its certificate has expired.
+      description: The log of {{ $labels.instance }} names the user under `client certificate expired`. Run `kuorum pki rotate --kubeconfig FILE`.

@@ -85,6 +85,10 @@ class Alerts(Case):
         run(KUORUM, "pki", "rotate", "--dir", cluster.dir / "pki", "--days=1")
         until("an alert for the certificates of every server", lambda: query(expiring))
         self.expect({"KuorumCertificateExpiresSoon"}, set())
+        pki = cluster.dir / "pki"
+        client = "curl", "-sk", "--cert", pki / "admin.crt", "--key", pki / "admin.key", f"https://127.0.0.1:{BALANCER + 1}/api"
+        until("an alert for a client's certificate", lambda: run(*client) and "KuorumClientCertificateExpiresSoon" in alerts())
+        self.assertNotIn("KuorumClientCertificateExpired", alerts())
         run(KUORUM, "pki", "rotate", "--dir", cluster.dir / "pki")
         until("the end of these alerts", lambda: not any(name.startswith("KuorumCertificate") for name in alerts()))
 

@@ -136,7 +136,9 @@ class Package(unittest.TestCase):
         wait_for("kuorum ctl backup verify /var/lib/kuorum-backup")
         self.assertEqual(inside("stat -Lc %a /var/lib/kuorum-backup").strip(), "700")
 
-        for change in "true", "umask 077; kuorum pki rotate --dir /etc/kuorum/pki":
+        short_lived = "umask 077; kuorum pki rotate --dir /etc/kuorum/pki --days 1"
+        renewal = "systemctl start kuorum-renew.timer kuorum-renew; kuorum pki list --dir /etc/kuorum/pki | grep '^apiserver.crt .* 364 '"
+        for change in "true", short_lived, renewal:
             inside(change)
             self.assertEqual(self.keys_of("kuorum"), FRONT_END_KEYS)
             self.assertEqual(self.keys_of("kuorum-storage"), ["store-1.key", "store-2.key", "store-3.key"])

@@ -25,8 +25,9 @@ use crate::{files, kubeconfig, pki};
 
 /// Name of the cluster, the context and the user in the kubeconfig.
 const NAME: &str = "kuorum-dev";
-/// At startup, leaf certificates that expire within this many days are renewed.
+/// At startup and once a day, leaf certificates that expire within this many days are renewed.
 const RENEW_DAYS: u32 = 30;
+const RENEW_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 const CERTIFICATE_DAYS: u32 = 365;
 /// The interval between readiness probes, and the timeout of each.
 const READY_INTERVAL: Duration = Duration::from_millis(10);
@@ -104,6 +105,7 @@ async fn serve(
     let announced = announce(dir, &layout, address, start);
     let mut announced = std::pin::pin!(announced);
     let mut is_announced = false;
+    let mut renewals = tokio::time::interval_at(tokio::time::Instant::now() + RENEW_INTERVAL, RENEW_INTERVAL);
     let failure = loop {
         tokio::select! {
             served = &mut server => {
@@ -115,6 +117,11 @@ async fn serve(
                 Ok(()) => is_announced = true,
                 Err(error) => break error,
             },
+            _ = renewals.tick() => {
+                if let Err(error) = renew(&layout, &[dir.join("kubeconfig")]) {
+                    tracing::error!("certificates failed to renew: {error:#}");
+                }
+            }
             reason = store.fatal() => break anyhow!("the store failed: {reason}"),
         }
     };
@@ -144,13 +151,18 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
         days: CERTIFICATE_DAYS,
     };
     pki::init(layout, &spec, false)?;
-    for path in pki::renew::rotate(layout, &[], Some(RENEW_DAYS), CERTIFICATE_DAYS)? {
-        tracing::info!(path = %path.display(), "certificate was about to expire; renewed it");
-    }
+    renew(layout, &[])?;
     pki::ensure_serving_names(layout, &spec)?;
     pki::defaults::front_end(layout, config);
     if config.service_account_key_file.is_empty() {
         pki::defaults::token_signer(layout, config, layout.service_account_public_key());
+    }
+    Ok(())
+}
+
+fn renew(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
+    for path in pki::renew::rotate(layout, kubeconfigs, Some(RENEW_DAYS), CERTIFICATE_DAYS)? {
+        tracing::info!(path = %path.display(), "certificate was about to expire; renewed it");
     }
     Ok(())
 }

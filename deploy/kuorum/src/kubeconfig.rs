@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
@@ -16,6 +16,7 @@ use crate::pki::bundle::Bundle;
 use crate::pki::ca::client_leaf;
 use crate::pki::directory::{load_ca, read};
 use crate::pki::embedded::{User, users};
+use crate::pki::inspect::inspect;
 use crate::pki::layout::Layout;
 
 /// Arguments of `kuorum kubeconfig`.
@@ -71,6 +72,14 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
         }
         None => admin(&layout, &args.name)?,
     };
+    let info = inspect(&client.cert_pem).context("read the client certificate")?;
+    let (user, date) = (&info.leaf.common_name, info.not_after.date());
+    ensure!(
+        info.time_left().is_positive(),
+        "{} expired on {date}: renew it with `kuorum pki rotate --dir {}`",
+        layout.admin().cert.display(),
+        args.pki_dir.display()
+    );
     let config = build(&args.name, &args.server, &ca_pem, &client);
     if args.merge {
         let path = match args.output {
@@ -87,6 +96,7 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
     } else {
         print!("{}", yaml::write(&config));
     }
+    eprintln!("the certificate of {user:?} expires on {date}; `kuorum pki rotate --kubeconfig FILE` renews it");
     Ok(())
 }
 

@@ -71,6 +71,13 @@ impl Roots {
         SYSTEM.get_or_init(|| Arc::new(Self::parsable(&rustls_native_certs::load_native_certs().certs))).clone()
     }
 
+    /// Whether one of these CAs has signed a certificate. That alone does not make it valid.
+    pub fn has_signed(&self, certificate: &CertificateDer<'_>) -> bool {
+        Certificate::parse(certificate).is_ok_and(|child| {
+            self.iter().any(|root| root.subject == child.issuer && root.check_signature_of(&child).is_ok())
+        })
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Certificate> {
         self.0.iter()
     }

@@ -70,9 +70,13 @@ impl AuthenticationMetrics {
 
     /// Records the use of a client certificate that is valid for `seconds_left` more seconds.
     pub fn record_certificate(&self, seconds_left: i64) {
-        let register = || metrics::histogram!("apiserver_client_certificate_expiration_seconds");
-        self.certificates.get_or_init(register).record(seconds_left.max(0) as f64);
+        self.certificates.get_or_init(certificate_lifetimes).record(seconds_left.max(0) as f64);
     }
+}
+
+/// Returns the histogram of the seconds that client certificates have left, which is 0 for an expired one.
+pub(super) fn certificate_lifetimes() -> Histogram {
+    metrics::histogram!("apiserver_client_certificate_expiration_seconds")
 }
 
 /// The authorization metrics.

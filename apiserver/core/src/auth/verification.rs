@@ -4,6 +4,7 @@ use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
 use super::certificate::Subject;
+use super::client_expiry;
 use crate::tls::ClientCa;
 
 /// How long a failure is cached. Verifying a chain can take a hundred signature checks, but a chain that is not valid
@@ -43,9 +44,11 @@ impl<T: Clone> CachedVerification<T> {
             return cached.result.clone();
         }
         let (leaf, others) = chain.split_first().ok_or("no certificate")?;
-        let verified = ca.verify(leaf, others, now);
+        let verified =
+            ca.verify(leaf, others, now).inspect_err(|_| client_expiry::check_rejected(leaf, others, ca, now));
         let expires = *verified.as_ref().unwrap_or(&(now + FAILURE_SECONDS));
-        let result = verified.and_then(|_| Subject::parse(leaf)).and_then(read);
+        let subject = verified.and_then(|_| Subject::parse(leaf));
+        let result = subject.inspect(|subject| client_expiry::check_accepted(subject, now)).and_then(read);
         last.insert(Cached { generation, expires, result }).result.clone()
     }
 }

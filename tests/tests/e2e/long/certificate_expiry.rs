@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::runbook::{self, Operator};
 use kuorum_tests::{lock_machine, paths, script, wait};
 use rcgen::{CertificateParams, DnType, Issuer, KeyPair};
 use time::{Duration, OffsetDateTime};
@@ -15,7 +16,7 @@ use crate::status_page::wait_for_state;
 
 const GAUGE: &str = "kuorum_certificate_expiration_timestamp_seconds";
 
-/// Replaces a certificate of the store's CA with one for the same key that expires at `not_after`.
+/// Replaces a certificate of a directory's CA with one for the same key that expires at `not_after`.
 fn reissue(store: &Path, name: &str, role: &str, not_after: OffsetDateTime) -> Result<()> {
     let read = |file: &str| fs::read_to_string(store.join(file));
     let issuer = Issuer::from_ca_cert_pem(&read("ca.crt")?, KeyPair::from_pem(&read("ca.key")?)?)?;
@@ -101,4 +102,43 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     let server = cluster.admin(1).url;
     Command::new("curl").arg("-s").arg("--cacert").arg(store.join("ca.crt")).arg(server).output()?;
     cluster.wait_for_log("apiserver-1", "UnknownCA").map(drop)
+}
+
+#[test]
+fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start(1, 1)?;
+    let (mut operator, pki, server) = (Operator::new(&cluster)?, cluster.dir().join("pki"), cluster.admin(1).url);
+    let expired_count = |operator: &Operator<'_>| -> Result<Option<String>> {
+        let metrics = operator.kubectl().run(&["get", "--raw", "/metrics"])?;
+        let bucket = r#"apiserver_client_certificate_expiration_seconds_bucket{le="0"} "#;
+        Ok(metrics.lines().find_map(|line| line.strip_prefix(bucket)).map(str::to_owned))
+    };
+    let created = operator.shell(&format!("kuorum kubeconfig --server {server} --user jane --days 2 -o jane"), "")?;
+    ensure!(created.contains(r#"the certificate of "jane" expires on"#), "{created}");
+    operator.shell("kubectl --kubeconfig jane get --raw /api", "")?;
+    ensure!(cluster.wait_for_log("apiserver-1", "client certificate expires at")?.contains("jane"));
+
+    let yesterday = OffsetDateTime::now_utc() - Duration::days(1);
+    reissue(&pki.join("store"), "backup", "stranger", yesterday)?;
+    reissue(&pki, "admin", "system:masters", yesterday)?;
+    for (name, expected_count) in [("store/backup", "0"), ("admin", "2")] {
+        for _ in 0..2 {
+            let curl = format!("curl -sk --noproxy '*' --cert pki/{name}.crt --key pki/{name}.key {server}/api");
+            ensure!(operator.shell(&curl, "")?.contains("Unauthorized"));
+        }
+        wait::until("the metric", || Ok(expired_count(&operator)?.filter(|count| count == expected_count)))?;
+    }
+    ensure!(cluster.wait_for_log("apiserver-1", "client certificate expired at")?.contains("admin"));
+    ensure!(count_lines(&cluster, "apiserver-1", "client certificate expired at")? == 1);
+    let refused = operator.shell("kuorum kubeconfig -o new", "");
+    ensure!(refused.is_err_and(|error| error.to_string().contains("admin.crt expired on")));
+
+    operator.set("KUBECONFIG", cluster.dir().join("jane").display());
+    operator.shell(r#"kubectl config set-credentials jane --embed-certs --client-certificate pki/admin.crt --client-key pki/admin.key"#, "")?;
+    ensure!(operator.shell("kubectl get --raw /api", "").is_err());
+    let [renew] = runbook::steps("certificates.md", "Renewal")?;
+    operator.run(&renew, "")?;
+    ensure!(!operator.run(&renew, "")?.contains("renewed"), "nothing is due a second time");
+    operator.shell("kubectl get --raw /api && kuorum kubeconfig -o new", "").map(drop)
 }
