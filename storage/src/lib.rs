@@ -47,6 +47,7 @@ mod member;
 mod tests;
 
 pub use kuorum_raft::is_shutdown_noise;
+pub use kuorum_raft::ports::NO_DIRECTORY;
 pub use kuorum_storage_engine as engine;
 pub use kuorum_storage_engine::data_dir::DataDir;
 

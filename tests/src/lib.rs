@@ -11,6 +11,7 @@ pub mod cluster;
 pub mod compose;
 pub mod dev;
 pub mod etcd;
+pub mod freezing_proxy;
 pub mod hung_disk;
 pub mod informer;
 pub mod isolated;

@@ -1,8 +1,14 @@
-//! Connects to store members with the operator's certificate, selects endpoints and formats errors as single lines.
+//! Connects to store members with the operator's certificate. Every step has a timeout, and a member that fails is
+//! replaced by the next endpoint.
 
+use std::collections::BTreeSet;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail};
+use anyhow::{Context, Result, bail};
+use futures_util::StreamExt;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
 use kuorum_outbound::unix;
 use kuorum_proto::error::root_cause;
 use kuorum_proto::v1::cluster_client::ClusterClient;
@@ -10,10 +16,15 @@ use kuorum_proto::v1::{Member, MemberListRequest, StatusRequest, StatusResponse}
 use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
 
 use super::connection::ConnectionArgs;
+pub use super::failure::rpc_error;
+use super::failure::{MemberError, StreamTimeout};
 use super::target::Target;
 
-/// The timeout for connecting to a member.
+/// The timeout for a TCP connection to a member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// How long an endpoint has to respond before the next one is asked too.
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// The pause between attempts to find the leader.
 const ELECTION_POLL: Duration = Duration::from_millis(100);
@@ -23,6 +34,9 @@ pub struct Client {
     pub(super) target: Target,
     tls: Option<ClientTlsConfig>,
     timeout: Duration,
+    pub(super) stream_timeout: StreamTimeout,
+    /// The endpoints at which a call has failed.
+    failed: Mutex<BTreeSet<String>>,
 }
 
 /// A connection to one member.
@@ -32,7 +46,8 @@ impl Client {
     /// Loads the certificates without connecting.
     pub fn new(args: &ConnectionArgs) -> Result<Self> {
         let target = args.target()?;
-        Ok(Self { tls: target.tls_config()?, target, timeout: args.command_timeout })
+        let (timeout, stream_timeout) = (args.command_timeout, StreamTimeout(args.stream_timeout));
+        Ok(Self { tls: target.tls_config()?, target, timeout, stream_timeout, failed: Mutex::default() })
     }
 
     /// Connects to a member, applying the command timeout to each request.
@@ -40,37 +55,87 @@ impl Client {
         self.channel(endpoint, Some(self.timeout)).await.map(ClusterClient::new)
     }
 
-    /// Connects without a request timeout, for streaming a snapshot.
-    pub async fn connect_for_stream(&self, endpoint: &str) -> Result<Connection> {
-        self.channel(endpoint, None).await.map(ClusterClient::new)
+    /// Opens a channel for calls that read much data, and may take the stream timeout to begin their response.
+    pub async fn stream_channel(&self, endpoint: &str) -> Result<Channel> {
+        self.channel(endpoint, Some(self.stream_timeout.0)).await
     }
 
-    /// Opens a channel for any service, with this timeout for each request.
+    /// Opens a channel for any service, with this timeout for each request. Pings end the calls to a member that freezes.
     pub async fn channel(&self, endpoint: &str, timeout: Option<Duration>) -> Result<Channel> {
         let mut transport = match &self.tls {
             None => Endpoint::from_static("http://localhost"),
             Some(_) if !endpoint.starts_with("https://") => bail!("{endpoint}: members accept only TLS, use https://"),
             Some(tls) => Endpoint::from_shared(endpoint.to_owned())
                 .with_context(|| format!("{endpoint} is not a URL"))?
-                .tls_config(tls.clone())
+                // The channel also needs this limit when it reconnects by itself.
+                .tls_config(tls.clone().timeout(self.timeout))
                 .context("invalid TLS certificates")?,
         };
-        transport = transport.connect_timeout(CONNECT_TIMEOUT);
+        transport = transport
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(self.timeout)
+            .keep_alive_timeout(self.timeout)
+            .keep_alive_while_idle(true);
         if let Some(timeout) = timeout {
             transport = transport.timeout(timeout);
         }
-        match self.target.socket(endpoint) {
-            Some(socket) => Ok(unix::channel_with(&transport, &socket.to_string_lossy())),
-            None => transport.connect().await.map_err(|error| anyhow!("{endpoint}: {}", root_cause(&error))),
+        if let Some(socket) = self.target.socket(endpoint) {
+            return Ok(unix::channel_with(&transport, &socket.to_string_lossy()));
+        }
+        // Resolving the name has no timeout of its own.
+        let reason = match tokio::time::timeout(CONNECT_TIMEOUT.saturating_add(self.timeout), transport.connect()).await
+        {
+            Ok(Ok(channel)) => return Ok(channel),
+            Ok(Err(error)) => root_cause(&error),
+            Err(_) => "connecting timed out (see --command-timeout)".to_owned(),
+        };
+        Err(MemberError { endpoint: endpoint.to_owned(), reason, is_retryable: true }.into())
+    }
+
+    /// Runs `attempt` again whenever it fails at another member, as long as endpoints remain. It must choose its member
+    /// anew, and be safe to repeat, since the failed call may have taken effect.
+    pub async fn retrying<T>(&self, mut attempt: impl AsyncFnMut() -> Result<T>) -> Result<T> {
+        loop {
+            match attempt().await {
+                Err(error) if self.can_fail_over(&error) => {}
+                result => return result,
+            }
         }
     }
 
-    /// Returns the first endpoint that has a leader, or else the first that responds, with its status.
+    /// Returns whether another endpoint is worth trying after `error`, and then warns of it.
+    pub fn can_fail_over(&self, error: &anyhow::Error) -> bool {
+        let Some(error) = error.downcast_ref::<MemberError>().filter(|error| error.is_retryable) else { return false };
+        let has_others = self.target.endpoints.iter().any(|other| *other != error.endpoint && !self.has_failed(other));
+        let can_fail_over = has_others && self.failed().insert(error.endpoint.clone());
+        if can_fail_over {
+            eprintln!("Warning: {}. Trying the next endpoint.", kuorum_cli::terminal::printable(&error.to_string()));
+        }
+        can_fail_over
+    }
+
+    pub fn has_failed(&self, endpoint: &str) -> bool {
+        self.failed().contains(endpoint)
+    }
+
+    fn failed(&self) -> MutexGuard<'_, BTreeSet<String>> {
+        self.failed.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Returns the first endpoint that has a leader, or else the first that responds, with its status. A slow endpoint
+    /// delays the next only by its head start.
     pub async fn connect_any(&self) -> Result<(String, Connection, StatusResponse)> {
-        let mut failures = Vec::new();
-        let mut leaderless = None;
-        for endpoint in &self.target.endpoints {
-            match self.status(endpoint).await {
+        let mut untried = self.target.endpoints.iter().filter(|endpoint| !self.has_failed(endpoint)).peekable();
+        let (mut asked, mut failures, mut leaderless) = (FuturesUnordered::new(), Vec::new(), None);
+        loop {
+            asked.extend(untried.next().map(|endpoint| async move { (endpoint, self.status(endpoint).await) }));
+            let (endpoint, response) = tokio::select! {
+                biased;
+                Some(response) = asked.next() => response,
+                () = tokio::time::sleep(HEAD_START), if untried.peek().is_some() => continue,
+                else => return leaderless.with_context(|| format!("no member responded: {}", failures.join("; "))),
+            };
+            match response {
                 Ok((connection, status)) if status.leader_id != 0 => return Ok((endpoint.clone(), connection, status)),
                 Ok((connection, status)) => {
                     leaderless.get_or_insert((endpoint.clone(), connection, status));
@@ -78,7 +143,6 @@ impl Client {
                 Err(error) => failures.push(format!("{error:#}")),
             }
         }
-        leaderless.with_context(|| format!("no member responded: {}", failures.join("; ")))
     }
 
     /// Connects to a member and fetches its status.
@@ -90,10 +154,11 @@ impl Client {
 
     /// Returns the member list from any reachable member.
     pub async fn members(&self) -> Result<Vec<Member>> {
-        let (endpoint, mut connection, _) = self.connect_any().await?;
-        let response =
-            connection.member_list(MemberListRequest {}).await.map_err(|status| rpc_error(&endpoint, status))?;
-        Ok(response.into_inner().members)
+        self.retrying(async || {
+            let (endpoint, mut connection, _) = self.connect_any().await?;
+            list_members(&endpoint, &mut connection).await
+        })
+        .await
     }
 
     /// Returns the endpoints to query: `--endpoints`, or a client URL of every member that has one.
@@ -111,6 +176,8 @@ impl Client {
     pub async fn leader(&self) -> Result<(String, Connection)> {
         let started = Instant::now();
         loop {
+            // A frozen leader uses up the timeout, and has a successor by then.
+            let is_last = started.elapsed() >= self.timeout;
             let error = match self.connect_to_leader().await {
                 Ok(leader) => return Ok(leader),
                 Err(error) => error,
@@ -121,7 +188,7 @@ impl Client {
                      If they are lost for good, run `kuorum ctl snapshot save` and restore every member from that file"
                 );
             }
-            if started.elapsed() >= self.timeout {
+            if is_last {
                 return Err(error);
             }
             tokio::time::sleep(ELECTION_POLL).await;
@@ -131,15 +198,14 @@ impl Client {
     /// Returns the names of the voters that do not respond, if the others are no majority.
     async fn missing_majority(&self) -> Result<Option<String>> {
         let voters: Vec<Member> = self.members().await?.into_iter().filter(|member| !member.learner).collect();
-        let mut silent = Vec::new();
-        for voter in &voters {
-            // Right after a restore, the members have not published their client URLs yet.
-            if let Some(url) = voter.client_urls.first()
-                && self.status(url).await.is_err()
-            {
-                silent.push(voter.name.as_str());
-            }
-        }
+        // Right after a restore, the members have not published their client URLs yet.
+        let is_silent = async |voter: &Member| match voter.client_urls.first() {
+            Some(url) => self.status(url).await.is_err(),
+            None => false,
+        };
+        let results = voters.iter().zip(join_all(voters.iter().map(|voter| is_silent(voter))).await);
+        let mut silent: Vec<&str> =
+            results.filter_map(|(voter, is_silent)| is_silent.then_some(&*voter.name)).collect();
         silent.sort_unstable();
         Ok((2 * silent.len() >= voters.len()).then(|| silent.join(", ")))
     }
@@ -156,7 +222,7 @@ impl Client {
         let Some(url) = leader.and_then(|member| member.client_urls.into_iter().next()) else {
             bail!("the leader {:x} has no client URL", status.leader_id);
         };
-        let connection = self.connect(&url).await?;
+        let (connection, _) = self.status(&url).await?;
         Ok((url, connection))
     }
 
@@ -172,7 +238,8 @@ impl Client {
     }
 }
 
-/// Converts a gRPC status from a member into a one-line error.
-pub fn rpc_error(endpoint: &str, status: tonic::Status) -> anyhow::Error {
-    anyhow!("{endpoint}: {} ({})", status.message(), status.code())
+/// Returns the member list as one member has it.
+pub async fn list_members(endpoint: &str, connection: &mut Connection) -> Result<Vec<Member>> {
+    let response = connection.member_list(MemberListRequest {}).await;
+    Ok(response.map_err(|status| rpc_error(endpoint, status))?.into_inner().members)
 }

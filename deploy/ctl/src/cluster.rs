@@ -1,11 +1,11 @@
-//! The `ctl` commands for health, hashes, membership, leadership, compaction and alarms.
+//! The `ctl` commands for health, hashes, leadership, compaction and alarms.
 
 use anyhow::{Result, bail, ensure};
+use futures_util::future::join_all;
 use kuorum_cli::table::Table;
 use kuorum_cli::terminal;
 use kuorum_proto::v1::{
-    AlarmRequest, CompactRequest, HashKvRequest, HashKvResponse, Member, MemberAddRequest, MemberIdRequest,
-    StatusRequest, StatusResponse,
+    AlarmRequest, CompactRequest, HashKvRequest, Member, MemberIdRequest, StatusRequest, StatusResponse,
 };
 use serde_json::{Value, json};
 
@@ -59,18 +59,11 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
     } else {
         revision
     };
-    let mut responses: Vec<(String, HashKvResponse)> = Vec::new();
-    let mut failures = Vec::new();
-    for endpoint in client.targets(whole_cluster).await? {
-        let response = async {
-            let mut connection = client.connect(&endpoint).await?;
-            connection.hash_kv(HashKvRequest { revision }).await.map_err(|status| rpc_error(&endpoint, status))
-        };
-        match response.await {
-            Ok(response) => responses.push((endpoint, response.into_inner())),
-            Err(error) => failures.push((endpoint, format!("{error:#}"))),
-        }
-    }
+    let hash = async |endpoint: &str| {
+        let response = client.connect(endpoint).await?.hash_kv(HashKvRequest { revision }).await;
+        Ok(response.map_err(|status| rpc_error(endpoint, status))?.into_inner())
+    };
+    let (responses, failures) = ask_all(client, whole_cluster, hash).await?;
     match out {
         Output::Table if responses.is_empty() => {}
         Output::Table => {
@@ -106,108 +99,6 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
     if differ {
         bail!("the members' hashes differ: at least one of them has wrong data");
     }
-    Ok(())
-}
-
-/// Runs `ctl member list`.
-pub async fn member_list(client: &Client, out: Output) -> Result<()> {
-    print_members(&client.members().await?, out);
-    Ok(())
-}
-
-/// Runs `ctl member add`.
-pub async fn member_add(
-    client: &Client,
-    name: String,
-    peer_urls: Vec<String>,
-    client_urls: Vec<String>,
-    learner: bool,
-    out: Output,
-) -> Result<()> {
-    let (endpoint, mut leader) = client.leader().await?;
-    let request = MemberAddRequest { name: name.clone(), peer_urls, client_urls, learner };
-    let members = leader.member_add(request).await.map_err(|status| rpc_error(&endpoint, status))?.into_inner().members;
-    if out == Output::Table {
-        let id = members.iter().find(|member| member.name == name).map_or(0, |member| member.id);
-        println!("Member {id:16x} added to the cluster. Start it with:\n");
-        print_flags(&join_flags(&name, &members));
-    }
-    print_members(&members, out);
-    Ok(())
-}
-
-/// Runs `ctl member update`.
-pub async fn member_update(client: &Client, member: &str, peer_urls: Vec<String>, out: Output) -> Result<()> {
-    let member = client.find_member(member).await?;
-    let id = member.id;
-    let (endpoint, mut leader) = client.leader().await?;
-    // Directory id 0 keeps the recorded one.
-    let response = leader.member_update(Member { peer_urls, directory_id: 0, ..member }).await;
-    let members = response.map_err(|status| rpc_error(&endpoint, status))?.into_inner().members;
-    if out == Output::Table {
-        println!("Member {id:16x} updated");
-    }
-    print_members(&members, out);
-    Ok(())
-}
-
-/// Runs `ctl member remove`.
-pub async fn member_remove(client: &Client, member: &str, out: Output) -> Result<()> {
-    let id = client.find_member(member).await?.id;
-    let (endpoint, mut leader) = client.leader().await?;
-    let response = leader.member_remove(MemberIdRequest { id }).await.map_err(|status| rpc_error(&endpoint, status))?;
-    if out == Output::Table {
-        println!("Member {id:16x} removed from the cluster");
-    }
-    print_members(&response.into_inner().members, out);
-    Ok(())
-}
-
-/// Runs `ctl member replace`, which swaps the old ID for a new one in a single membership change. The leader promotes
-/// the new member once it has caught up.
-pub async fn member_replace(client: &Client, member: &str, out: Output) -> Result<()> {
-    let old = client.find_member(member).await?;
-    for url in &old.client_urls {
-        if let Ok((_, status)) = client.status(url).await
-            && status.member.is_some_and(|member| member.id == old.id)
-        {
-            bail!("{} is running at {url}: stop it first, or remove it with `ctl member remove`", old.name);
-        }
-    }
-    let (endpoint, mut leader) = client.leader().await?;
-    let response = leader.member_replace(MemberIdRequest { id: old.id }).await;
-    let members = response.map_err(|status| rpc_error(&endpoint, status))?.into_inner().members;
-    let new = members.iter().find(|member| member.name == old.name).cloned().unwrap_or_default();
-    let flags = join_flags(&new.name, &members);
-    match out {
-        Output::Table => {
-            println!(
-                "Member {:x} is replaced by {:x}. Start {} with an empty data directory,",
-                old.id, new.id, new.name
-            );
-            println!("with the flags that it had, or with:\n");
-            print_flags(&flags);
-            println!("It gets its vote by itself when it has caught up.");
-            print_members(&members, out);
-        }
-        Output::Json => {
-            let members: Vec<Value> = members.iter().map(member_json).collect();
-            print_json(&json!({"replaced": old.id, "member": member_json(&new), "flags": flags, "members": members}));
-        }
-    }
-    Ok(())
-}
-
-/// Runs `ctl member promote`.
-pub async fn member_promote(client: &Client, member: &str, out: Output) -> Result<()> {
-    let id = client.find_member(member).await?.id;
-    let (endpoint, mut leader) = client.leader().await?;
-    let response =
-        leader.member_promote(MemberIdRequest { id }).await.map_err(|status| rpc_error(&endpoint, status))?;
-    if out == Output::Table {
-        println!("Member {id:16x} promoted");
-    }
-    print_members(&response.into_inner().members, out);
     Ok(())
 }
 
@@ -269,10 +160,20 @@ pub(super) async fn fetch_statuses(
     client: &Client,
     whole_cluster: bool,
 ) -> Result<(Vec<(String, StatusResponse)>, Failures)> {
-    let (mut responses, mut failures) = (Vec::new(), Vec::new());
-    for endpoint in client.targets(whole_cluster).await? {
-        match client.status(&endpoint).await {
-            Ok((_, status)) => responses.push((endpoint, status)),
+    ask_all(client, whole_cluster, async |endpoint: &str| Ok(client.status(endpoint).await?.1)).await
+}
+
+/// Asks all target endpoints at once, and returns their responses in the order of the endpoints.
+async fn ask_all<T>(
+    client: &Client,
+    whole_cluster: bool,
+    ask: impl AsyncFn(&str) -> Result<T>,
+) -> Result<(Vec<(String, T)>, Failures)> {
+    let (endpoints, mut responses, mut failures) = (client.targets(whole_cluster).await?, Vec::new(), Vec::new());
+    let results = join_all(endpoints.iter().map(|endpoint| ask(endpoint))).await;
+    for (endpoint, result) in endpoints.into_iter().zip(results) {
+        match result {
+            Ok(response) => responses.push((endpoint, response)),
             Err(error) => failures.push((endpoint, format!("{error:#}"))),
         }
     }
@@ -285,50 +186,6 @@ pub(super) fn check_failures(failures: Failures) -> Result<()> {
         return Ok(());
     }
     bail!("{}", failures.into_iter().map(|(_, error)| error).collect::<Vec<_>>().join("; "))
-}
-
-fn print_members(members: &[Member], out: Output) {
-    match out {
-        Output::Table => {
-            let mut table = Table::new(["ID", "STATUS", "NAME", "PEER ADDRS", "CLIENT ADDRS", "IS LEARNER"]);
-            for member in members {
-                table.row([
-                    format!("{:x}", member.id),
-                    // A member that was added but never started has not published its client URLs.
-                    if member.client_urls.is_empty() { "unstarted" } else { "started" }.to_owned(),
-                    member.name.clone(),
-                    member.peer_urls.join(","),
-                    member.client_urls.join(","),
-                    member.learner.to_string(),
-                ]);
-            }
-            print!("{table}");
-        }
-        Output::Json => print_json(&json!({"members": members.iter().map(member_json).collect::<Vec<_>>()})),
-    }
-}
-
-/// Returns the flags with which to start a new member, apart from its addresses and certificates.
-fn join_flags(name: &str, members: &[Member]) -> [String; 3] {
-    [
-        format!("--name={name}"),
-        format!("--initial-cluster={}", initial_cluster(members)),
-        "--initial-cluster-state=existing".to_owned(),
-    ]
-}
-
-fn print_flags(flags: &[String]) {
-    for flag in flags {
-        println!("  {flag}");
-    }
-    println!();
-}
-
-fn initial_cluster(members: &[Member]) -> String {
-    let urls = |member: &Member| {
-        member.peer_urls.iter().map(|url| format!("{}={url}", member.name)).collect::<Vec<_>>().join(",")
-    };
-    members.iter().map(urls).collect::<Vec<_>>().join(",")
 }
 
 pub(super) fn member_json(member: &Member) -> Value {

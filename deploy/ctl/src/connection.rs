@@ -33,9 +33,12 @@ pub struct ConnectionArgs {
     /// ./deploy/out
     #[arg(long, value_name = "DIR", global = true)]
     cluster_dir: Option<PathBuf>,
-    /// Timeout for each request, such as `500ms`, `5s` or `2m`. Does not apply to snapshots
+    /// Timeout for each connection, request and ping, such as `500ms`, `5s` or `2m`
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_duration, global = true)]
     pub(super) command_timeout: Duration,
+    /// How long a snapshot, a scan or a restore may make no progress while its member responds to pings
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_duration, global = true)]
+    pub(super) stream_timeout: Duration,
     /// The local cluster that [`Self::resolve`] has opened.
     #[arg(skip)]
     local: Option<Target>,

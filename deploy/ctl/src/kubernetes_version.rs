@@ -2,13 +2,14 @@
 
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::{Args, Subcommand};
+use futures_util::future::join_all;
 use kuorum_cache::MemberState;
 use kuorum_cache::kubernetes_version::{self, ClusterVersion};
 use kuorum_proto::Prefix;
 use kuorum_proto::kubernetes_version::{VERSION_GUARD_KEY, VERSION_KEY};
 use kuorum_proto::v1::kubernetes_version_client::KubernetesVersionClient;
 use kuorum_proto::v1::store_client::StoreClient;
-use kuorum_proto::v1::{KeyValue, RaiseKubernetesVersionRequest, RangeRequest};
+use kuorum_proto::v1::{KeyValue, Member, RaiseKubernetesVersionRequest, RangeRequest};
 use kuorum_schema::features::Release;
 use serde_json::json;
 use tonic::Code;
@@ -16,6 +17,7 @@ use tonic::transport::Channel;
 
 use super::client::{Client, rpc_error};
 use super::cluster::print_json;
+use super::failure::StreamTimeout;
 use super::{ConnectionArgs, Output};
 
 /// Every cluster has this Namespace, and it cannot be deleted.
@@ -49,21 +51,23 @@ struct Cluster {
     prefix: Prefix,
     endpoint: String,
     leader: Channel,
+    timeout: StreamTimeout,
 }
 
 /// Runs `ctl kubernetes-version`.
 pub(super) async fn run(args: KubernetesVersionArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
     let client = &Client::new(connection)?;
-    let (endpoint, _) = client.leader().await?;
-    let cluster = Cluster {
-        prefix: args.etcd_prefix,
-        leader: client.channel(&endpoint, Some(connection.command_timeout)).await?,
-        endpoint,
+    let mut command = args.command;
+    let attempt = async || {
+        let (endpoint, _) = client.leader().await?;
+        let leader = client.channel(&endpoint, Some(connection.command_timeout)).await?;
+        let cluster = Cluster { prefix: args.etcd_prefix.clone(), endpoint, leader, timeout: client.stream_timeout };
+        match &mut command {
+            Command::Show => show(&cluster, client, out).await,
+            Command::Raise { version } => raise(&cluster, version, client, out).await,
+        }
     };
-    match args.command {
-        Command::Show => show(&cluster, client, out).await,
-        Command::Raise { version } => raise(&cluster, version, client, out).await,
-    }
+    client.retrying(attempt).await
 }
 
 async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
@@ -88,10 +92,11 @@ async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
     Ok(())
 }
 
-async fn raise(cluster: &Cluster, version: Option<Release>, client: &Client, out: Output) -> Result<()> {
+/// Sets a missing `target`, so that a retry has the same one.
+async fn raise(cluster: &Cluster, target: &mut Option<Release>, client: &Client, out: Output) -> Result<()> {
     let (stored, mod_revision) = cluster.version().await?;
     let previous = stored.release;
-    let version = version.unwrap_or(previous.next());
+    let version = *target.get_or_insert(previous.next());
     ensure!(version >= previous, "the cluster serves Kubernetes {previous}, and cannot be lowered to {version}");
     if version > previous {
         let refusal = |why: String| anyhow!("cannot raise the cluster from Kubernetes {previous} to {version}: {why}");
@@ -130,18 +135,18 @@ impl Cluster {
         let error = |status| rpc_error(&self.endpoint, status);
         let request = RangeRequest { start: self.prefix.key(key), linearizable: true, ..RangeRequest::default() };
         let mut responses = StoreClient::new(self.leader.clone()).range(request).await.map_err(error)?.into_inner();
-        Ok(responses.message().await.map_err(error)?.and_then(|response| response.kvs.into_iter().next()))
+        Ok(self.timeout.next(&mut responses).await.map_err(error)?.and_then(|response| response.kvs.into_iter().next()))
     }
 
     async fn obstacles(&self, client: &Client, version: Release) -> Result<Vec<String>> {
-        let mut members = Vec::new();
-        for member in client.members().await? {
+        let state = async |member: Member| {
             let status = match member.client_urls.first() {
                 Some(url) => client.status(url).await.map(|(_, status)| status).map_err(|error| format!("{error:#}")),
                 None => Err("it has not started".to_owned()),
             };
-            members.push(MemberState { name: member.name, is_voter: !member.learner, status });
-        }
+            MemberState { name: member.name, is_voter: !member.learner, status }
+        };
+        let members = join_all(client.members().await?.into_iter().map(|member| state(member))).await;
         Ok(kubernetes_version::obstacles(&members, self.prefix.as_str(), version))
     }
 

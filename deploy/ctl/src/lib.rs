@@ -6,10 +6,12 @@ mod client;
 mod cluster;
 mod confirmation;
 mod connection;
+mod failure;
 mod feature_level;
 mod history;
 mod kubernetes_version;
 mod local;
+mod member;
 mod prefix;
 mod prefix_service;
 mod reencrypt;
@@ -23,6 +25,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use clap::{Args, Subcommand, ValueEnum};
+use kuorum_proto::v1::MemberAddRequest;
 
 use self::connection::ConnectionArgs;
 pub use self::local::STORE_SOCKET;
@@ -169,7 +172,7 @@ enum AlarmCommand {
 
 /// Runs `kuorum ctl`, on a runtime of its own. The process must have installed a crypto provider for rustls.
 pub fn run(args: CtlArgs) -> Result<()> {
-    // `ctl` sends one request at a time, so a single thread is enough.
+    // `ctl` mostly waits for responses, so a single thread is enough.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     runtime.context("start the runtime")?.block_on(dispatch(args))
 }
@@ -193,24 +196,32 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         CtlCommand::Status(members) => status::status(&client, members.cluster, out).await,
         CtlCommand::Health(members) => cluster::health(&client, members.cluster, out).await,
         CtlCommand::Hashkv { members, rev } => cluster::hashkv(&client, members.cluster, rev, out).await,
-        CtlCommand::Member(MemberCommand::List) => cluster::member_list(&client, out).await,
+        CtlCommand::Member(MemberCommand::List) => member::list(&client, out).await,
         CtlCommand::Member(MemberCommand::Add { name, peer_urls, client_urls, learner }) => {
-            cluster::member_add(&client, name, peer_urls, client_urls, learner, out).await
+            member::add(&client, MemberAddRequest { name, peer_urls, client_urls, learner }, out).await
         }
         CtlCommand::Member(MemberCommand::Update { member, peer_urls }) => {
-            cluster::member_update(&client, &member, peer_urls, out).await
+            member::update(&client, &member, peer_urls, out).await
         }
-        CtlCommand::Member(MemberCommand::Remove { member }) => cluster::member_remove(&client, &member, out).await,
-        CtlCommand::Member(MemberCommand::Replace { member }) => cluster::member_replace(&client, &member, out).await,
-        CtlCommand::Member(MemberCommand::Promote { member }) => cluster::member_promote(&client, &member, out).await,
-        CtlCommand::MoveLeader { member } => cluster::move_leader(&client, &member, out).await,
-        CtlCommand::Compact { revision } => cluster::compact(&client, revision, out).await,
-        CtlCommand::Alarm(AlarmCommand::List) => cluster::alarms(&client, false, out).await,
-        CtlCommand::Alarm(AlarmCommand::Disarm) => cluster::alarms(&client, true, out).await,
-        CtlCommand::FeatureLevel(command) => feature_level::run(command, &client, out).await,
+        CtlCommand::Member(MemberCommand::Remove { member }) => member::remove(&client, &member, out).await,
+        CtlCommand::Member(MemberCommand::Replace { member }) => member::replace(&client, &member, out).await,
+        CtlCommand::Member(MemberCommand::Promote { member }) => member::promote(&client, &member, out).await,
+        CtlCommand::MoveLeader { member } => {
+            client.retrying(async || cluster::move_leader(&client, &member, out).await).await
+        }
+        CtlCommand::Compact { revision } => {
+            client.retrying(async || cluster::compact(&client, revision, out).await).await
+        }
+        CtlCommand::Alarm(command) => {
+            let disarm = matches!(command, AlarmCommand::Disarm);
+            client.retrying(async || cluster::alarms(&client, disarm, out).await).await
+        }
+        CtlCommand::FeatureLevel(command) => {
+            client.retrying(async || feature_level::run(command, &client, out).await).await
+        }
         CtlCommand::KubernetesVersion(version) => kubernetes_version::run(version, &args.connection, out).await,
         CtlCommand::Prefix(command) => prefix::run(command, &client, out).await,
-        CtlCommand::Usage(args) => usage::run(args, &client, out).await,
+        CtlCommand::Usage(args) => client.retrying(async || usage::run(&args, &client, out).await).await,
         CtlCommand::Snapshot(_)
         | CtlCommand::History(_)
         | CtlCommand::Recover(_)

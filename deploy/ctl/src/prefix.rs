@@ -66,9 +66,13 @@ struct Overview {
 
 impl Overview {
     async fn fetch(client: &Client) -> Result<Self> {
-        let mut leader = PrefixService::connect(client, client.leader().await?.0).await?;
-        let listed = leader.client.list(ListPrefixesRequest {}).await.map_err(|status| leader.error(status))?;
-        Ok(Self { leader, clusters: listed.into_inner().prefixes })
+        let attempt = async || {
+            let mut leader = PrefixService::connect(client, client.leader().await?.0).await?;
+            let listed = leader.timeout.limit(leader.client.list(ListPrefixesRequest {})).await.flatten();
+            let clusters = listed.map_err(|status| leader.error(status))?.into_inner().prefixes;
+            Ok(Self { leader, clusters })
+        };
+        client.retrying(attempt).await
     }
 
     fn prefixes(&self) -> BTreeSet<Prefix> {

@@ -7,17 +7,24 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::client::{Client, rpc_error};
+use super::failure::StreamTimeout;
 
-/// A connection to the `Prefixes` service of one member. Its calls have no timeout, because they read whole clusters.
+/// A connection to the `Prefixes` service of one member. Its calls read whole clusters, so their callers apply
+/// `timeout` to each step.
 pub(super) struct PrefixService {
     pub endpoint: String,
     pub client: PrefixesClient<Channel>,
+    pub timeout: StreamTimeout,
 }
 
 impl PrefixService {
     pub async fn connect(client: &Client, endpoint: String) -> Result<Self> {
         let channel = client.channel(&endpoint, None).await?;
-        Ok(Self { endpoint, client: PrefixesClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX) })
+        Ok(Self {
+            endpoint,
+            client: PrefixesClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX),
+            timeout: client.stream_timeout,
+        })
     }
 
     pub fn error(&self, status: Status) -> anyhow::Error {

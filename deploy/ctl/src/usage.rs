@@ -31,16 +31,17 @@ pub(super) struct UsageArgs {
 }
 
 /// Runs `ctl usage`.
-pub(super) async fn run(args: UsageArgs, client: &Client, out: Output) -> Result<()> {
+pub(super) async fn run(args: &UsageArgs, client: &Client, out: Output) -> Result<()> {
     let (endpoint, _, status) = client.connect_any().await?;
-    let channel = client.channel(&endpoint, None).await?;
+    let channel = client.stream_channel(&endpoint).await?;
     let mut inspect = InspectClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let bar = progress_bar(status.live_keys)?;
     let request = UsageRequest { prefix: args.etcd_prefix.to_string(), limit: args.top, recursive: args.recursive };
     let scanning = async {
         let mut responses = inspect.usage(request).await?.into_inner();
         loop {
-            let response = responses.message().await?.ok_or_else(|| Status::unavailable("the member has stopped"))?;
+            let response = client.stream_timeout.next(&mut responses).await?;
+            let response = response.ok_or_else(|| Status::unavailable("the member has stopped"))?;
             bar.set_position(response.scanned_keys);
             if let Some(report) = response.report {
                 return Ok::<_, Status>(report);

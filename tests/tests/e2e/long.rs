@@ -8,6 +8,7 @@ mod certificate_expiry;
 mod cluster;
 mod compose;
 mod corruption;
+mod ctl_faults;
 mod deployments;
 mod differential;
 mod etcdctl;

@@ -10,12 +10,12 @@ use clap::Args;
 use futures_util::future::select_ok;
 use kuorum_backup::{Error, Event, Options, Writer, format_time, now_ms, parse_duration};
 use kuorum_cli::signals;
-use kuorum_proto::v1::{Member, MemberListRequest};
+use kuorum_proto::v1::Member;
 use serde_json::json;
 use tonic::Code;
 use tonic::transport::Channel;
 
-use crate::client::{Client, rpc_error};
+use crate::client::{Client, list_members};
 use crate::{ConnectionArgs, Output};
 
 #[derive(Debug, Args)]
@@ -102,8 +102,7 @@ async fn connect_to_leader(connection: &ConnectionArgs, members: &RefCell<Vec<Me
 
 async fn connect_through(client: &Client, url: &str) -> Result<(Channel, Vec<Member>)> {
     let (mut connection, status) = client.status(url).await?;
-    let listed = connection.member_list(MemberListRequest {}).await.map_err(|status| rpc_error(url, status))?;
-    let members = listed.into_inner().members;
+    let members = list_members(url, &mut connection).await?;
     let leader = match status.member.is_some_and(|member| member.id == status.leader_id) {
         true => Some(url),
         false => {

@@ -78,12 +78,12 @@ fn check_other_keys(overview: &Overview, DropArgs { prefix, recursive, .. }: &Dr
 
 async fn remove(leader: &mut PrefixService, prefix: &Prefix, recursive: bool, keys: u64) -> Result<PrefixProgress> {
     let (bar, request) = (progress_bar(keys)?, PrefixRequest { prefix: prefix.to_string() });
+    let PrefixService { client, timeout, .. } = &mut *leader;
     let dropping = async {
-        let started =
-            if recursive { leader.client.remove_all(request).await } else { leader.client.remove(request).await };
-        let mut reports = started?.into_inner();
+        let started = async { if recursive { client.remove_all(request).await } else { client.remove(request).await } };
+        let mut reports = timeout.limit(started).await??.into_inner();
         loop {
-            match reports.message().await?.ok_or_else(|| Status::unavailable("the member has stopped"))? {
+            match timeout.next(&mut reports).await?.ok_or_else(|| Status::unavailable("the member has stopped"))? {
                 PrefixProgress { keys, revision: 0 } => bar.set_position(keys),
                 done => return Ok::<_, Status>(done),
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
 use kuorum_proto::prefix::{INCOMPLETE_KEY, OWNS_NESTED_KEY, RESTORED_KEY};
 use kuorum_proto::v1::restore_prefix_request::{Begin, End, Request as Step};
@@ -22,6 +22,7 @@ use super::{
 use crate::Output;
 use crate::client::Client;
 use crate::cluster::print_json;
+use crate::failure::StreamTimeout;
 use crate::snapshot::{MomentArgs, is_etcd_file};
 use crate::status::format_bytes;
 
@@ -136,26 +137,35 @@ impl Source {
         })
     }
 
-    /// Sends all steps of the restore. If the call has failed, its own error tells why.
-    async fn send(&self, begin: Begin, keys: u64, steps: mpsc::Sender<RestorePrefixRequest>) -> Result<()> {
-        let send = async |step| steps.send(RestorePrefixRequest { request: Some(step) }).await.is_ok();
+    /// Sends all steps of the restore. If the call has ended, its own result tells why.
+    async fn send(
+        &self,
+        begin: Begin,
+        keys: u64,
+        steps: mpsc::Sender<RestorePrefixRequest>,
+        timeout: StreamTimeout,
+    ) -> Result<()> {
+        let send = async |step| {
+            let sent = timeout.limit(steps.send(RestorePrefixRequest { request: Some(step) })).await;
+            sent.map(|sent| sent.is_ok()).map_err(|status| anyhow!("{}", status.message()))
+        };
         let bar = progress_bar(keys)?;
         let (mut chunk, mut bytes) = (RecordChunk::default(), 0);
-        send(Step::Begin(begin)).await;
+        send(Step::Begin(begin)).await?;
         for record in self.records() {
             let record = record?;
             if chunk.records.len() == TXN_OPS_MAX || bytes + size(&record) > CHUNK_BYTES_MAX {
                 bar.inc(chunk.records.len() as u64);
                 bytes = 0;
-                if !send(Step::Chunk(std::mem::take(&mut chunk))).await {
+                if !send(Step::Chunk(std::mem::take(&mut chunk))).await? {
                     return Ok(());
                 }
             }
             bytes += size(&record);
             chunk.records.push(record);
         }
-        send(Step::Chunk(chunk)).await;
-        send(Step::End(End {})).await;
+        send(Step::Chunk(chunk)).await?;
+        send(Step::End(End {})).await?;
         Ok(())
     }
 }
@@ -190,10 +200,16 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
     let source_revision = source.contents.info().revision;
     let begin = Begin { prefix: to.to_string(), source_revision, overwrite: complete.is_some() };
     let (mut leader, (steps, receiver)) = (overview.leader, mpsc::channel(2));
-    let call = leader.client.restore(ReceiverStream::new(receiver));
-    let restored = tokio::select! {
-        restored = call => restored,
-        Err(error) = source.send(begin, keys, steps) => return Err(error.context("the restore is unfinished")),
+    let restored = {
+        let timeout = leader.timeout;
+        let mut call = std::pin::pin!(leader.client.restore(ReceiverStream::new(receiver)));
+        tokio::select! {
+            restored = &mut call => restored,
+            sent = source.send(begin, keys, steps, timeout) => {
+                sent.context("the restore is unfinished")?;
+                timeout.limit(call).await.flatten()
+            }
+        }
     };
     let PrefixProgress { keys, revision } =
         restored.map_err(|status| unfinished("restore", &leader, status))?.into_inner();

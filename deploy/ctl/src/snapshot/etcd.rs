@@ -105,7 +105,9 @@ fn endpoint<'a>(url: &'a str, connection: &ConnectionArgs) -> Result<(Endpoint, 
     let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
     if url.starts_with("https") {
         return Ok((
-            endpoint.tls_config(connection.credentials().load()?).context("invalid TLS certificates")?,
+            endpoint
+                .tls_config(connection.credentials().load()?.timeout(CONNECT_TIMEOUT))
+                .context("invalid TLS certificates")?,
             socket,
         ));
     }

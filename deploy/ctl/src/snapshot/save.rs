@@ -8,6 +8,7 @@ use clap::Args;
 use kuorum_cli::flags::COMMAND_LINE_ONLY;
 use kuorum_files::{AtomicFile, MODE_SECRET, parent_of};
 use kuorum_proto::Prefix;
+use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{LocalLog, LogId, PrefixRequest, SnapshotChunk, SnapshotRequest};
 use kuorum_storage::engine;
 use kuorum_storage::snapshot::{Builder, LocalSnapshot, Loss};
@@ -18,6 +19,7 @@ use tonic::{Code, Status, Streaming};
 use super::loss;
 use crate::client::{Client, rpc_error};
 use crate::cluster::{fetch_statuses, print_json};
+use crate::failure::StreamTimeout;
 use crate::prefix_service::PrefixService;
 use crate::status::format_bytes;
 use crate::{ConnectionArgs, Output, history};
@@ -59,18 +61,32 @@ struct Saved {
 }
 
 pub async fn run(args: &SaveArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
-    if let Some(prefix) = &args.etcd_prefix {
-        print_result(&args.file, &save_cluster(&Client::new(connection)?, prefix, &args.file).await?, out);
-        return Ok(());
-    }
-    let mut file = create_file(&args.file, args.data_dir.as_deref())?;
     let saved = match &args.data_dir {
-        Some(data_dir) => read_directory(data_dir, args, &mut file)?,
-        None => choose_member(&Client::new(connection)?, args.require_quorum).await?.write_to(&mut file).await?,
+        Some(data_dir) => write_file(args, async |file| read_directory(data_dir, args, file)).await?,
+        None => {
+            let client = &Client::new(connection)?;
+            client.retrying(async || download(client, args).await).await?
+        }
     };
-    file.commit().with_context(|| format!("write {}", args.file.display()))?;
     print_result(&args.file, &saved, out);
     saved.loss.map_or(Ok(()), |lost| Err(anyhow!(loss::summary(&lost))))
+}
+
+async fn download(client: &Client, args: &SaveArgs) -> Result<Saved> {
+    match &args.etcd_prefix {
+        Some(prefix) => save_cluster(client, prefix, &args.file).await,
+        None => {
+            write_file(args, async |file| choose_member(client, args.require_quorum).await?.write_to(file).await).await
+        }
+    }
+}
+
+/// Gives the snapshot file its name if `fill` succeeds.
+async fn write_file(args: &SaveArgs, fill: impl AsyncFnOnce(&mut AtomicFile) -> Result<Saved>) -> Result<Saved> {
+    let mut file = create_file(&args.file, args.data_dir.as_deref())?;
+    let saved = fill(&mut file).await?;
+    file.commit().with_context(|| format!("write {}", args.file.display()))?;
+    Ok(saved)
 }
 
 /// Starts the snapshot file, which holds the cluster's Secrets.
@@ -117,10 +133,11 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
 async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<Saved> {
     history::check_same(&fetch_statuses(client, false).await?.0)?;
     let mut member = PrefixService::connect(client, client.connect_any().await?.0).await?;
-    let response = member.client.save(PrefixRequest { prefix: prefix.to_string() }).await;
+    let response =
+        member.timeout.limit(member.client.save(PrefixRequest { prefix: prefix.to_string() })).await.flatten();
     let mut chunks = response.map_err(|status| member.error(status))?.into_inner();
     let (mut builder, mut revision) = (Builder::beside(file)?, 0);
-    while let Some(chunk) = chunks.message().await.map_err(|status| member.error(status))? {
+    while let Some(chunk) = member.timeout.next(&mut chunks).await.map_err(|status| member.error(status))? {
         revision = chunk.revision;
         chunk.records.iter().try_for_each(|record| builder.put(record))?;
     }
@@ -178,7 +195,7 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
     // Otherwise the quorum of a new, empty cluster would be preferred to the survivor of the old one.
     history::check_same(&members)?;
     // Members without a leader are asked too, because they wait for an election that is in progress.
-    members.sort_by_key(|(_, status)| status.leader_id == 0);
+    members.sort_by_key(|(endpoint, status)| (client.has_failed(endpoint), status.leader_id == 0));
     let mut without_quorum: Vec<&String> = Vec::new();
     for (endpoint, _) in &members {
         match Download::start(client, endpoint, false).await {
@@ -212,15 +229,17 @@ struct Download {
     endpoint: String,
     first: SnapshotChunk,
     rest: Streaming<SnapshotChunk>,
+    timeout: StreamTimeout,
 }
 
 impl Download {
     async fn start(client: &Client, endpoint: &str, local: bool) -> Result<Self, Status> {
-        let connection = client.connect_for_stream(endpoint).await;
+        let (connection, timeout) =
+            (client.stream_channel(endpoint).await.map(ClusterClient::new), client.stream_timeout);
         let mut connection = connection.map_err(|error| Status::unavailable(format!("{error:#}")))?;
         let mut rest = connection.snapshot(SnapshotRequest { local }).await?.into_inner();
-        let first = rest.message().await?.ok_or_else(|| Status::internal("the snapshot is empty"))?;
-        Ok(Self { endpoint: endpoint.to_owned(), first, rest })
+        let first = timeout.next(&mut rest).await?.ok_or_else(|| Status::internal("the snapshot is empty"))?;
+        Ok(Self { endpoint: endpoint.to_owned(), first, rest, timeout })
     }
 
     /// Orders logs as an election does. A snapshot without a log position was confirmed by a quorum, and ranks highest.
@@ -231,7 +250,7 @@ impl Download {
 
     /// Writes the chunks and verifies their checksums.
     async fn write_to(self, file: &mut AtomicFile) -> Result<Saved> {
-        let Self { endpoint, first: mut chunk, mut rest } = self;
+        let Self { endpoint, first: mut chunk, mut rest, timeout } = self;
         let revision = Some(chunk.revision).filter(|revision| *revision != 0);
         let local_log = chunk.local_log;
         let (mut digest, mut size) = (Sha256::new(), 0_u64);
@@ -247,7 +266,7 @@ impl Download {
             if !chunk.sha256.is_empty() {
                 break;
             }
-            let next = rest.message().await.map_err(|status| rpc_error(&endpoint, status))?;
+            let next = timeout.next(&mut rest).await.map_err(|status| rpc_error(&endpoint, status))?;
             chunk = next.with_context(|| format!("{endpoint}: the snapshot ended early, after {size} bytes"))?;
         }
         ensure!(digest.finalize()[..] == chunk.sha256[..], "{endpoint}: snapshot digest mismatch");

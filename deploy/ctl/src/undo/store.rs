@@ -1,9 +1,10 @@
 //! The store's own history, from its compact revision on, as a source for `history` and `recover`.
 
+use std::cell::RefCell;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use bytes::Bytes;
 use indicatif::ProgressBar;
 use kuorum_backup::format_time;
@@ -13,7 +14,8 @@ use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::inspect_client::InspectClient;
 use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_proto::v1::{
-    DeletionsRequest, Event, HistoryRequest, KeyValue, RangeRequest, RevisionAtRequest, StatusRequest, event,
+    DeletionsRequest, Event, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RevisionAtRequest, StatusRequest,
+    event,
 };
 use kuorum_recovery::{Change, Error, Keys, Result, Source, Visit};
 use tokio::runtime::Handle;
@@ -24,69 +26,120 @@ use crate::ConnectionArgs;
 use crate::client::{Client, rpc_error};
 
 pub(super) struct StoreSource {
+    client: Client,
+    member: RefCell<Member>,
+    runtime: Handle,
+    spinner: ProgressBar,
+}
+
+/// The member that is read.
+#[derive(Clone)]
+struct Member {
     endpoint: String,
     channel: Channel,
     retention: Option<Duration>,
-    runtime: Handle,
-    spinner: ProgressBar,
+    history: Option<HistoryIdentity>,
+}
+
+impl Member {
+    async fn connect(client: &Client) -> anyhow::Result<Self> {
+        let attempt = async || {
+            let (endpoint, _, status) = client.connect_any().await?;
+            let channel = client.stream_channel(&endpoint).await?;
+            // A follower may lack the latest deletion. Without a leader, what it has is the best that there is.
+            if status.leader_id != 0 {
+                let fence = RangeRequest { start: "/".into(), linearizable: true, ..RangeRequest::default() };
+                store(channel.clone()).range(fence).await.map_err(|status| rpc_error(&endpoint, status))?;
+            }
+            let retention = Some(Duration::from_millis(status.retention_ms)).filter(|retention| !retention.is_zero());
+            Ok(Self { endpoint, channel, retention, history: status.known_history() })
+        };
+        client.retrying(attempt).await
+    }
+}
+
+fn store(channel: Channel) -> StoreClient<Channel> {
+    StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 impl StoreSource {
     pub async fn open(connection: &ConnectionArgs, spinner: ProgressBar) -> anyhow::Result<Self> {
         let client = Client::new(connection)?;
-        let (endpoint, _, status) = client.connect_any().await?;
-        let channel = client.channel(&endpoint, None).await?;
-        let retention = Some(Duration::from_millis(status.retention_ms)).filter(|retention| !retention.is_zero());
-        let source = Self { endpoint, channel, retention, runtime: Handle::current(), spinner };
-        // A follower may lack the latest deletion. Without a leader, what it has is the best that there is.
-        if status.leader_id != 0 {
-            let fence = RangeRequest { start: "/".into(), linearizable: true, ..RangeRequest::default() };
-            source.store().range(fence).await.map_err(|status| source.error(status))?;
-        }
-        Ok(source)
+        let member = RefCell::new(Member::connect(&client).await?);
+        Ok(Self { client, member, runtime: Handle::current(), spinner })
     }
 
     pub async fn revision_at(&self, time_ms: u64) -> anyhow::Result<u64> {
-        let response = BackupClient::new(self.channel.clone()).revision_at(RevisionAtRequest { time_ms }).await;
-        let found = response.map_err(|status| self.error(status))?.into_inner();
+        let call = async |channel| BackupClient::new(channel).revision_at(RevisionAtRequest { time_ms }).await;
+        let found = self.call(&call).await?;
         check_revision_at((found.revision, found.time_ms), time_ms)
     }
 
-    fn store(&self) -> StoreClient<Channel> {
-        StoreClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX)
-    }
-
-    fn error(&self, status: Status) -> Error {
-        match status.code() {
-            Code::OutOfRange => Error::Compacted,
-            Code::Unimplemented => Error::Source(format!("{}: upgrade this member first", self.endpoint)),
-            _ => Error::Source(rpc_error(&self.endpoint, status).to_string()),
+    /// Sends a request, to the next endpoint if the member fails.
+    async fn call<T>(&self, send: &impl AsyncFn(Channel) -> Result<Response<T>, Status>) -> Result<T> {
+        loop {
+            let channel = self.member.borrow().channel.clone();
+            match send(channel).await {
+                Ok(response) => return Ok(response.into_inner()),
+                Err(status) => self.fail_over(status).await?,
+            }
         }
     }
 
-    /// Calls `visit` with each message of a response, outside of the runtime, since it may wait for a KMS plugin.
-    fn for_each<T>(
-        &self,
-        call: impl Future<Output = Result<Response<Streaming<T>>, Status>>,
-        mut visit: impl FnMut(T) -> Result<()>,
-    ) -> Result<()> {
-        let mut messages = self.runtime.block_on(call).map_err(|status| self.error(status))?.into_inner();
-        while let Some(message) = self.runtime.block_on(messages.message()).map_err(|status| self.error(status))? {
-            visit(message)?;
-        }
+    /// Moves to the next endpoint, or returns the error if that cannot help.
+    async fn fail_over(&self, status: Status) -> Result<()> {
+        let Member { endpoint, history, .. } = self.member.borrow().clone();
+        let error = match status.code() {
+            Code::OutOfRange => return Err(Error::Compacted),
+            Code::Unimplemented => return Err(Error::Source(format!("{endpoint}: upgrade this member first"))),
+            _ => rpc_error(&endpoint, status),
+        };
+        let next = async {
+            ensure!(self.spinner.suspend(|| self.client.can_fail_over(&error)), "{error}");
+            let next = Member::connect(&self.client).await?;
+            ensure!(next.history == history, "{error}, and {} has another history", next.endpoint);
+            Ok(next)
+        };
+        self.member.replace(next.await.map_err(|error| Error::Source(format!("{error:#}")))?);
         Ok(())
     }
 
-    fn pass_on(&self, changes: impl ExactSizeIterator<Item = Change>, keys: &Keys, visit: Visit<'_>) -> Result<()> {
-        self.spinner.inc(changes.len() as u64);
-        changes.filter(|change| keys.contains(&change.key)).try_for_each(visit)
+    /// Calls `visit` once with each item of a response, outside of the runtime, since it may wait for a KMS plugin.
+    /// Requests name their revisions, so another member sends the same items, and those that were visited are skipped.
+    fn for_each<M, T>(
+        &self,
+        send: impl AsyncFn(Channel) -> Result<Response<Streaming<M>>, Status>,
+        items: impl Fn(M) -> Vec<T>,
+        mut visit: impl FnMut(T) -> Result<()>,
+    ) -> Result<()> {
+        let mut visited: usize = 0;
+        loop {
+            let (mut messages, mut received) = (self.runtime.block_on(self.call(&send))?, 0);
+            let failure = loop {
+                let batch = match self.runtime.block_on(self.client.stream_timeout.next(&mut messages)) {
+                    Ok(Some(message)) => items(message),
+                    Ok(None) => return Ok(()),
+                    Err(status) => break status,
+                };
+                let repeated = visited.saturating_sub(received);
+                received += batch.len();
+                visited = visited.max(received);
+                batch.into_iter().skip(repeated).try_for_each(&mut visit)?;
+            };
+            self.runtime.block_on(self.fail_over(failure))?;
+        }
+    }
+
+    fn pass_on(&self, change: Change, keys: &Keys, visit: Visit<'_>) -> Result<()> {
+        self.spinner.inc(1);
+        if keys.contains(&change.key) { visit(change) } else { Ok(()) }
     }
 }
 
 impl Source for StoreSource {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
-        let status = self.runtime.block_on(ClusterClient::new(self.channel.clone()).status(StatusRequest {}));
-        let status = status.map_err(|status| self.error(status))?.into_inner();
+        let call = async |channel| ClusterClient::new(channel).status(StatusRequest {}).await;
+        let status = self.runtime.block_on(self.call(&call))?;
         // An empty store is at revision 1, and a request for 0 means the newest.
         Ok(vec![status.compact_revision.max(1)..=status.revision])
     }
@@ -94,9 +147,11 @@ impl Source for StoreSource {
     fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {
         keys.covering_ranges().into_iter().try_for_each(|(start, end)| {
             let request = RangeRequest { start, end, revision, ..RangeRequest::default() };
-            self.for_each(self.store().range(request), |chunk| {
-                self.pass_on(chunk.kvs.into_iter().map(change_of_key), keys, visit)
-            })
+            self.for_each(
+                async |channel| store(channel).range(request.clone()).await,
+                |chunk| chunk.kvs,
+                |key| self.pass_on(change_of_key(key), keys, visit),
+            )
         })
     }
 
@@ -104,21 +159,27 @@ impl Source for StoreSource {
         let (after_revision, up_to_revision) = (*range.start(), *range.end());
         let request =
             HistoryRequest { prefix: keys.common_prefix(), after_revision, up_to_revision, ..Default::default() };
-        self.for_each(self.store().history(request), |batch| {
-            self.pass_on(batch.events.into_iter().map(change_of_event), keys, visit)
-        })
+        self.for_each(
+            async |channel| store(channel).history(request.clone()).await,
+            |batch| batch.events,
+            |event| self.pass_on(change_of_event(event), keys, visit),
+        )
     }
 
     fn retention(&self) -> Option<Duration> {
-        self.retention
+        self.member.borrow().retention
     }
 
     fn deletions(&self, revision: u64, prefix: Bytes, visit: &mut dyn FnMut(Bytes)) -> Result<()> {
-        let mut inspect = InspectClient::new(self.channel.clone());
-        self.for_each(inspect.deletions(DeletionsRequest { prefix, revision }), |deleted| {
-            deleted.keys.into_iter().for_each(&mut *visit);
-            Ok(())
-        })
+        let request = DeletionsRequest { prefix, revision };
+        self.for_each(
+            async |channel| InspectClient::new(channel).deletions(request.clone()).await,
+            |deleted| deleted.keys,
+            |key| {
+                visit(key);
+                Ok(())
+            },
+        )
     }
 }
 
