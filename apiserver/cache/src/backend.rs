@@ -6,6 +6,7 @@ use std::sync::{Arc, Weak};
 
 use futures_util::future::BoxFuture;
 use kuorum_proto::v1::{self, StatusResponse};
+use kuorum_schema::features::Release;
 use tokio::time::Instant;
 
 pub use crate::context::{PastEvents, PastRead, PastReader};
@@ -26,6 +27,9 @@ pub trait Backend: PastReader + Any {
     fn available(&self) -> bool;
 
     fn members(&self) -> BoxFuture<'_, Vec<MemberState>>;
+
+    /// A store without members has nobody to tell.
+    fn announce_served(&self, _: Release) {}
 
     fn usage(&self) -> BoxFuture<'_, Result<v1::UsageReport, String>>;
 

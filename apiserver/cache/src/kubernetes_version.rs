@@ -73,8 +73,8 @@ pub fn admission_epoch_value() -> Bytes {
 }
 
 /// Returns what stands in the way of a raise: front-ends of the cluster with this `prefix` that cannot serve
-/// `requested`, and members that would not keep such a front-end away.
-pub fn obstacles(members: &[MemberState], prefix: &str, requested: Release) -> Vec<String> {
+/// `requested` or do not serve `current` yet, and members that would not keep an old front-end away.
+pub fn obstacles(members: &[MemberState], prefix: &str, current: Release, requested: Release) -> Vec<String> {
     let mut obstacles = Vec::new();
     for MemberState { name, status, .. } in members {
         match status {
@@ -84,11 +84,15 @@ pub fn obstacles(members: &[MemberState], prefix: &str, requested: Release) -> V
                     .push(format!("member {name} runs an earlier build ({}) and must be upgraded", status.version));
             }
             Ok(status) => {
-                let own = status.front_ends.iter().filter(|front_end| front_end.prefix == prefix);
-                for old in own.filter(|front_end| front_end.kubernetes_minor < u32::from(requested.minor())) {
-                    let (name, version) = (&old.name, &old.version);
-                    obstacles
-                        .push(format!("front-end {name:?} runs an earlier build ({version}) and must be upgraded"));
+                for front_end in status.front_ends.iter().filter(|front_end| front_end.prefix == prefix) {
+                    let (name, version) = (&front_end.name, &front_end.version);
+                    let served = front_end.served_kubernetes_minor;
+                    if front_end.kubernetes_minor < u32::from(requested.minor()) {
+                        obstacles
+                            .push(format!("front-end {name:?} runs an earlier build ({version}) and must be upgraded"));
+                    } else if (1..u32::from(current.minor())).contains(&served) {
+                        obstacles.push(format!("front-end {name:?} still serves 1.{served} and must be restarted"));
+                    }
                 }
             }
         }
@@ -124,7 +128,15 @@ mod tests {
     #[test]
     fn old_front_ends_of_the_cluster_and_members_that_may_hide_them_prevent_a_raise() {
         let silent = MemberState { status: Err("timeout".to_owned()), ..member(true, 37) };
+        let serving = |minor| {
+            let mut member = member(true, 37);
+            member.status.as_mut().unwrap().front_ends[0].served_kubernetes_minor = minor;
+            member
+        };
         for (member, prefix, expected) in [
+            (serving(36), "/registry/", None),
+            (serving(35), "/registry/", Some("front-end")),
+            (serving(35), "/other/", None),
             (member(true, 37), "/registry/", None),
             (member(true, 0), "/registry/", Some("front-end")),
             (member(true, 36), "/registry/", Some("front-end")),
@@ -132,7 +144,7 @@ mod tests {
             (member(false, 37), "/registry/", Some("member")),
             (silent, "/registry/", Some("member")),
         ] {
-            let obstacles = obstacles(&[member], prefix, Release::new(37));
+            let obstacles = obstacles(&[member], prefix, Release::new(36), Release::new(37));
             assert_eq!(obstacles.first().and_then(|text| text.split(' ').next()), expected, "{obstacles:?}");
         }
     }

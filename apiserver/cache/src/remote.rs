@@ -23,6 +23,7 @@ use std::sync::{Arc, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_proto::v1;
+use kuorum_schema::features::Release;
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -110,6 +111,10 @@ impl Backend for Remote {
 
     fn members(&self) -> BoxFuture<'_, Vec<MemberState>> {
         Box::pin(member_status::query_all(&self.members))
+    }
+
+    fn announce_served(&self, release: Release) {
+        self.fences.announce_served(release.minor().into());
     }
 
     fn usage(&self) -> BoxFuture<'_, Result<v1::UsageReport, String>> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kuorum_proto::v1;
 use kuorum_proto::v1::op::Op;
+use kuorum_schema::features::Release;
 use tokio::time::Instant;
 
 use crate::backend::{Backend, Caches, MemberState};
@@ -129,6 +130,11 @@ impl Store {
     /// Queries every member's status. Needs no quorum.
     pub async fn members(&self) -> Vec<MemberState> {
         self.backend.members().await
+    }
+
+    /// Tells the members which Kubernetes version this front-end serves, so that a raise can wait for its restart.
+    pub fn announce_served(&self, release: Release) {
+        self.backend.announce_served(release);
     }
 
     /// Returns the resources and namespaces that take most of the store, as of the last minute. Needs no quorum.

@@ -22,6 +22,9 @@ use super::{ConnectionArgs, Output};
 
 /// Every cluster has this Namespace, and it cannot be deleted.
 const NAMESPACE_KEY: &str = "core/namespaces/default";
+/// The range of keys with the identity Leases, which front-ends renew while they run.
+const IDENTITY_LEASES: [&str; 2] =
+    ["coordination.k8s.io/leases/kube-system/apiserver-", "coordination.k8s.io/leases/kube-system/apiserver."];
 
 #[derive(Debug, Args)]
 pub(super) struct KubernetesVersionArgs {
@@ -38,9 +41,9 @@ enum Command {
     Show,
     /// Raise the version by one release. Only a restore lowers it again
     ///
-    /// Each front-end serves the new version from its next start.
+    /// Each front-end serves the new version from its next start, and a further raise is refused until all do.
     Raise {
-        /// The new version, such as 1.37. Defaults to the next one
+        /// The new version, such as 1.37. Name it, so that a repeated command changes nothing. Defaults to the next one
         #[arg(id = "kubernetes_version", value_name = "VERSION", value_parser = kubernetes_version::parse_flag)]
         version: Option<Release>,
     },
@@ -73,7 +76,7 @@ pub(super) async fn run(args: KubernetesVersionArgs, connection: &ConnectionArgs
 async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
     let version = cluster.version().await?.0.release;
     let (next, latest) = (version.next(), Release::LATEST);
-    let obstacles = if version < latest { cluster.obstacles(client, next).await? } else { Vec::new() };
+    let obstacles = if version < latest { cluster.obstacles(client, version, next).await? } else { Vec::new() };
     match out {
         Output::Json => print_json(&json!({
             "kubernetesVersion": version.to_string(), "latestKubernetesVersion": latest.to_string(), "obstacles": obstacles,
@@ -96,6 +99,7 @@ async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
 async fn raise(cluster: &Cluster, target: &mut Option<Release>, client: &Client, out: Output) -> Result<()> {
     let (stored, mod_revision) = cluster.version().await?;
     let previous = stored.release;
+    let is_implicit = target.is_none();
     let version = *target.get_or_insert(previous.next());
     ensure!(version >= previous, "the cluster serves Kubernetes {previous}, and cannot be lowered to {version}");
     if version > previous {
@@ -103,8 +107,13 @@ async fn raise(cluster: &Cluster, target: &mut Option<Release>, client: &Client,
         if let Some(warning) = stored.check_step(version).map_err(refusal)? {
             eprintln!("Warning: {warning}");
         }
-        let obstacles = cluster.obstacles(client, version).await?.join("; ");
+        let obstacles = cluster.obstacles(client, previous, version).await?.join("; ");
         ensure!(obstacles.is_empty(), refusal(obstacles));
+        // Stopped front-ends are no obstacle, so a repeated command would raise again and again.
+        let may_be_repeated = is_implicit && mod_revision != 0 && !stored.is_inferred;
+        if may_be_repeated && !cluster.has_front_end_run_since(mod_revision).await? {
+            return Err(refusal(format!("no front-end has served {previous} yet. Start one, or name the version")));
+        }
         cluster.write(version, mod_revision).await?;
     }
     match out {
@@ -131,14 +140,25 @@ impl Cluster {
         Ok((ClusterVersion::parse(Some(&serde_json::from_slice(json)?))?, key.mod_revision))
     }
 
-    async fn get(&self, key: &str) -> Result<Option<KeyValue>> {
-        let error = |status| rpc_error(&self.endpoint, status);
-        let request = RangeRequest { start: self.prefix.key(key), linearizable: true, ..RangeRequest::default() };
-        let mut responses = StoreClient::new(self.leader.clone()).range(request).await.map_err(error)?.into_inner();
-        Ok(self.timeout.next(&mut responses).await.map_err(error)?.and_then(|response| response.kvs.into_iter().next()))
+    async fn has_front_end_run_since(&self, revision: u64) -> Result<bool> {
+        let [start, end] = IDENTITY_LEASES.map(|key| self.prefix.key(key));
+        let leases = self.range(RangeRequest { start, end, ..RangeRequest::default() }).await?;
+        Ok(leases.iter().any(|lease| lease.mod_revision > revision))
     }
 
-    async fn obstacles(&self, client: &Client, version: Release) -> Result<Vec<String>> {
+    async fn get(&self, key: &str) -> Result<Option<KeyValue>> {
+        Ok(self.range(RangeRequest { start: self.prefix.key(key), ..RangeRequest::default() }).await?.pop())
+    }
+
+    /// Reads a range that fits into one message.
+    async fn range(&self, request: RangeRequest) -> Result<Vec<KeyValue>> {
+        let error = |status| rpc_error(&self.endpoint, status);
+        let request = RangeRequest { linearizable: true, ..request };
+        let mut responses = StoreClient::new(self.leader.clone()).range(request).await.map_err(error)?.into_inner();
+        Ok(self.timeout.next(&mut responses).await.map_err(error)?.map(|response| response.kvs).unwrap_or_default())
+    }
+
+    async fn obstacles(&self, client: &Client, current: Release, version: Release) -> Result<Vec<String>> {
         let state = async |member: Member| {
             let status = match member.client_urls.first() {
                 Some(url) => client.status(url).await.map(|(_, status)| status).map_err(|error| format!("{error:#}")),
@@ -147,7 +167,7 @@ impl Cluster {
             MemberState { name: member.name, is_voter: !member.learner, status }
         };
         let members = join_all(client.members().await?.into_iter().map(|member| state(member))).await;
-        Ok(kubernetes_version::obstacles(&members, self.prefix.as_str(), version))
+        Ok(kubernetes_version::obstacles(&members, self.prefix.as_str(), current, version))
     }
 
     async fn write(&self, version: Release, mod_revision: u64) -> Result<()> {

@@ -26,6 +26,7 @@ pub(super) struct Registration {
     front_ends: FrontEnds,
     number: u64,
     pub(super) release: Release,
+    served_minor: u32,
 }
 
 impl FrontEnds {
@@ -43,7 +44,7 @@ impl FrontEnds {
         let mut sessions = self.0.lock();
         let number = sessions.last_key_value().map_or(0, |(last, _)| last + 1);
         sessions.insert(number, Session { front_end, is_confined, is_opened: false });
-        Registration { front_ends: self.clone(), number, release }
+        Registration { front_ends: self.clone(), number, release, served_minor: 0 }
     }
 
     pub(super) fn list(&self) -> Vec<FrontEnd> {
@@ -66,6 +67,15 @@ impl Registration {
             *is_opened = true;
             front_end.prefix = String::from_utf8_lossy(&open.prefix).into_owned();
             front_end.kubernetes_minor = open.kubernetes_minor;
+        }
+    }
+
+    /// Records the Kubernetes version that a fence names. It changes once, so the other fences take no lock.
+    pub(super) fn record_served(&mut self, minor: u32) {
+        if std::mem::replace(&mut self.served_minor, minor) != minor
+            && let Some(session) = self.front_ends.0.lock().get_mut(&self.number)
+        {
+            session.front_end.served_kubernetes_minor = minor;
         }
     }
 }

@@ -185,6 +185,7 @@ impl Session {
                 Some((id, outcome)) = fences.next() => self.on_fence_result(id, outcome, responses).await?,
                 request = requests.message(), if open && fences.len() + self.pending_acks.len() < FENCES_MAX => match request {
                     Ok(Some(SessionRequest { request: Some(RequestKind::Fence(fence)) })) => {
+                        self.front_end.record_served(fence.served_kubernetes_minor);
                         let reader = self.service.fences.clone();
                         fences.push(async move { (fence.id, reader.read().await) });
                     }

@@ -171,7 +171,7 @@ fn client_methods() -> Vec<(&'static str, Vec<u8>)> {
     let open = v1::SessionRequest {
         request: Some(Request::Open(Open { prefix: "/".into(), after_revision: 1, ..Open::default() })),
     };
-    let fence = v1::SessionRequest { request: Some(Request::Fence(Fence { id: 7 })) };
+    let fence = v1::SessionRequest { request: Some(Request::Fence(Fence { id: 7, ..Fence::default() })) };
     let txn = v1::Txn {
         seq: 1,
         compares: vec![v1::Compare { key: "/fuzz/a".into(), mod_revision: 0 }],

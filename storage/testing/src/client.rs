@@ -207,7 +207,8 @@ impl Session {
         let started = Instant::now();
         loop {
             self.fence += 1;
-            let fence = SessionRequest { request: Some(RequestKind::Fence(Fence { id: self.fence })) };
+            let fence =
+                SessionRequest { request: Some(RequestKind::Fence(Fence { id: self.fence, ..Fence::default() })) };
             self.requests.send(fence).await.map_err(|e| e.to_string())?;
             match self.next().await? {
                 SessionMessage::Ack(ack) if ack.id == self.fence => return Ok(ack.revision),

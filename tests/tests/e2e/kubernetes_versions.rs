@@ -5,8 +5,8 @@ use std::fs;
 use anyhow::{Result, ensure};
 use kuorum_tests::cluster::{Cluster, Stopped};
 use kuorum_tests::kubectl::Kubectl;
-use kuorum_tests::lock_machine;
 use kuorum_tests::runbook::{self, Operator};
+use kuorum_tests::{lock_machine, wait};
 use serde_json::{Value, json};
 
 fn served_minor(kubectl: &Kubectl) -> Result<Value> {
@@ -102,4 +102,28 @@ fn ctl_raises_the_version_and_a_forgotten_flag_does_not_undo_a_rollback() -> Res
     front_end.start()?;
     assert_eq!(served_minor(operator.kubectl())?, "37");
     cluster.check_logs()
+}
+
+#[test]
+fn a_further_raise_waits_until_the_front_ends_serve_the_last_one() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 1, &["--emulated-version=1.34".to_owned()])?;
+    let operator = Operator::new(&cluster)?;
+    let raise = |version: &str| operator.shell(&format!("kuorum ctl kubernetes-version raise {version}"), "");
+    let is_refused = |version, text: &str| raise(version).is_err_and(|error| error.to_string().contains(text));
+    raise("")?;
+    ensure!(is_refused("", "still serves 1.34") && is_refused("1.36", "still serves 1.34"));
+    ensure!(raise("1.35")?.contains("1.35 already"));
+
+    emulate(&cluster, "apiserver-1", "")?.start()?;
+    let stopped = emulate(&cluster, "apiserver-1", "")?;
+    ensure!(raise("")?.contains("from 1.35 to 1.36"));
+    wait::until("the end of the session", || Ok(is_refused("", "no front-end has served 1.36").then_some(())))?;
+    stopped.start()?;
+    assert_eq!(served_minor(operator.kubectl())?, "36");
+
+    let [manual] = runbook::steps("upgrades.md", "Kubernetes versions")?;
+    ensure!(operator.run(&manual, "")?.contains("from 1.36 to 1.37"));
+    ensure!(operator.run(&manual, "")?.contains("1.37 already"));
+    Ok(())
 }

@@ -47,6 +47,8 @@ struct FenceState {
     session: u64,
     /// The most recent error, reported to readers that time out.
     last_error: String,
+    /// The Kubernetes version that each fence announces.
+    served_minor: u32,
 }
 
 impl Fences {
@@ -66,6 +68,12 @@ impl Fences {
     /// Sends a fence without a reader, to check for a quorum.
     pub fn probe(&self) {
         drop(self.enqueue());
+    }
+
+    /// Announces the Kubernetes version that this front-end serves, now and in later sessions.
+    pub fn announce_served(&self, minor: u32) {
+        self.state.lock().served_minor = minor;
+        self.probe();
     }
 
     fn enqueue(&self) -> oneshot::Receiver<u64> {
@@ -189,7 +197,7 @@ impl Stream for SessionRequests {
         state.last_id += 1;
         state.in_flight_id = state.last_id;
         state.in_flight = std::mem::take(&mut state.waiting);
-        let fence = v1::session_request::Fence { id: state.in_flight_id };
+        let fence = v1::session_request::Fence { id: state.in_flight_id, served_kubernetes_minor: state.served_minor };
         Poll::Ready(Some(v1::SessionRequest { request: Some(v1::session_request::Request::Fence(fence)) }))
     }
 }

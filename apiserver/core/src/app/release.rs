@@ -51,7 +51,7 @@ pub enum ReleaseError {
     Raise { cluster: Release, requested: Release, obstacles: String },
     #[error(
         "--emulated-version: a restore has rolled the cluster back to Kubernetes {cluster}, and the flag does not raise it \
-         to {requested} again; remove the flag, or run `kuorum ctl kubernetes-version raise`"
+         to {requested} again; remove the flag, or run `kuorum ctl kubernetes-version raise {requested}`"
     )]
     RolledBack { cluster: Release, requested: Release },
     #[error(
@@ -96,7 +96,9 @@ impl VersionKey<'_> {
         let store = &self.app.store;
         store.wait_ready().await;
         if self.app.features.get().is_none() {
-            self.app.serve_release(self.join().await?)?;
+            let release = self.join().await?;
+            self.app.serve_release(release)?;
+            store.announce_served(release);
         }
         loop {
             self.check().await?;
@@ -154,7 +156,8 @@ impl VersionKey<'_> {
         if let Some(warning) = from.check_step(requested).map_err(refusal)? {
             tracing::warn!("{warning}");
         }
-        let obstacles = obstacles(&self.app.store.members().await, self.app.config.etcd_prefix.as_str(), requested);
+        let obstacles =
+            obstacles(&self.app.store.members().await, self.app.config.etcd_prefix.as_str(), cluster, requested);
         if !obstacles.is_empty() {
             return Err(refusal(obstacles.join("; ")));
         }
