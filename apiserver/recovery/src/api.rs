@@ -90,8 +90,13 @@ impl Location {
 }
 
 /// Visits the objects of a resource in version `v1`, in all namespaces, as far as the API lists them.
-pub(crate) fn list(api: &dyn Api, resource: &str, mut visit: impl FnMut(&Value)) -> Result<()> {
-    let (collection, mut token) = (Location::new(&ObjectId::new(resource, "", ""), "v1").collection, String::new());
+pub(crate) fn list(api: &dyn Api, resource: &str, visit: impl FnMut(&Value)) -> Result<()> {
+    list_in(api, &ObjectId::new(resource, "", ""), "v1", visit)
+}
+
+/// Like [`list`], for the resource and the namespace of `scope`.
+pub(crate) fn list_in(api: &dyn Api, scope: &ObjectId, version: &str, mut visit: impl FnMut(&Value)) -> Result<()> {
+    let (collection, mut token) = (Location::new(scope, version).collection, String::new());
     loop {
         let page = api.call(Method::GET, &format!("{collection}?limit={PAGE_SIZE}&continue={token}"), None)?;
         page.body["items"].as_array().into_iter().flatten().for_each(&mut visit);

@@ -33,6 +33,8 @@ pub enum Error {
     UnknownRevision { revision: u64, known: String },
     #[error("{id} did not exist at revision {revision}. `kuorum ctl history` shows when it did")]
     Absent { id: ObjectId, revision: u64 },
+    #[error("cannot set Retain on {id}: {cause}")]
+    NotRetained { id: ObjectId, cause: String },
     #[error("{0}. To write the objects there all the same, give --allow-other-cluster")]
     OtherCluster(String),
 }

@@ -34,7 +34,7 @@ pub use cluster::check_cluster;
 pub use error::{Error, Result};
 pub use object_id::ObjectId;
 pub use options::Options;
-pub use plan::{Action, Plan, Step};
+pub use plan::{Action, Endangered, Plan, Step};
 pub use reader::{Reader, Version};
 pub use select::select;
 pub use selection::Selection;

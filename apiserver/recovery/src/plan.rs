@@ -1,12 +1,12 @@
 //! Decides what to do with each selected object by comparing it with the running cluster, and says how the result will
 //! differ from what was there.
 
+mod deletions;
 mod order;
 mod relations;
 mod surroundings;
 
-use std::collections::HashSet;
-use std::time::Duration;
+use std::collections::{HashMap, HashSet};
 
 use http::StatusCode;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
@@ -15,10 +15,11 @@ use kuorum_schema::api::core_v1::PersistentVolumeClaim;
 use kuorum_schema::api::meta_v1::OwnerReference;
 use kuorum_schema::value::name;
 
+pub use self::deletions::Endangered;
 use self::order::Place;
 use crate::api::{Api, Location, concurrently};
 use crate::conversion::{Conversion, Converter};
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::manifest::{self, Uids};
 use crate::metadata::{controller, identity_of, is_terminating, owner_uids, uid};
 use crate::object_id::ObjectId;
@@ -28,12 +29,12 @@ use crate::rules::volumes::{self, Binding, CLAIMS, VOLUMES};
 use crate::rules::{self, Creation, NOT_REPEATED, PODS, RECREATED, RENEWED, Rules, permissions};
 use crate::selection::{Item, Role, Selection};
 
-const DELETION_POLL: Duration = Duration::from_secs(1);
-
 pub struct Plan {
     /// In the order in which they are taken.
     pub steps: Vec<Step>,
     pub warnings: Vec<String>,
+    /// What has to be retained before the deletions of [`Plan::terminating`] end. Each has a warning.
+    pub endangered: Vec<Endangered>,
     pub(crate) options: Options,
 }
 
@@ -54,8 +55,9 @@ pub struct Step {
     pub(crate) is_left_out: bool,
     /// See [`Item::is_adopted`].
     pub(crate) is_adopted: bool,
-    /// The object that has the name now is being deleted.
+    /// The object that has the name now is being deleted, or will be after its `departing_owners`.
     is_terminating: bool,
+    departing_owners: HashSet<String>,
     /// The object that has the name now is the one that a recovery has created, as far as that can be told.
     pub(crate) is_recovered: bool,
     /// An interrupted recovery has written the object, but not its managed fields, which come last.
@@ -81,6 +83,16 @@ pub enum Action {
 impl Plan {
     /// Makes a plan. It only reads from `api`.
     pub fn new(selection: &Selection, api: &dyn Api, options: Options) -> Result<Self> {
+        Self::make(selection, api, options, &[])
+    }
+
+    /// Makes the plan again. A volume that was retained since the history was read stays so, even if it is gone by now.
+    pub fn renew(&self, selection: &Selection, api: &dyn Api) -> Result<Self> {
+        Self::make(selection, api, self.options, &self.steps)
+    }
+
+    fn make(selection: &Selection, api: &dyn Api, options: Options, previous: &[Step]) -> Result<Self> {
+        let previous: HashMap<&ObjectId, &Value> = previous.iter().map(|step| (&step.id, &step.object)).collect();
         let (items, rules) = (&selection.items, Rules::new(selection, options));
         let places = Vec::from_iter(order::places(items));
         let needed: HashSet<&ObjectId> = places.iter().flat_map(|(_, place)| &place.prerequisites).collect();
@@ -88,6 +100,7 @@ impl Plan {
         let steps = concurrently(&places, |(id, place)| {
             let item = &items[*id];
             let mut step = Step::new(id, item, place.clone(), &rules, options);
+            step.notes.extend(previous.get(*id).and_then(|seen| volumes::keep_retain(id, &mut step.object, seen)));
             // A left-out dependent that the garbage collector has not reached may have to be patched.
             let may_survive = !item.later.was_deleted && owner_uids(&item.object).next().is_some();
             if item.left_out.is_none() {
@@ -107,6 +120,7 @@ impl Plan {
         });
         let mut steps = steps.into_iter().collect::<Result<Vec<Step>>>()?;
         steps.sort_by_key(|step| step.place.wave);
+        deletions::block_garbage(&mut steps, &selection.resources, api)?;
         withhold(&mut steps, selection, options);
         relations::resolve(&mut steps);
         for step in &mut steps {
@@ -122,7 +136,9 @@ impl Plan {
         warnings.extend(surroundings::unserved_webhooks(&steps, api)?);
         warnings.extend(surroundings::lost_statuses(&steps, selection));
         warnings.extend(surroundings::deleted_outside(selection, api)?);
-        Ok(Self { steps, warnings, options })
+        let endangered = deletions::endangered(&steps, &selection.resources, api)?;
+        warnings.extend(endangered.iter().map(Endangered::warning));
+        Ok(Self { steps, warnings, endangered, options })
     }
 
     /// Returns whether [`Plan::apply`] would write anything.
@@ -132,28 +148,6 @@ impl Plan {
             Action::Keep { .. } => step.is_unfinished,
             Action::Skip(_) | Action::Blocked(_) => false,
         })
-    }
-
-    /// Returns the steps that are blocked because their object is still being deleted.
-    pub fn terminating(&self) -> impl Iterator<Item = &Step> {
-        self.steps.iter().filter(|step| step.is_terminating && matches!(step.action, Action::Blocked(_)))
-    }
-
-    /// Waits until the objects of [`Plan::terminating`] are gone. A new plan is needed then.
-    pub fn wait_for_deletions(&self, api: &dyn Api) -> Result<()> {
-        for step in self.terminating() {
-            loop {
-                let response = Location::of(&step.id, &step.object).get(api)?;
-                if is_terminating(&response.body) {
-                    std::thread::sleep(DELETION_POLL);
-                } else if response.code.is_success() || response.code == StatusCode::NOT_FOUND {
-                    break;
-                } else {
-                    return Err(Error::Api(response.message()));
-                }
-            }
-        }
-        Ok(())
     }
 
     /// Returns the objects that are written or blocked, in order, for `kubectl create`. They have no owner references,
@@ -201,6 +195,7 @@ impl Step {
             is_left_out: item.left_out.is_some(),
             is_adopted: item.is_adopted,
             is_terminating: false,
+            departing_owners: HashSet::new(),
             is_recovered: false,
             is_unfinished: false,
         }
@@ -234,6 +229,7 @@ impl Step {
                 self.action = Action::Keep { differs: false };
             }
         } else if self.is_terminating {
+            volumes::keep_retain(&self.id, &mut self.object, live);
             self.action = Action::Blocked("it is still being deleted; see --wait".to_owned());
         } else if self.live.is_some() {
             self.compare(live, options);

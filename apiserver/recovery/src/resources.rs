@@ -38,6 +38,7 @@ impl Resource {
 }
 
 /// The built-in resources in the order of discovery, and those of CRDs by name.
+#[derive(Default)]
 pub(crate) struct Resources {
     built_in: Vec<Resource>,
     custom: BTreeMap<String, Resource>,

@@ -44,7 +44,7 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     loader.follow(&deleted)?;
     loader.load_irreplaceable()?;
 
-    let mut selection = loader.selection;
+    let mut selection = Selection { resources: loader.resources, ..loader.selection };
     selection.items.iter_mut().for_each(|(id, item)| item.later.was_deleted = deleted.contains(id));
     if selection.deleted_at_ms.is_none() {
         selection.time_ms = reader.time_of(selection.revision)?;

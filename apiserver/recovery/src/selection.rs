@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kuorum_schema::Value;
 
 use crate::object_id::ObjectId;
+use crate::resources::Resources;
 
 /// The objects to recover, as they were at one revision.
 #[derive(Default)]
@@ -24,6 +25,8 @@ pub struct Selection {
     /// The cluster-scoped objects that were deleted after the target namespace's moment, with their API versions.
     pub(crate) deleted_outside: Vec<(ObjectId, String)>,
     pub(crate) items: BTreeMap<ObjectId, Item>,
+    /// The resources that the cluster had at the moment.
+    pub(crate) resources: Resources,
     /// The UID of the Namespace `kube-system`, which identifies a cluster.
     pub(crate) cluster_uid: Option<String>,
 }

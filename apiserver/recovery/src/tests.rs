@@ -1,5 +1,6 @@
 //! Recovers objects from a mock history into a mock API.
 
+mod deletions;
 mod history;
 mod jobs;
 mod mocks;

@@ -32,7 +32,8 @@ fn propagate(steps: &mut [Step]) {
         // What still exists in a terminating namespace or CRD is about to be deleted.
         let obstacles = if step.action.is_write() { &blocked } else { &emptied };
         let is_wanted = step.action.is_write() || (matches!(step.action, Action::Keep { .. }) && !step.is_left_out);
-        if step.action == Action::Create && is_orphan && step.role != Role::Target {
+        let is_missing = step.action == Action::Create || (step.is_terminating && !step.is_left_out);
+        if is_missing && is_orphan && step.role != Role::Target {
             step.action = Action::Skip(OWNER_LEFT_OUT);
         } else if step.action == Action::Create && absent.contains(&step.id.namespace) {
             step.action = Action::Skip("its namespace is left out");

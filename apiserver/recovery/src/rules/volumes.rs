@@ -21,23 +21,48 @@ const CONTENTS: &str = "volumesnapshotcontents.snapshot.storage.k8s.io";
 const BIND_COMPLETED: &str = "pv.kubernetes.io/bind-completed";
 
 /// A resource whose objects stand for stored data, and are bound to the object that has requested it.
-struct Storage {
-    resource: &'static str,
+pub(crate) struct Storage {
+    pub resource: &'static str,
     /// The field of the spec that names the requesting object.
-    reference: &'static str,
-    /// The field of the spec that is `Delete` if the data is deleted with the requesting object.
-    policy: &'static str,
+    pub reference: &'static str,
+    /// The field of the spec that is `Retain` if the data outlives the requesting object.
+    pub policy: &'static str,
+    /// The resource of the requesting objects.
+    pub request: &'static str,
+    /// Where a requesting object names what it is bound to, as a JSON pointer.
+    binding: &'static str,
 }
 
-const STORAGE: [Storage; 3] = [
-    Storage { resource: VOLUMES, reference: "claimRef", policy: "persistentVolumeReclaimPolicy" },
-    Storage { resource: CONTENTS, reference: "volumeSnapshotRef", policy: "deletionPolicy" },
+pub(crate) static STORAGE: [Storage; 3] = [
+    Storage {
+        resource: VOLUMES,
+        reference: "claimRef",
+        policy: "persistentVolumeReclaimPolicy",
+        request: CLAIMS,
+        binding: "/spec/volumeName",
+    },
+    Storage {
+        resource: CONTENTS,
+        reference: "volumeSnapshotRef",
+        policy: "deletionPolicy",
+        request: SNAPSHOTS,
+        binding: "/status/boundVolumeSnapshotContentName",
+    },
     Storage {
         resource: "volumegroupsnapshotcontents.groupsnapshot.storage.k8s.io",
         reference: "volumeGroupSnapshotRef",
         policy: "deletionPolicy",
+        request: "volumegroupsnapshots.groupsnapshot.storage.k8s.io",
+        binding: "/status/boundVolumeGroupSnapshotContentName",
     },
 ];
+
+impl Storage {
+    /// Returns the name of the object that a `request` is bound to. It is empty if there is none.
+    pub fn bound_to<'a>(&self, request: &'a Value) -> &'a str {
+        request.pointer(self.binding).and_then(Value::as_str).unwrap_or_default()
+    }
+}
 
 /// Controllers record the state of a binding in these annotations. The last two tell a driver to delete the data.
 const BINDING_ANNOTATIONS: [&str; 5] = [
@@ -48,8 +73,13 @@ const BINDING_ANNOTATIONS: [&str; 5] = [
     "groupsnapshot.storage.kubernetes.io/volumegroupsnapshot-being-deleted",
 ];
 
-fn storage(id: &ObjectId) -> Option<&'static Storage> {
+pub(crate) fn storage(id: &ObjectId) -> Option<&'static Storage> {
     STORAGE.iter().find(|storage| storage.resource == id.resource)
+}
+
+/// Returns the storage that an object requests, if it is a claim or a snapshot.
+pub(crate) fn requested_by(id: &ObjectId) -> Option<&'static Storage> {
+    STORAGE.iter().find(|storage| storage.request == id.resource)
 }
 
 /// Turns a binding into a reservation by name, which the controllers complete again.
@@ -110,13 +140,19 @@ pub(crate) fn bind_to_lost_claim(volume: &mut PersistentVolume, api: &dyn Api) -
     Ok(())
 }
 
+/// Carries over the policy `Retain` from a `later` version.
+pub(crate) fn keep_retain(id: &ObjectId, object: &mut Value, later: &Value) -> Option<String> {
+    let policy = storage(id)?.policy;
+    (later["spec"][policy] == "Retain" && object["spec"][policy] != "Retain").then(|| {
+        object["spec"][policy] = "Retain".into();
+        format!("it keeps the {policy} Retain, which was set since")
+    })
+}
+
 /// Carries over from a `later` version what protects data: the policy `Retain`, and the volume of a claim.
 pub(super) fn keep_data(id: &ObjectId, object: &mut Value, later: &Value) -> Option<String> {
-    if let Some(Storage { policy, .. }) = storage(id) {
-        return (later["spec"][*policy] == "Retain" && object["spec"][*policy] != "Retain").then(|| {
-            object["spec"][*policy] = "Retain".into();
-            format!("it keeps the {policy} Retain, which was set since")
-        });
+    if storage(id).is_some() {
+        return keep_retain(id, object, later);
     }
     let [former, bound] =
         [&*object, later].map(|claim| PersistentVolumeClaim::of(claim).spec().volume_name().to_owned());

@@ -149,6 +149,8 @@ struct Cluster {
     created: Vec<String>,
     writes: usize,
     writes_max: Option<usize>,
+    /// The plural of a resource to which all requests are denied.
+    forbidden: Option<&'static str>,
 }
 
 fn slot(key: &str) -> String {
@@ -180,6 +182,10 @@ impl MockApi {
         self.0.lock().unwrap().writes
     }
 
+    pub fn forbid(&self, plural: &'static str) {
+        self.0.lock().unwrap().forbidden = Some(plural);
+    }
+
     pub fn fail_after(&self, writes: usize) {
         self.0.lock().unwrap().writes_max = Some(writes);
     }
@@ -194,6 +200,9 @@ impl Api for MockApi {
         let mut cluster = self.0.lock().unwrap();
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let mut segments = Vec::from_iter(path.trim_end_matches("/status").split('/'));
+        if cluster.forbidden.is_some_and(|plural| segments.contains(&plural)) {
+            return Ok(Response { code: StatusCode::FORBIDDEN, body: json!({"message": "forbidden"}) });
+        }
         if query.starts_with("limit=") {
             let listed = cluster.objects.iter().filter(|(slot, _)| slot.split('/').next() == segments.last().copied());
             let items: Value = listed.map(|(_, object)| object.clone()).collect();

@@ -6,10 +6,10 @@ use super::mocks::{History, MockApi, object, owned};
 use super::{NAMESPACE, names, notes, plan, recover, shop};
 use crate::Action;
 
-const VOLUME: &str = "core/persistentvolumes/disk";
-const CLAIM: &str = "core/persistentvolumeclaims/shop/data";
+pub(super) const VOLUME: &str = "core/persistentvolumes/disk";
+pub(super) const CLAIM: &str = "core/persistentvolumeclaims/shop/data";
 
-fn volume(policy: &str) -> Value {
+pub(super) fn volume(policy: &str) -> Value {
     let claim = json!({"namespace": "shop", "name": "data", "uid": CLAIM, "resourceVersion": "7"});
     let spec = json!({"claimRef": claim, "persistentVolumeReclaimPolicy": policy});
     let mut volume = object(VOLUME, "PersistentVolume", json!({"spec": spec}));
@@ -17,13 +17,13 @@ fn volume(policy: &str) -> Value {
     volume
 }
 
-fn claim() -> Value {
+pub(super) fn claim() -> Value {
     let mut claim = object(CLAIM, "PersistentVolumeClaim", json!({"spec": {"volumeName": "disk"}}));
     claim["metadata"]["annotations"] = json!({"pv.kubernetes.io/bind-completed": "yes"});
     claim
 }
 
-fn bound(policy: &str) -> History {
+pub(super) fn bound(policy: &str) -> History {
     let mut history = shop();
     history.put([volume(policy), claim()]);
     history

@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_backup::format_time;
+use kuorum_cli::terminal::printable;
 use kuorum_files::{MODE_SECRET, write_atomic};
 use kuorum_recovery::{Action, Error, Options, Plan, Selection, check_cluster, select};
 use kuorum_schema::{json, yaml};
@@ -39,7 +40,8 @@ pub struct RecoverArgs {
     /// Show the plan, and change nothing
     #[arg(long)]
     dry_run: bool,
-    /// Keep the objects in memory until the namespace or object is gone, if it is still being deleted
+    /// Keep the objects in memory until the namespace or object is gone, if it is still being deleted. Volumes that the
+    /// deletion would reclaim get the policy Retain first
     #[arg(long, conflicts_with = "dry_run")]
     wait: bool,
     /// First write the objects to this new file, as YAML for `kubectl create`. It holds Secrets in plaintext
@@ -104,14 +106,23 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
     if let Some(path) = &args.output_file {
         save(&plan, path).with_context(|| format!("--output-file {}", path.display()))?;
     }
+    let mut retained = Vec::new();
+    if !dry_run && !plan.endangered.is_empty() {
+        (plan, api, retained) = retain(plan, selection.clone(), api, confirmation).await?;
+        ensure!(
+            !args.wait || plan.endangered.is_empty(),
+            "--wait is refused, since the end of the deletion would delete data: set Retain as the warnings say"
+        );
+    }
     if args.wait {
         // Not one of the runtime's threads, for which the process would wait after a signal.
         let ((sender, receiver), selection) = (tokio::sync::oneshot::channel(), selection.clone());
-        std::thread::spawn(move || drop(sender.send((wait(plan, &selection, &mut api, options), api))));
+        std::thread::spawn(move || drop(sender.send((wait(plan, &selection, &mut api), api))));
         (plan, api) = receiver.await?;
     }
 
     let mut report = Report::new(target, &selection, &plan);
+    report.warnings.extend(retained);
     let applies = plan.has_writes() && !dry_run;
     if is_from_store && plan.steps.iter().any(|step| matches!(step.action, Action::Blocked(_))) {
         report.warnings.push(expiry_warning(&selection));
@@ -145,15 +156,49 @@ async fn make_plan(selection: Arc<Selection>, mut api: ApiClient, options: Optio
     .await?
 }
 
+/// Sets the policy `Retain` on what a pending deletion would reclaim, if the operator agrees. Returns a new plan, which
+/// warns of what is still endangered, and a line for each change.
+async fn retain(
+    plan: Plan,
+    selection: Arc<Selection>,
+    api: ApiClient,
+    confirmation: Confirmation,
+) -> Result<(Plan, ApiClient, Vec<String>)> {
+    plan.endangered.iter().for_each(|endangered| warn(&endangered.warning()));
+    let effect = format!("sets the policy Retain on {} at {}", objects(plan.endangered.len()), api.server);
+    if let Err(refusal) = confirmation.ask(&effect).await {
+        warn(&format!("nothing is retained: {refusal}"));
+        return Ok((plan, api, Vec::new()));
+    }
+    tokio::task::spawn_blocking(move || {
+        let mut retained = Vec::new();
+        for endangered in &plan.endangered {
+            match endangered.retain(&api) {
+                Ok(change) => retained.push(change),
+                Err(error) => warn(&error.to_string()),
+            }
+        }
+        eprintln!("Retained {} of {}.", retained.len(), objects(plan.endangered.len()));
+        Ok((plan.renew(&selection, &api)?, api, retained))
+    })
+    .await?
+}
+
+fn warn(warning: &str) {
+    eprintln!("Warning: {}.", printable(warning));
+}
+
 /// Returns a plan that no deletion blocks. It outlasts failures of the API, since the selection may be the only copy.
-fn wait(mut plan: Plan, selection: &Selection, api: &mut ApiClient, options: Options) -> Plan {
+fn wait(mut plan: Plan, selection: &Selection, api: &mut ApiClient) -> Plan {
     loop {
         let Some(id) = plan.terminating().next().map(|step| step.id.clone()) else { return plan };
+        // Another deletion may have begun meanwhile.
+        plan.endangered.iter().for_each(|endangered| warn(&endangered.warning()));
         eprintln!("Waiting until {id} is gone. The objects are in memory.");
-        match plan.wait_for_deletions(&*api).and_then(|()| Plan::new(selection, &*api, options)) {
+        match plan.wait_for_deletions(&*api).and_then(|()| plan.renew(selection, &*api)) {
             Ok(next) => plan = next,
             Err(error) => {
-                eprintln!("Warning: {}.", error.to_string().escape_debug());
+                warn(&error.to_string());
                 std::thread::sleep(RETRY_DELAY);
                 api.forget_failure();
             }

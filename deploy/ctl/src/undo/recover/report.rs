@@ -19,6 +19,8 @@ pub(super) struct Report {
     pub warnings: Vec<String>,
     /// Objects are known to be missing from the plan.
     lacks_objects: bool,
+    /// A pending deletion is about to delete data.
+    endangers_data: bool,
     rows: Vec<Row>,
 }
 
@@ -82,6 +84,7 @@ impl Report {
             deleted_at: selection.deleted_at_ms.map(format_time),
             warnings: plan.warnings.clone(),
             lacks_objects: selection.is_partial,
+            endangers_data: !plan.endangered.is_empty(),
             rows: rows.collect(),
         }
     }
@@ -159,7 +162,11 @@ impl Report {
     /// Fails if the result is known to be partial.
     pub fn check(&self) -> Result<()> {
         let [.., failed] = self.counts();
-        ensure!(failed == 0, "{} could not be recovered. Remove the cause, and run this again", objects(failed));
+        let advice = match self.endangers_data {
+            true => "Do not let the deletion end before you have set Retain as the plan's warnings say",
+            false => "Remove the cause, and run this again",
+        };
+        ensure!(failed == 0, "{} could not be recovered. {advice}", objects(failed));
         let partial = self.rows.iter().filter(|row| row.is_partial).count();
         ensure!(partial == 0, "{} did not return as planned: see the warnings", objects(partial));
         ensure!(

@@ -1,0 +1,125 @@
+//! Deletions that are unfinished when a recovery begins, and the data that their end would delete.
+
+use kuorum_schema::{Value, json};
+
+use super::mocks::{History, MockApi, id, object, owned};
+use super::volumes::{CLAIM, VOLUME, bound, claim, volume};
+use super::{DATABASE, NAMESPACE, names, plan};
+use crate::{Action, Error, Plan, select};
+
+const POD: &str = "core/pods/shop/web-1-a";
+
+fn terminating(mut object: Value) -> Value {
+    object["metadata"]["deletionTimestamp"] = "now".into();
+    object
+}
+
+fn cluster(objects: impl IntoIterator<Item = Value>) -> MockApi {
+    let api = MockApi::default();
+    for object in objects {
+        api.insert(object["metadata"]["uid"].as_str().unwrap(), object.clone());
+    }
+    api
+}
+
+fn endangered(plan: &Plan) -> Vec<&str> {
+    plan.endangered.iter().map(|volume| volume.id.name.as_str()).collect()
+}
+
+fn plan_now(history: &History, api: &MockApi, target: &str) -> Plan {
+    plan(history, api, target, Some(history.revision()), false)
+}
+
+#[test]
+fn volume_of_a_terminating_claim_is_named_and_retained() {
+    for (policy, expected) in [("Delete", &["disk"][..]), ("Recycle", &["disk"]), ("Retain", &[])] {
+        let (history, api) = (bound(policy), cluster([volume(policy), terminating(claim())]));
+        let plan = plan_now(&history, &api, CLAIM);
+        assert_eq!((endangered(&plan).as_slice(), api.writes()), (expected, 0));
+        for volume in &plan.endangered {
+            let command = r#"kubectl patch persistentvolumes/disk --type=merge -p '{"spec":{"persistentVolumeReclaimPolicy":"Retain"}}'"#;
+            assert!(plan.warnings.iter().any(|warning| warning.contains(command)), "{:?}", plan.warnings);
+            volume.retain(&api).unwrap();
+        }
+        assert_eq!(api.get(VOLUME)["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+        assert!(plan_now(&history, &api, CLAIM).endangered.is_empty());
+    }
+}
+
+#[test]
+fn volume_that_cannot_be_read_or_patched_counts_as_endangered() {
+    let (history, api) = (bound("Retain"), cluster([volume("Retain"), terminating(claim())]));
+    api.forbid("persistentvolumes");
+    let plan = plan_now(&history, &api, CLAIM);
+    assert!(plan.endangered[0].warning().contains("was not checked"));
+    assert!(matches!(plan.endangered[0].retain(&api), Err(Error::NotRetained { .. })));
+}
+
+#[test]
+fn volume_of_another_claim_is_left_alone() {
+    let mut taken = volume("Delete");
+    taken["spec"]["claimRef"]["namespace"] = "other".into();
+    assert!(plan_now(&bound("Delete"), &cluster([taken, terminating(claim())]), CLAIM).endangered.is_empty());
+}
+
+#[test]
+fn terminating_namespace_endangers_released_volumes_later_claims_and_snapshots() {
+    let history = bound("Delete");
+    let holder = |name: &str| json!({"namespace": "shop", "name": name});
+    let spec = json!({"claimRef": holder("later"), "persistentVolumeReclaimPolicy": "Delete"});
+    let content = json!({"spec": {"volumeSnapshotRef": holder("monday"), "deletionPolicy": "Delete"}});
+    let status = json!({"status": {"boundVolumeSnapshotContentName": "content"}});
+    let api = cluster([
+        terminating(history.get(NAMESPACE)),
+        volume("Delete"),
+        object("core/persistentvolumes/new", "PersistentVolume", json!({"spec": spec})),
+        object(
+            "core/persistentvolumeclaims/shop/later",
+            "PersistentVolumeClaim",
+            json!({"spec": {"volumeName": "new"}}),
+        ),
+        object("snapshot.storage.k8s.io/volumesnapshots/shop/monday", "VolumeSnapshot", status),
+        object("snapshot.storage.k8s.io/volumesnapshotcontents/content", "VolumeSnapshotContent", content),
+    ]);
+    let plan = plan_now(&history, &api, NAMESPACE);
+    assert_eq!(endangered(&plan), ["disk", "new", "content"]);
+    plan.endangered.iter().for_each(|endangered| drop(endangered.retain(&api).unwrap()));
+    assert!(plan_now(&history, &api, NAMESPACE).endangered.is_empty());
+}
+
+#[test]
+fn terminating_owner_endangers_the_volume_of_its_claim_unless_it_orphans_it() {
+    let mut history = bound("Delete");
+    let claim = owned(claim(), &history.get(DATABASE));
+    history.put([claim.clone()]);
+    for (finalizer, expected) in [("example.com/operator", &["disk"][..]), ("orphan", &[])] {
+        let mut database = terminating(history.get(DATABASE));
+        database["metadata"]["finalizers"] = json!([finalizer]);
+        let plan = plan_now(&history, &cluster([database, claim.clone(), volume("Delete")]), DATABASE);
+        assert_eq!(endangered(&plan), expected);
+        assert_eq!(plan.terminating().any(|step| step.id == id(CLAIM)), !expected.is_empty());
+    }
+}
+
+#[test]
+fn ephemeral_volume_of_a_pod_that_is_being_replaced_is_neither_awaited_nor_retained() {
+    let mut history = bound("Delete");
+    let claim = owned(claim(), &history.get(POD));
+    history.put([claim.clone()]);
+    let api = cluster([history.get(NAMESPACE), terminating(history.get(POD)), claim, volume("Delete")]);
+    let plan = plan_now(&history, &api, NAMESPACE);
+    assert!(plan.endangered.is_empty() && plan.terminating().next().is_none());
+    assert!(names(&plan, |action| matches!(action, Action::Skip(_))).contains(&"data"));
+}
+
+#[test]
+fn terminating_volume_is_retained_and_returns_so() {
+    let (history, api) = (bound("Delete"), cluster([terminating(volume("Delete")), claim()]));
+    let selection = select(&history.reader(), &id(VOLUME), Some(history.revision()), false).unwrap();
+    let first = plan_now(&history, &api, VOLUME);
+    first.endangered[0].retain(&api).unwrap();
+    let second = first.renew(&selection, &api).unwrap();
+    api.remove(VOLUME);
+    second.renew(&selection, &api).unwrap().apply(&api);
+    assert_eq!(api.get(VOLUME)["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+}
