@@ -136,6 +136,7 @@ impl Plan {
         warnings.extend(surroundings::unserved_webhooks(&steps, api)?);
         warnings.extend(surroundings::lost_statuses(&steps, selection));
         warnings.extend(surroundings::deleted_outside(selection, api)?);
+        warnings.extend(deletions::replaced_claims(&steps, api)?);
         let endangered = deletions::endangered(&steps, &selection.resources, api)?;
         warnings.extend(endangered.iter().map(Endangered::warning));
         Ok(Self { steps, warnings, endangered, options })
@@ -254,6 +255,10 @@ impl Step {
         self.notes.extend(notes);
         if !(options.overwrite && may_overwrite) {
             self.notes.clear();
+        }
+        match volumes::other_volume(&self.id, &self.object, live) {
+            Some(obstacle) if self.action == Action::Overwrite => self.action = Action::Blocked(obstacle),
+            obstacle => self.notes.extend(obstacle),
         }
     }
 

@@ -39,6 +39,8 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     let deleted =
         reader.deletions(loader.selection.revision, |id| target.may_own(id) && rules::is_state(&id.resource))?;
     loader.load_dependents(&deleted)?;
+    // A StatefulSet may be an owner, and its claims have owners of their own.
+    loader.load_prerequisites()?;
     loader.load_claims(&deleted)?;
     loader.load_prerequisites()?;
     loader.follow(&deleted)?;

@@ -49,18 +49,20 @@ pub(crate) enum Role {
     Target,
     /// An object in the target namespace or of the target CRD, or a dependent that was deleted.
     Content,
-    /// A dependent that the history does not show to be deleted. It is never overwritten.
+    /// A dependent, or a StatefulSet's claim, that the history does not show to be deleted. It is never overwritten.
     Survivor,
     /// The namespace or the CRD of another object.
     Container,
     /// The owner of another object. Whoever may write that object chooses it, and needs no permission on it.
     Owner,
+    /// A claim of a StatefulSet that is an owner.
+    Claim,
 }
 
 impl Role {
     /// A prerequisite is created only for another object's sake, and is never overwritten.
     pub fn is_prerequisite(self) -> bool {
-        matches!(self, Role::Container | Role::Owner)
+        matches!(self, Role::Container | Role::Owner | Role::Claim)
     }
 }
 

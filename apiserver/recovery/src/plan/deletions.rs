@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::api::apps_v1::StatefulSet;
 use kuorum_schema::{Value, json};
 
 use super::{Action, Plan, Step};
@@ -14,7 +15,8 @@ use crate::error::{Error, Result};
 use crate::metadata::{api_version, is_terminating, owner_uids, uid};
 use crate::object_id::{NAMESPACES, ObjectId};
 use crate::resources::Resources;
-use crate::rules::volumes::{self, STORAGE, Storage};
+use crate::rules::volumes::{self, CLAIMS, STORAGE, Storage};
+use crate::rules::workloads::{self, STATEFUL_SETS};
 
 const DELETION_POLL: Duration = Duration::from_secs(1);
 /// How far a chain of owners is followed. It may be a cycle.
@@ -138,6 +140,30 @@ fn departing_owner(
         }
     }
     Ok(found)
+}
+
+/// Warns of each running StatefulSet that replaces a terminating claim sooner than a recovery can. Scaling it down is no
+/// remedy, since that may delete its other claims.
+pub(super) fn replaced_claims(steps: &[Step], api: &dyn Api) -> Result<Vec<String>> {
+    let claims = Vec::from_iter(steps.iter().filter(|step| step.id.resource == CLAIMS && step.awaits_deletion()));
+    let mut warnings = Vec::new();
+    for namespace in BTreeSet::from_iter(claims.iter().map(|claim| claim.id.namespace.as_str())) {
+        list_in(api, &ObjectId::new(STATEFUL_SETS, namespace, ""), "v1", |set| {
+            let is_used = |claim: &&&Step| {
+                claim.id.namespace == namespace && workloads::uses_claim(StatefulSet::of(set), &claim.id.name)
+            };
+            if let Some(claim) = claims.iter().find(is_used).filter(|_| !is_terminating(set)) {
+                let name = object_meta(set).name();
+                warnings.push(format!(
+                    "its StatefulSet replaces {} with an empty claim once it is gone. Before you stop the pod, run \
+                     `kubectl delete statefulset/{name} -n {namespace} --cascade=orphan`, which keeps the pods and \
+                     claims. When the claim is back, run `kuorum ctl recover statefulset/{name} -n {namespace}`",
+                    claim.id
+                ));
+            }
+        })?;
+    }
+    Ok(warnings)
 }
 
 /// A volume or content that a pending deletion releases or removes.

@@ -99,7 +99,8 @@ fn justify_prerequisites(steps: &mut [Step]) {
             _ => true,
         };
         if is_wanted && returns {
-            needed_by.extend(step.place.prerequisites.iter().map(|need| (need.clone(), step.id.clone())));
+            let parts = step.place.parts.iter().filter(|_| step.action.is_write());
+            needed_by.extend(step.place.prerequisites.iter().chain(parts).map(|need| (need.clone(), step.id.clone())));
         }
     }
 }

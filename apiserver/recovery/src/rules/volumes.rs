@@ -162,6 +162,18 @@ pub(super) fn keep_data(id: &ObjectId, object: &mut Value, later: &Value) -> Opt
     })
 }
 
+/// Describes a `live` claim that has taken the name of a `former` one, and does not have its volume.
+pub(crate) fn other_volume(id: &ObjectId, former: &Value, live: &Value) -> Option<String> {
+    let [volume, other] = [former, live].map(|claim| PersistentVolumeClaim::of(claim).spec().volume_name());
+    (id.resource == CLAIMS && !volume.is_empty() && volume != other).then(|| {
+        let retain = if other.is_empty() { String::new() } else { format!("set Retain on its volume {other}, ") };
+        format!(
+            "a later claim has its name, but not its volume {volume}. To return to that, {retain}delete the later \
+             claim, and run this again with this plan's --revision"
+        )
+    })
+}
+
 pub(super) fn prepare(id: &ObjectId, item: &Item, creation: &mut Creation) {
     let last = item.later.last.as_ref().unwrap_or(&item.object);
     let is_deleting = storage(id).is_some_and(|storage| last["spec"][storage.policy] == "Delete");

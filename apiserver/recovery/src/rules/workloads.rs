@@ -2,6 +2,7 @@
 //! the pods that run them, have to return too. They are created before the workload, which then adopts them.
 
 use std::collections::{BTreeMap, HashMap};
+use std::ops::Range;
 
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::apps_v1::{ControllerRevision, DaemonSet, Deployment, ReplicaSet, StatefulSet};
@@ -161,12 +162,25 @@ pub(super) fn prepare(id: &ObjectId, object: &Value, adopts_pods: bool, creation
     }
 }
 
-/// Returns whether a StatefulSet would create this claim, and an empty volume, if the claim were missing.
+/// Returns whether a StatefulSet with enough replicas would create this claim, and an empty volume, if it were missing.
 pub(crate) fn is_claim_of(set: &StatefulSet, claim: &str) -> bool {
-    set.spec().volume_claim_templates().iter().any(|template| {
-        let prefix = format!("{}-{}-", template.metadata().name(), set.metadata().name());
-        claim.strip_prefix(&prefix).is_some_and(|ordinal| ordinal.parse::<u32>().is_ok())
+    ordinal_of(set, claim).is_some()
+}
+
+/// Like [`is_claim_of`], with the replicas that the StatefulSet has.
+pub(crate) fn uses_claim(set: &StatefulSet, claim: &str) -> bool {
+    ordinal_of(set, claim).is_some_and(|ordinal| ordinals(set).contains(&ordinal.into()))
+}
+
+fn ordinal_of(set: &StatefulSet, claim: &str) -> Option<u32> {
+    set.spec().volume_claim_templates().iter().find_map(|template| {
+        claim.strip_prefix(&format!("{}-{}-", template.metadata().name(), set.metadata().name()))?.parse().ok()
     })
+}
+
+fn ordinals(set: &StatefulSet) -> Range<i64> {
+    let start = set.spec().ordinals().start();
+    start..start + set.spec().replicas().unwrap_or(1)
 }
 
 /// Keeps an overwrite from replacing the pods of a DaemonSet whose rollout a recovery, or somebody else, has halted.
@@ -180,10 +194,6 @@ pub(super) fn stay_halted(set: &mut DaemonSet, live: &DaemonSet) -> Option<Strin
 
 /// Keeps a StatefulSet from having fewer replicas than its `live` or last version, if their claims would be deleted.
 pub(super) fn keep_claims(set: &mut StatefulSet, live: &StatefulSet) -> Option<String> {
-    let ordinals = |set: &StatefulSet| {
-        let start = set.spec().ordinals().start();
-        start..start + set.spec().replicas().unwrap_or(1)
-    };
     let (wanted, running) = (ordinals(set), ordinals(live));
     let is_scaled_down = !running.is_empty() && (running.start < wanted.start || running.end > wanted.end);
     if !is_scaled_down || set.spec().persistent_volume_claim_retention_policy().when_scaled() != "Delete" {

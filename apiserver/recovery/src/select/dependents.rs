@@ -56,16 +56,30 @@ impl Loader<'_> {
         Ok(())
     }
 
-    /// Adds the deleted claims of deleted StatefulSets, which would otherwise start on empty volumes.
+    /// Adds the claims of the selected StatefulSets, which would otherwise start on empty volumes once they are created
+    /// or scaled up.
     pub(super) fn load_claims(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
         let items = &self.selection.items;
-        let sets = Vec::from_iter(items.iter().filter(|(id, _)| id.resource == STATEFUL_SETS && deleted.contains(*id)));
-        let claims = deleted.iter().filter(|claim| claim.resource == CLAIMS && !items.contains_key(*claim));
-        let claims = claims.filter(|claim| {
-            sets.iter().any(|(id, set)| id.may_own(claim) && is_claim_of(StatefulSet::of(&set.object), &claim.name))
-        });
-        let keys = self.reader.keys(claims);
-        self.load(&keys, Role::Content)
+        let sets = Vec::from_iter(items.iter().filter(|(id, _)| id.resource == STATEFUL_SETS));
+        let keys = self.reader.directories(sets.iter().map(|(id, _)| (CLAIMS, id.namespace.as_str())));
+        let mut claims = Vec::new();
+        self.reader.state(self.selection.revision, &keys, &mut |claim, _| {
+            let set = sets
+                .iter()
+                .find(|(id, set)| id.may_own(&claim) && is_claim_of(StatefulSet::of(&set.object), &claim.name));
+            let role = match set {
+                Some((_, set)) if set.role.is_prerequisite() => Role::Claim,
+                Some(_) if deleted.contains(&claim) => Role::Content,
+                Some(_) => Role::Survivor,
+                None => return Ok(()),
+            };
+            claims.extend((!items.contains_key(&claim)).then_some((claim, role)));
+            Ok(())
+        })?;
+        [Role::Content, Role::Survivor, Role::Claim].into_iter().try_for_each(|role| {
+            let keys = self.reader.keys(claims.iter().filter(|(_, other)| *other == role).map(|(id, _)| id));
+            self.load(&keys, role)
+        })
     }
 
     /// Returns the keys at which a dependent may be. Recovering a namespace does not read all of the others.

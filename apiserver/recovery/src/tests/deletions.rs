@@ -4,7 +4,7 @@ use kuorum_schema::{Value, json};
 
 use super::mocks::{History, MockApi, id, object, owned};
 use super::volumes::{CLAIM, VOLUME, bound, claim, volume};
-use super::{DATABASE, NAMESPACE, names, plan};
+use super::{DATABASE, NAMESPACE, names, notes, plan, shop};
 use crate::{Action, Error, Plan, select};
 
 const POD: &str = "core/pods/shop/web-1-a";
@@ -122,4 +122,71 @@ fn terminating_volume_is_retained_and_returns_so() {
     api.remove(VOLUME);
     second.renew(&selection, &api).unwrap().apply(&api);
     assert_eq!(api.get(VOLUME)["spec"]["persistentVolumeReclaimPolicy"], "Retain");
+}
+
+const SET: &str = "apps/statefulsets/shop/db";
+const LAST_CLAIM: &str = "core/persistentvolumeclaims/shop/data-db-1";
+const LAST_POD: &str = "core/pods/shop/db-1";
+
+/// Returns a history in which a StatefulSet is scaled from two replicas to one, and the revision before that.
+fn scaled_down() -> (History, Option<u64>) {
+    let (mut history, mut disk) = (shop(), volume("Delete"));
+    let spec = json!({"replicas": 2, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
+    let set = object(SET, "StatefulSet", json!({"spec": spec}));
+    disk["spec"]["claimRef"] = json!({"namespace": "shop", "name": "data-db-1", "uid": LAST_CLAIM});
+    let claim = object(LAST_CLAIM, "PersistentVolumeClaim", json!({"spec": {"volumeName": "disk"}}));
+    history.put([owned(object(LAST_POD, "Pod", json!({})), &set), set, claim, disk]);
+    let revision = history.revision();
+    history.edit(SET, &json!({"spec": {"replicas": 1}}));
+    (history, Some(revision))
+}
+
+#[test]
+fn undoing_a_scale_down_binds_the_claim_first_whether_or_not_the_history_has_its_deletion() {
+    for is_known in [true, false] {
+        let (mut history, revision) = scaled_down();
+        let api = cluster([NAMESPACE, SET, VOLUME].map(|key| history.get(key)));
+        if is_known {
+            history.delete(LAST_CLAIM);
+        }
+        let plan = plan(&history, &api, SET, revision, true);
+        assert_eq!(names(&plan, Action::is_write), ["data-db-1", "db"]);
+        plan.apply(&api);
+        assert_eq!(api.get(VOLUME)["spec"]["claimRef"]["uid"], api.get(LAST_CLAIM)["metadata"]["uid"]);
+    }
+}
+
+#[test]
+fn scale_down_whose_pod_is_still_terminating_is_not_undone_yet() {
+    let (history, revision) = scaled_down();
+    let api = cluster([NAMESPACE, SET, VOLUME].map(|key| history.get(key)));
+    api.insert(LAST_POD, terminating(history.get(LAST_POD)));
+    api.insert(LAST_CLAIM, owned(history.get(LAST_CLAIM), &history.get(LAST_POD)));
+    let plan = plan(&history, &api, SET, revision, true);
+    assert!(!plan.has_writes());
+    assert_eq!(endangered(&plan), ["disk"]);
+    assert_eq!(plan.warnings.len(), 1, "the StatefulSet does not replace a claim beyond its replicas");
+}
+
+#[test]
+fn stateful_set_that_returns_as_an_owner_brings_its_claims() {
+    let (mut history, revision) = scaled_down();
+    let api = cluster([history.get(NAMESPACE)]);
+    let set = history.get(SET);
+    [LAST_POD, LAST_CLAIM, SET].into_iter().for_each(|key| history.delete(key));
+    assert_eq!(names(&plan(&history, &api, LAST_POD, revision, false), Action::is_write), ["data-db-1", "db"]);
+    api.insert(SET, set);
+    assert!(!plan(&history, &api, LAST_POD, revision, false).has_writes());
+}
+
+#[test]
+fn plan_warns_that_a_stateful_set_replaces_a_claim_or_has_done_so() {
+    let (mut history, revision) = scaled_down();
+    history.edit(SET, &json!({"spec": {"replicas": 2}}));
+    let api = cluster([history.get(NAMESPACE), history.get(SET), terminating(history.get(LAST_CLAIM))]);
+    assert!(plan(&history, &api, LAST_CLAIM, revision, false).warnings[0].contains("--cascade=orphan"));
+
+    api.insert(LAST_CLAIM, json!({"spec": {"volumeName": "empty"}}));
+    assert!(notes(&plan(&history, &api, SET, revision, false), "data-db-1").contains("but not its volume disk"));
+    assert!(!plan(&history, &api, LAST_CLAIM, revision, true).has_writes());
 }
