@@ -14,6 +14,8 @@ pub(crate) const FIELD_MANAGER: &str = "kuorum-recover";
 /// Requests in flight.
 const CONCURRENCY: usize = 16;
 const PAGE_SIZE: usize = 250;
+/// The annotations of an object may have 256 KiB, and a response is limited.
+const METADATA_PAGE_SIZE: usize = 50;
 
 pub trait Api: Sync {
     /// Sends a request. The body of a PATCH is a JSON merge patch.
@@ -21,6 +23,14 @@ pub trait Api: Sync {
     /// # Errors
     /// [`Error::Api`](crate::Error::Api) if no further request can succeed either.
     fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response>;
+
+    /// Gets a list of which only the metadata is read, so that the server may omit the rest.
+    ///
+    /// # Errors
+    /// As for [`Api::call`].
+    fn get_metadata(&self, path: &str) -> Result<Response> {
+        self.call(Method::GET, path, None)
+    }
 
     /// Posts a review to a webhook, without the user's credentials. `ca_bundle` is in Base64, or empty for the system's.
     ///
@@ -95,14 +105,33 @@ pub(crate) fn list(api: &dyn Api, resource: &str, visit: impl FnMut(&Value)) -> 
 }
 
 /// Like [`list`], for the resource and the namespace of `scope`.
-pub(crate) fn list_in(api: &dyn Api, scope: &ObjectId, version: &str, mut visit: impl FnMut(&Value)) -> Result<()> {
-    let (collection, mut token) = (Location::new(scope, version).collection, String::new());
+pub(crate) fn list_in(api: &dyn Api, scope: &ObjectId, version: &str, visit: impl FnMut(&Value)) -> Result<()> {
+    pages(&Location::new(scope, version), PAGE_SIZE, |path| api.call(Method::GET, path, None), visit).map(drop)
+}
+
+/// Like [`list_in`], for objects of any size. Returns the code of the last response.
+pub(crate) fn list_metadata(
+    api: &dyn Api,
+    scope: &ObjectId,
+    version: &str,
+    visit: impl FnMut(&Value),
+) -> Result<StatusCode> {
+    pages(&Location::new(scope, version), METADATA_PAGE_SIZE, |path| api.get_metadata(path), visit)
+}
+
+fn pages(
+    location: &Location,
+    limit: usize,
+    get: impl Fn(&str) -> Result<Response>,
+    mut visit: impl FnMut(&Value),
+) -> Result<StatusCode> {
+    let mut token = String::new();
     loop {
-        let page = api.call(Method::GET, &format!("{collection}?limit={PAGE_SIZE}&continue={token}"), None)?;
+        let page = get(&format!("{}?limit={limit}&continue={token}", location.collection))?;
         page.body["items"].as_array().into_iter().flatten().for_each(&mut visit);
         match page.body["metadata"]["continue"].as_str() {
             Some(next) if page.code.is_success() && !next.is_empty() => token = escape(next),
-            _ => return Ok(()),
+            _ => return Ok(page.code),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Takes the steps of a plan, wave by wave. It keeps no state of its own: after an interruption, a new plan finds the
 //! objects that exist, and their UIDs.
 
+mod admission;
 mod finish;
 
 use std::collections::HashSet;
@@ -144,7 +145,7 @@ impl<'a> Wave<'a> {
             // Somebody has created it since the plan was made.
             response = location.get(self.api)?;
             outcome.warnings.clear();
-            outcome.action = match manifest::differs(&step.id, &step.manifest(), &response.body) {
+            outcome.action = match step.differ(&step.manifest(), &response.body) {
                 true if step.is_placeholder(&response.body) => Action::Overwrite,
                 true => {
                     outcome.fall_short("another object has taken its name since the plan was made".to_owned());
@@ -176,7 +177,10 @@ impl<'a> Wave<'a> {
         }
         loop {
             let response = Location::of(&step.id, &step.object).write(self.api, Method::POST, &object)?;
-            let Some(status) = response.failure() else { return Ok(response) };
+            let Some(status) = response.failure() else {
+                warnings.extend(admission::changes(step, &object, &response.body));
+                return Ok(response);
+            };
             let is_early = response.code == StatusCode::NOT_FOUND
                 || ["error looking up service account", "status unknown for quota"]
                     .iter()
@@ -205,6 +209,10 @@ impl<'a> Wave<'a> {
         if step.id.resource == SERVICES {
             warnings.extend(manifest::keep_cluster_ips(Service::of_mut(&mut object), Service::of(live)));
         }
-        Location::of(&step.id, &step.object).write(self.api, Method::PUT, &object)
+        let response = Location::of(&step.id, &step.object).write(self.api, Method::PUT, &object)?;
+        if response.code.is_success() {
+            warnings.extend(admission::changes(step, &object, &response.body));
+        }
+        Ok(response)
     }
 }

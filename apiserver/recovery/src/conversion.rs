@@ -79,6 +79,12 @@ impl Converter {
         }
     }
 
+    /// Returns whether an object is a custom resource whose status is no subresource.
+    pub fn has_plain_status(&self, id: &ObjectId, object: &Value) -> bool {
+        let kind = self.0.get(&id.resource).and_then(|versions| choose(versions.served.iter(), object));
+        kind.is_some_and(|kind| kind.custom.is_some() && !kind.descriptor.has_status())
+    }
+
     /// Converts an object, or leaves it in its version if there is an obstacle.
     pub fn convert(&self, id: &ObjectId, object: &mut Value, api: &dyn Api) -> Result<Conversion> {
         let blocked = |reason: String| Ok(Conversion { obstacle: Some(reason), warnings: Vec::new() });

@@ -2,7 +2,6 @@
 
 use std::collections::HashMap;
 
-use kuorum_kinds::equality::equal_objects;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::batch_v1::Job;
 use kuorum_schema::api::core_v1::{Pod, Secret, Service};
@@ -74,15 +73,26 @@ pub(crate) fn for_create(id: &ObjectId, stored: &Value) -> Value {
     object
 }
 
-/// Returns whether two versions differ in more than status, owners and what the server sets.
-pub(crate) fn differs(id: &ObjectId, a: &Value, b: &Value) -> bool {
-    let [a, b] = [a, b].map(|object| {
-        let mut object = for_create(id, object);
+/// Returns an object without its owners and what the server sets, and without its status unless `with_status`.
+pub(crate) fn comparable(id: &ObjectId, object: &Value, with_status: bool) -> Value {
+    let mut object = for_create(id, object);
+    if !with_status {
         object.set_member(name::STATUS, Value::Null);
-        object_meta_mut(&mut object).owner_references_mut().remove();
-        object
+    }
+    object_meta_mut(&mut object).owner_references_mut().remove();
+    object
+}
+
+/// Describes the owners that `live` has, and `former` had not. They are compared by name, since a recovery renews UIDs.
+pub(crate) fn later_owners(former: &Value, live: &Value) -> Vec<String> {
+    let [former, live] = [former, live].map(|object| {
+        let owners = object_meta(object).owner_references().iter();
+        Vec::from_iter(owners.map(|owner| format!("{}/{}", owner.kind(), owner.name())))
     });
-    !equal_objects(&a, &b)
+    live.iter()
+        .filter(|owner| !former.contains(owner))
+        .map(|owner| format!("it has got the owner {owner} since"))
+        .collect()
 }
 
 /// Gives the owner references their owners' new UIDs. Removes and describes those whose owner is gone, for which the

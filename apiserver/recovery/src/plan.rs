@@ -2,6 +2,7 @@
 //! differ from what was there.
 
 mod deletions;
+mod later_objects;
 mod order;
 mod relations;
 mod surroundings;
@@ -9,6 +10,7 @@ mod surroundings;
 use std::collections::{HashMap, HashSet};
 
 use http::StatusCode;
+use kuorum_kinds::equality::equal_objects;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::PersistentVolumeClaim;
@@ -53,6 +55,8 @@ pub struct Step {
     pub(crate) live: Option<Value>,
     /// `object` is only a summary.
     pub(crate) is_left_out: bool,
+    /// The object is a custom resource without the status subresource, so its status is written with it.
+    pub(crate) has_plain_status: bool,
     /// See [`Item::is_adopted`].
     pub(crate) is_adopted: bool,
     /// The object that has the name now is being deleted, or will be after its `departing_owners`.
@@ -100,7 +104,9 @@ impl Plan {
         let steps = concurrently(&places, |(id, place)| {
             let item = &items[*id];
             let mut step = Step::new(id, item, place.clone(), &rules, options);
-            step.notes.extend(previous.get(*id).and_then(|seen| volumes::keep_retain(id, &mut step.object, seen)));
+            if let Some(seen) = previous.get(*id) {
+                step.notes.extend(rules::keep_retain(id, &mut step.object, seen));
+            }
             // A left-out dependent that the garbage collector has not reached may have to be patched.
             let may_survive = !item.later.was_deleted && owner_uids(&item.object).next().is_some();
             if item.left_out.is_none() {
@@ -136,6 +142,7 @@ impl Plan {
         warnings.extend(surroundings::unserved_webhooks(&steps, api)?);
         warnings.extend(surroundings::lost_statuses(&steps, selection));
         warnings.extend(surroundings::deleted_outside(selection, api)?);
+        warnings.extend(later_objects::warnings(&steps, selection, api)?);
         warnings.extend(deletions::replaced_claims(&steps, api)?);
         let endangered = deletions::endangered(&steps, &selection.resources, api)?;
         warnings.extend(endangered.iter().map(Endangered::warning));
@@ -181,19 +188,23 @@ impl Action {
 impl Step {
     fn new(id: &ObjectId, item: &Item, place: Place, rules: &Rules, options: Options) -> Self {
         let mut object = item.object.clone();
-        let notes =
-            item.later.intact.as_ref().map(|later| rules::respect_later(id, &mut object, later, item.role, options));
+        // `Retain` is often set in haste, when the deletion has begun.
+        let mut notes = item.later.last.as_ref().map_or(Vec::new(), |last| rules::keep_retain(id, &mut object, last));
+        if let Some(later) = &item.later.intact {
+            notes.extend(rules::respect_later(id, &mut object, later, item.role, options));
+        }
         Self {
             id: id.clone(),
             action: item.left_out.map_or(Action::Create, Action::Skip),
             needed_by: None,
-            notes: notes.unwrap_or_default(),
+            notes,
             object,
             role: item.role,
             place,
             creation: rules.creation(id, item),
             live: None,
             is_left_out: item.left_out.is_some(),
+            has_plain_status: false,
             is_adopted: item.is_adopted,
             is_terminating: false,
             departing_owners: HashSet::new(),
@@ -207,6 +218,7 @@ impl Step {
         let Conversion { obstacle, warnings } = converter.convert(&self.id, &mut self.object, api)?;
         let converted = self.object.clone();
         converter.relabel(&self.id, &mut self.object);
+        self.has_plain_status = converter.has_plain_status(&self.id, &self.object);
         self.look_up(api, options)?;
         if self.action.is_write() {
             self.notes.extend(warnings);
@@ -230,7 +242,7 @@ impl Step {
                 self.action = Action::Keep { differs: false };
             }
         } else if self.is_terminating {
-            volumes::keep_retain(&self.id, &mut self.object, live);
+            rules::keep_retain(&self.id, &mut self.object, live);
             self.action = Action::Blocked("it is still being deleted; see --wait".to_owned());
         } else if self.live.is_some() {
             self.compare(live, options);
@@ -243,11 +255,12 @@ impl Step {
     fn compare(&mut self, live: &Value, options: Options) {
         let mut wanted = self.object.clone();
         let notes = rules::respect_live(&self.id, &mut wanted, live, self.role, options);
-        let is_same = !manifest::differs(&self.id, &wanted, live);
+        let is_same = !self.differ(&wanted, live);
+        let has_later_owner = !manifest::later_owners(&self.object, live).is_empty();
         let may_overwrite = matches!(self.role, Role::Target | Role::Content) && !self.is_adopted;
         self.is_unfinished = manifest::former_managers(&self.object, live, &Uids::new()).is_some();
         self.is_recovered = uid(live) != uid(&self.object) && (is_same || self.is_unfinished);
-        self.action = match may_overwrite && !is_same {
+        self.action = match may_overwrite && (!is_same || has_later_owner) {
             true if options.overwrite || self.is_placeholder(live) => Action::Overwrite,
             differs => Action::Keep { differs },
         };
@@ -260,6 +273,12 @@ impl Step {
             Some(obstacle) if self.action == Action::Overwrite => self.action = Action::Blocked(obstacle),
             obstacle => self.notes.extend(obstacle),
         }
+    }
+
+    /// Returns whether two versions of the object differ in more than their owners and what the server writes.
+    pub(crate) fn differ(&self, a: &Value, b: &Value) -> bool {
+        let [a, b] = [a, b].map(|object| manifest::comparable(&self.id, object, self.has_plain_status));
+        !equal_objects(&a, &b)
     }
 
     /// Returns whether `live` is only the blank ServiceAccount that a controller has put in the place of this one.

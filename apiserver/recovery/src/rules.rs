@@ -231,6 +231,25 @@ pub(crate) fn may_grant(id: &ObjectId, role: Role, options: Options) -> bool {
     options.restore_permissions || (role == Role::Target && id.resource != NAMESPACES)
 }
 
+/// Carries over from a `later` version each policy `Retain`, and describes it.
+pub(crate) fn keep_retain(id: &ObjectId, object: &mut Value, later: &Value) -> Vec<String> {
+    let mut notes = Vec::new();
+    let policies = match volumes::storage(id) {
+        Some(storage) => vec![storage.policy],
+        None if id.resource == STATEFUL_SETS => workloads::CLAIM_POLICIES.to_vec(),
+        None => return notes,
+    };
+    for policy in policies {
+        let pointer = format!("/spec/{policy}");
+        let is_retained = later.pointer(&pointer).is_some_and(|value| *value == "Retain");
+        if let Some(value) = object.pointer_mut(&pointer).filter(|value| is_retained && **value != "Retain") {
+            *value = "Retain".into();
+            notes.push(format!("it keeps the {} Retain, which was set since", policy.replace('/', ".")));
+        }
+    }
+    notes
+}
+
 /// Carries over from a `later` version what a recovery must not undo, and describes it.
 pub(crate) fn respect_later(
     id: &ObjectId,
@@ -239,7 +258,8 @@ pub(crate) fn respect_later(
     role: Role,
     options: Options,
 ) -> Vec<String> {
-    let mut notes = Vec::from_iter(volumes::keep_data(id, object, later));
+    let mut notes = keep_retain(id, object, later);
+    notes.extend(volumes::keep_volume(id, object, later));
     if may_grant(id, role, options) {
         let withdrawn = permissions::reduce(id, &mut object.clone(), later);
         notes.extend(withdrawn.map(|what| format!("it grants again what was withdrawn since: {what}")));

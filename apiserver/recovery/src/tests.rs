@@ -1,6 +1,7 @@
 //! Recovers objects from a mock history into a mock API.
 
 mod deletions;
+mod differences;
 mod history;
 mod jobs;
 mod mocks;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
-use http::header::CONTENT_TYPE;
+use http::header::{ACCEPT, CONTENT_TYPE};
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use indicatif::ProgressBar;
 use kuorum_outbound::{Client, Endpoint, Kubeconfig, Pem};
@@ -20,6 +20,7 @@ use tokio::runtime::Handle;
 /// Leaves time for admission webhooks.
 const TIMEOUT: Duration = Duration::from_secs(60);
 const WEBHOOK_TIMEOUT: Duration = Duration::from_secs(30);
+const METADATA_LIST: &str = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
 const REQUEST_BYTES_MAX: usize = 3 << 20;
 const RESPONSE_BYTES_MAX: usize = 16 << 20;
 /// The delays before the retries of a request, which outlast an election or the restart of a front-end.
@@ -69,13 +70,10 @@ impl ApiClient {
             body => Ok(Response { code: response.status(), body: body.unwrap_or_default() }),
         }
     }
-}
 
-impl Api for ApiClient {
-    fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response> {
+    fn send_with_retries(&self, method: Method, path: &str, body: (HeaderMap, Bytes)) -> Result<Response> {
         let url = format!("{}{path}", self.server).parse().map_err(|_| Error::Api(format!("{path} is not a URL")))?;
         let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url, TIMEOUT) };
-        let body = body.map(|body| encode(&method, body)).unwrap_or_default();
         let mut delays = RETRY_DELAYS_MS.into_iter().map(Duration::from_millis);
         loop {
             if let Some(failure) = self.failure.get() {
@@ -94,6 +92,18 @@ impl Api for ApiClient {
                 (Err(failure), None) => drop(self.failure.set(failure)),
             }
         }
+    }
+}
+
+impl Api for ApiClient {
+    fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response> {
+        let body = body.map(|body| encode(&method, body)).unwrap_or_default();
+        self.send_with_retries(method, path, body)
+    }
+
+    fn get_metadata(&self, path: &str) -> Result<Response> {
+        let headers = HeaderMap::from_iter([(ACCEPT, HeaderValue::from_static(METADATA_LIST))]);
+        self.send_with_retries(Method::GET, path, (headers, Bytes::new()))
     }
 
     fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> Result<Value, String> {

@@ -105,7 +105,7 @@ fn justify_prerequisites(steps: &mut [Step]) {
     }
 }
 
-/// Notes the owners that an object loses, and patches an existing object whose owner has a new UID.
+/// Notes the owners that an object loses or has gained, and patches an existing object whose owner has a new UID.
 fn compare_owners(steps: &mut [Step]) {
     let future_uid = |step: &Step| match &step.live {
         Some(live) => Some(uid(live).to_owned()),
@@ -116,13 +116,16 @@ fn compare_owners(steps: &mut [Step]) {
         if step.action.is_write() {
             step.notes.extend(manifest::rewrite_owners(&mut step.object.clone(), &uids));
         } else if let (Action::Keep { .. }, Some(live)) = (&step.action, &step.live) {
+            if !step.is_left_out {
+                step.notes.extend(manifest::later_owners(&step.object, live));
+            }
             if step.new_owners(live, &uids).is_some() {
                 step.action = Action::Patch;
                 step.notes.push("it gets the new UID of its owner".to_owned());
             } else if uid(live) == uid(&step.object) {
-                // The owner was deleted with --cascade=orphan.
+                // The reference was removed, as by a deletion with --cascade=orphan.
                 let former = object_meta(&step.object).owner_references().iter();
-                let returning = former.filter(|owner| uids.get(owner.uid()).is_some_and(|new| new != owner.uid()));
+                let returning = former.filter(|owner| uids.contains_key(owner.uid()));
                 let lost = returning.filter(|owner| !owner_uids(live).any(|kept| kept == uids[owner.uid()]));
                 step.notes.extend(
                     lost.map(|owner| format!("it no longer names its owner {}/{}", owner.kind(), owner.name())),

@@ -17,7 +17,7 @@ use crate::object_id::{CRDS, ObjectId};
 use crate::rules::{SERVICES, WEBHOOKS};
 use crate::selection::Selection;
 
-/// How many deleted cluster-scoped objects a plan names.
+/// How many objects a plan names for one reason.
 const NAMED_MAX: usize = 100;
 
 fn is_new_service(step: &Step) -> bool {
@@ -84,11 +84,16 @@ pub(super) fn deleted_outside(selection: &Selection, api: &dyn Api) -> Result<Ve
             ));
         }
     }
+    shorten(&mut warnings, "further cluster-scoped objects were deleted");
+    Ok(warnings)
+}
+
+/// Replaces the warnings beyond [`NAMED_MAX`] with a `summary` and their number.
+pub(super) fn shorten(warnings: &mut Vec<String>, summary: &str) {
     if warnings.len() > NAMED_MAX {
         let rest = warnings.split_off(NAMED_MAX).len();
-        warnings.push(format!("further cluster-scoped objects were deleted ({rest})"));
+        warnings.push(format!("{summary} ({rest})"));
     }
-    Ok(warnings)
 }
 
 /// Warns that operators find their custom resources without the status in which they had recorded their work.

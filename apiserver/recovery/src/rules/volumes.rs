@@ -140,20 +140,8 @@ pub(crate) fn bind_to_lost_claim(volume: &mut PersistentVolume, api: &dyn Api) -
     Ok(())
 }
 
-/// Carries over the policy `Retain` from a `later` version.
-pub(crate) fn keep_retain(id: &ObjectId, object: &mut Value, later: &Value) -> Option<String> {
-    let policy = storage(id)?.policy;
-    (later["spec"][policy] == "Retain" && object["spec"][policy] != "Retain").then(|| {
-        object["spec"][policy] = "Retain".into();
-        format!("it keeps the {policy} Retain, which was set since")
-    })
-}
-
-/// Carries over from a `later` version what protects data: the policy `Retain`, and the volume of a claim.
-pub(super) fn keep_data(id: &ObjectId, object: &mut Value, later: &Value) -> Option<String> {
-    if storage(id).is_some() {
-        return keep_retain(id, object, later);
-    }
+/// Carries over the volume that a claim has got in a `later` version.
+pub(super) fn keep_volume(id: &ObjectId, object: &mut Value, later: &Value) -> Option<String> {
     let [former, bound] =
         [&*object, later].map(|claim| PersistentVolumeClaim::of(claim).spec().volume_name().to_owned());
     (id.resource == CLAIMS && former.is_empty() && !bound.is_empty()).then(|| {

@@ -22,6 +22,9 @@ pub(super) const DAEMON_SETS: &str = "daemonsets.apps";
 pub(super) const REPLICA_SETS: &str = "replicasets.apps";
 const REPLICATION_CONTROLLERS: &str = "replicationcontrollers";
 pub(super) const REVISIONS: &str = "controllerrevisions.apps";
+/// The fields of a StatefulSet's spec that say whether its claims are deleted.
+pub(super) const CLAIM_POLICIES: [&str; 2] =
+    ["persistentVolumeClaimRetentionPolicy/whenDeleted", "persistentVolumeClaimRetentionPolicy/whenScaled"];
 const REVISION_LABEL: &str = "controller-revision-hash";
 
 type Selected<'a> = (&'a ObjectId, &'a Item);

@@ -42,6 +42,10 @@ impl Loader<'_> {
                 item.later.last = version.object.filter(|_| version.unreadable.is_none()).or(item.later.last.take());
             } else if let Some(object) = intact.filter(|object| since == 0 && uid(object) == uid(&item.object)) {
                 *item = Item::new(&version.id, object.clone(), item.role);
+            } else if let Some(object) =
+                version.object.filter(|object| is_terminating(object) && uid(object) == uid(&item.object))
+            {
+                item.later.last = Some(object);
             }
             Ok(())
         })?;

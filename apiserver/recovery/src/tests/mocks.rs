@@ -151,6 +151,8 @@ struct Cluster {
     writes_max: Option<usize>,
     /// The plural of a resource to which all requests are denied.
     forbidden: Option<&'static str>,
+    /// A merge patch that admission applies to each write.
+    mutation: Option<Value>,
 }
 
 fn slot(key: &str) -> String {
@@ -184,6 +186,10 @@ impl MockApi {
 
     pub fn forbid(&self, plural: &'static str) {
         self.0.lock().unwrap().forbidden = Some(plural);
+    }
+
+    pub fn mutate(&self, patch: Value) {
+        self.0.lock().unwrap().mutation = Some(patch);
     }
 
     pub fn fail_after(&self, writes: usize) {
@@ -242,6 +248,7 @@ impl Api for MockApi {
                 }
             }
         }
+        cluster.mutation.iter().for_each(|patch| merge(&mut object, patch));
         object["metadata"]["managedFields"] = managers;
         cluster.objects.insert(slot, object.clone());
         respond(StatusCode::OK, object)
