@@ -261,6 +261,7 @@ pub struct DiskStatus {
     short: AtomicBool,
     free_bytes: AtomicU64,
     reserve_bytes: AtomicU64,
+    free_inodes: AtomicU64,
     log_blocked: Arc<AtomicBool>,
 }
 
@@ -273,8 +274,8 @@ impl Default for DiskStatus {
 impl DiskStatus {
     /// For `log_blocked`, see [`LogDisk::blocked_flag`].
     pub(crate) fn new(log_blocked: Arc<AtomicBool>) -> Self {
-        let free_bytes = AtomicU64::new(u64::MAX);
-        Self { short: AtomicBool::new(false), free_bytes, reserve_bytes: AtomicU64::new(0), log_blocked }
+        let [free_bytes, free_inodes] = [u64::MAX; 2].map(AtomicU64::new);
+        Self { short: AtomicBool::new(false), free_bytes, free_inodes, reserve_bytes: AtomicU64::new(0), log_blocked }
     }
 
     /// Records the free space and the configured reserve.
@@ -282,6 +283,16 @@ impl DiskStatus {
         self.short.store(short, Ordering::Relaxed);
         self.free_bytes.store(free_bytes, Ordering::Relaxed);
         self.reserve_bytes.store(reserve_bytes, Ordering::Relaxed);
+    }
+
+    /// Records the free inodes, or `None` if the file system has no limit.
+    pub fn set_free_inodes(&self, free: Option<u64>) {
+        self.free_inodes.store(free.unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Returns the free inodes, if they are limited.
+    pub fn free_inodes(&self) -> Option<u64> {
+        Some(self.free_inodes.load(Ordering::Relaxed)).filter(|free| *free != u64::MAX)
     }
 
     /// Returns the current level of free space.

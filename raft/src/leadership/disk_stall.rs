@@ -1,4 +1,5 @@
-//! Detects a disk that has stopped completing writes to the log, and hands leadership to a member whose disk works.
+//! Detects a disk that has stopped completing writes to the log, and a state machine that has stopped applying entries.
+//! A leader with either hands over, whatever the cause.
 
 use std::{sync::Arc, time::Duration};
 
@@ -17,14 +18,33 @@ const STALL_TIMEOUTS: u32 = 3;
 /// Checks per election timeout. Time is counted in checks, so that a suspended process does not blame its disk.
 const CHECKS_PER_TIMEOUT: u32 = 4;
 const STALL_CHECKS: u32 = STALL_TIMEOUTS * CHECKS_PER_TIMEOUT;
+/// The state machine gets longer, because it may wait for a flush, and an entry that is slow here is slow everywhere.
+const APPLY_STALL_CHECKS: u32 = 5 * CHECKS_PER_TIMEOUT;
 
-/// The task that watches [`Peers::log_writes`].
+/// The task that watches [`Peers::log_writes`] and the applied index.
 pub(crate) struct DiskWatchdog {
     pub(crate) raft: Raft,
     pub(crate) peers: Arc<Peers>,
     pub(crate) status: watch::Receiver<Status>,
+    /// One more than the index of the last applied entry.
+    pub(crate) applied_below: watch::Receiver<u64>,
     /// The shortest election timeout.
     pub(crate) election_timeout: Duration,
+}
+
+/// Counts for how many checks the same work has been pending.
+#[derive(Default)]
+struct Wait {
+    pending: Option<u64>,
+    checks: u32,
+}
+
+impl Wait {
+    fn observe(&mut self, pending: Option<u64>) -> u32 {
+        self.checks = if pending.is_some() && pending == self.pending { self.checks.saturating_add(1) } else { 0 };
+        self.pending = pending;
+        self.checks
+    }
 }
 
 impl DiskWatchdog {
@@ -32,26 +52,37 @@ impl DiskWatchdog {
     pub(crate) async fn run(self) {
         let mut checks = tokio::time::interval(self.election_timeout / CHECKS_PER_TIMEOUT);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        // For how many checks the same write has been pending, and the other voters have kept up.
-        let (mut pending, mut waited, mut others_kept_up) = (None, 0_u32, 0_u32);
+        let (mut write, mut write_alone, mut apply_alone) = (Wait::default(), Wait::default(), Wait::default());
         loop {
             checks.tick().await;
             // A write that waits for free space is reported as a full disk.
             let oldest = self.peers.log_writes.oldest_pending().filter(|_| self.peers.disk.get() != DiskSpace::Full);
-            waited = if oldest.is_some() && oldest == pending { waited.saturating_add(1) } else { 0 };
-            pending = oldest;
-            self.report(waited >= STALL_CHECKS);
+            self.report(write.observe(oldest) >= STALL_CHECKS);
 
+            // Only the time counts in which the other voters have kept up.
             let successor = self.successor();
-            others_kept_up = if waited > 0 && successor.is_some() { others_kept_up + 1 } else { 0 };
-            if let Some(to) = successor.filter(|_| others_kept_up >= STALL_CHECKS) {
-                others_kept_up = 0;
-                tracing::warn!("this member is transferring leadership: its disk is stalled");
+            let write_checks = write_alone.observe(successor.and(oldest));
+            let apply_checks = apply_alone.observe(successor.and(self.next_to_apply()));
+            let reason = match write_checks >= STALL_CHECKS {
+                true => Some("its disk is stalled"),
+                false => (apply_checks >= APPLY_STALL_CHECKS).then_some("its state machine is stalled"),
+            };
+            if let Some((to, reason)) = successor.zip(reason) {
+                (write_alone.checks, apply_alone.checks) = (0, 0);
+                tracing::warn!("this member is transferring leadership: {reason}");
                 // A core that is blocked on the disk sends no heartbeats, which ends its leadership too.
                 let transfer = begin_transfer(&self.raft, to, self.election_timeout);
                 let _ = tokio::time::timeout(self.election_timeout, transfer).await;
             }
         }
+    }
+
+    /// Returns the committed entry that the state machine has to apply next. A member that is short of space hands over
+    /// for that reason, and only to one that is not.
+    fn next_to_apply(&self) -> Option<u64> {
+        let next = *self.applied_below.borrow();
+        let is_due = self.status.borrow().committed.is_some_and(|committed| committed.index >= next);
+        (is_due && self.peers.disk.get() == DiskSpace::Sufficient).then_some(next)
     }
 
     fn report(&self, stalled: bool) {

@@ -21,6 +21,8 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 const FAILURES_TOLERATED: u32 = 2;
 
 const REVERTED: &str = "it lacks entries that it has acknowledged, so its data directory was rolled back; replace it";
+const NOT_APPLIED: &str =
+    "its state machine does not apply the entries that it has; check its disk, and then restart it";
 const NO_MATCH: &str =
     "no entries from the leader match the local log; if this member's data directory was rolled back, replace it";
 
@@ -95,7 +97,7 @@ impl LagTracker {
         let idle = self.local.idle_time((applied, receiving.map_or(0, |transfer| transfer.bytes_done)), entries, now);
         // No member can catch up without a leader, which is reported separately.
         let stalled = entries > 0 && status.leader.is_some() && is_stalled(idle, receiving);
-        let error = stalled.then(|| local_stall_reason(receiving, peers));
+        let error = stalled.then(|| local_stall_reason(status, receiving, peers));
         match (&error, self.local.stall_logged) {
             (Some(error), false) => tracing::error!(behind = entries, "this member cannot catch up: {error}"),
             (None, true) => tracing::info!(behind = entries, "this member is catching up again"),
@@ -165,13 +167,18 @@ fn is_stalled(idle: Duration, transfer: Option<&Transfer>) -> bool {
 }
 
 /// Returns why this member is stalled.
-fn local_stall_reason(receiving: Option<&Transfer>, peers: &Peers) -> String {
+fn local_stall_reason(status: &Status, receiving: Option<&Transfer>, peers: &Peers) -> String {
     if let Some(error) = receiving.and_then(|transfer| transfer.error.clone()) {
         return format!("failed to receive the required snapshot: {error}");
     }
-    match peers.disk.get() {
-        DiskSpace::Sufficient => NO_MATCH.to_owned(),
-        DiskSpace::Low | DiskSpace::Full => "its disk is full".to_owned(),
+    if peers.disk.get() != DiskSpace::Sufficient {
+        "its disk is full".to_owned()
+    } else if peers.log_writes.is_stalled() {
+        "its disk is stalled".to_owned()
+    } else if status.committed > status.applied || status.leader == Some(status.id) {
+        NOT_APPLIED.to_owned()
+    } else {
+        NO_MATCH.to_owned()
     }
 }
 
@@ -221,6 +228,16 @@ mod tests {
         peers.record_commit(101);
         let lag = tracker.update(&status(2, 100, 100, 0), &peers, later(90));
         assert_eq!((lag.entries, lag.error), (1, None), "nothing was missing for long");
+    }
+
+    #[test]
+    fn member_that_has_the_entries_is_not_advised_to_be_replaced() {
+        for local in [1, 2] {
+            let (mut tracker, peers, start) = (LagTracker::default(), Peers::default(), Instant::now());
+            let status = Status { committed: Some(id(100)), ..status(local, 100, 90, 100) };
+            tracker.update(&status, &peers, start);
+            assert_eq!(tracker.update(&status, &peers, start + 2 * STALL_TIMEOUT).error.unwrap(), NOT_APPLIED);
+        }
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! A state machine in memory that records every command, and can be made to fail.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, path::Path, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use kuorum_proto::{
@@ -30,6 +30,17 @@ pub enum Fault {
     Error,
     /// `apply` panics.
     Panic,
+    /// `apply` blocks its thread; see [`MemoryMachine::hang`].
+    Hang,
+}
+
+/// Ends a [`Fault::Hang`] when it is dropped.
+struct Hang(MemoryMachine);
+
+impl Drop for Hang {
+    fn drop(&mut self) {
+        self.0.0.lock().fault = None;
+    }
 }
 
 impl MemoryMachine {
@@ -41,6 +52,12 @@ impl MemoryMachine {
     /// Makes the next call of `apply` fail.
     pub fn fail_next_apply(&self, fault: Fault) {
         self.0.lock().fault = Some(fault);
+    }
+
+    /// Blocks `apply` until the result is dropped. This needs a runtime with several threads.
+    pub fn hang(&self) -> impl Send + use<> {
+        self.fail_next_apply(Fault::Hang);
+        Hang(self.clone())
     }
 
     /// Sets the feature level, which takes effect with the next entry.
@@ -80,9 +97,12 @@ impl StateMachine for MemoryMachine {
     }
 
     fn apply(&mut self, entries: &[LogEntry]) -> io::Result<Vec<CommandResult>> {
+        while matches!(self.0.lock().fault, Some(Fault::Hang)) {
+            kuorum_raft::may_block(|| std::thread::sleep(Duration::from_millis(10)));
+        }
         let mut state = self.0.lock();
-        match state.fault.take() {
-            None => {}
+        match state.fault.take_if(|fault| !matches!(fault, Fault::Hang)) {
+            None | Some(Fault::Hang) => {}
             Some(Fault::Error) => return Err(io::Error::other("injected state machine failure")),
             Some(Fault::Panic) => panic!("injected state machine panic"),
         }

@@ -1,4 +1,4 @@
-//! Leadership transfers that cannot succeed, and followers whose log has gone back.
+//! Leadership transfers that cannot succeed or that a stall causes, and followers whose log has gone back.
 
 use kuorum_raft::AdminError;
 use kuorum_test_support::wait::until_true;
@@ -51,5 +51,19 @@ async fn the_leader_names_a_follower_whose_log_has_gone_back() {
     cluster.propose_many("later", 1).await;
     let errors = || cluster.member(0).node().lag().followers.into_iter().filter_map(|follower| follower.error);
     until_true("the report", async || errors().any(|error| error.contains("was rolled back"))).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_whose_state_machine_hangs_hands_over() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let hang = leader.machine.hang();
+    let _unanswered = leader.node().propose("a".into()).await.unwrap();
+    until_true("another leader", async || cluster.leader().await.id != leader.id).await;
+    cluster.propose("b".into()).await;
+    assert!(leader.machine.commands().is_empty());
+    drop(hang);
+    cluster.converge().await;
     cluster.stop().await;
 }

@@ -83,6 +83,11 @@ pub trait Engine: Read + Send + Sync + 'static {
     /// Reclaims the disk space of deleted rows. Temporarily needs about as much additional space.
     fn shrink(&self) {}
 
+    /// Returns whether a write has just failed with ENOSPC. The file system may report free space all the same.
+    fn is_out_of_space(&self) -> bool {
+        false
+    }
+
     /// Records that corruption was found, so that the files are verified before they are opened again.
     fn mark_suspect(&self) {}
 

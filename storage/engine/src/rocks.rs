@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rocksdb::checkpoint::Checkpoint;
@@ -15,8 +15,12 @@ use crate::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
 
 /// Retry interval for a write while the disk is full. RocksDB checks for free space every five seconds.
 const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
+/// For how long an ENOSPC counts, unless it is repeated.
+const OUT_OF_SPACE_HOLD: Duration = Duration::from_secs(2);
 /// What a checkpoint needs besides the flushed memtables: the manifest, and room for writes that arrive meanwhile.
 const CHECKPOINT_MARGIN_BYTES: u64 = 1 << 20;
+/// The files and directories that a flush and a checkpoint create.
+const CHECKPOINT_INODES: u64 = 16;
 /// One huge batch must not inflate the next.
 const RESERVED_BATCH_BYTES_MAX: usize = 1 << 20;
 
@@ -31,6 +35,8 @@ pub struct RocksEngine {
     /// The size of the last batch. The next one gets room for more, because growing would copy it several times.
     batch_bytes: AtomicUsize,
     sizes: Mutex<Sizes>,
+    /// When RocksDB last reported ENOSPC.
+    out_of_space_at: Mutex<Option<Instant>>,
 }
 
 struct DbFiles {
@@ -65,6 +71,7 @@ impl RocksEngine {
             no_slowdown,
             batch_bytes: AtomicUsize::new(0),
             sizes: Mutex::new(Sizes::SMALL),
+            out_of_space_at: Mutex::default(),
         })
     }
 
@@ -91,13 +98,30 @@ impl RocksEngine {
     /// Fails unless a checkpoint fits on the disk. A flush that fails would block the deletes that free space, which
     /// otherwise still fit in the memtable.
     fn check_checkpoint_space(&self) -> io::Result<()> {
-        let fits = FsUsage::measure(self.directory())?.free >= self.memtable_bytes() + CHECKPOINT_MARGIN_BYTES;
+        let space = FsUsage::measure(self.directory())?;
+        let fits = space.free >= self.memtable_bytes() + CHECKPOINT_MARGIN_BYTES
+            && space.free_inodes.is_none_or(|free| free >= CHECKPOINT_INODES);
         if fits { Ok(()) } else { Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full")) }
+    }
+
+    /// Returns whether an error is ENOSPC, and records that for [`Engine::is_out_of_space`].
+    fn note_if_full(&self, error: &rocksdb::Error) -> bool {
+        let is_full = is_full(error);
+        if is_full {
+            *self.out_of_space_at.lock() = Some(Instant::now());
+        }
+        is_full
+    }
+
+    /// Like [`db_error`], for an operation that creates files.
+    fn write_error(&self, operation: &'static str, error: rocksdb::Error) -> Error {
+        self.note_if_full(&error);
+        db_error(operation)(error)
     }
 
     fn write_blocking(&self, batch: &[u8]) -> Result<()> {
         match self.db.write_opt(WriteBatch::from_data(batch), &self.unsynced) {
-            Err(error) if is_full(&error) => self.retry_until_space(batch),
+            Err(error) if self.note_if_full(&error) => self.retry_until_space(batch),
             written => written.map_err(db_error("write state machine")),
         }
     }
@@ -109,7 +133,7 @@ impl RocksEngine {
         loop {
             std::thread::sleep(FULL_DISK_RETRY);
             match self.db.write_opt(WriteBatch::from_data(batch), &self.unsynced) {
-                Err(error) if is_full(&error) => {}
+                Err(error) if self.note_if_full(&error) => {}
                 written => {
                     if written.is_ok() {
                         tracing::info!("disk space is available: state machine writes resumed");
@@ -207,7 +231,7 @@ impl Engine for RocksEngine {
     }
 
     fn flush(&self) -> Result<()> {
-        self.db.flush().map_err(db_error("flush state machine"))
+        self.db.flush().map_err(|error| self.write_error("flush state machine", error))
     }
 
     fn checkpoint(&self, directory: &Path) -> Result<()> {
@@ -215,7 +239,7 @@ impl Engine for RocksEngine {
         let checkpoint = Checkpoint::new(&self.db).map_err(db_error("checkpoint"))?;
         // Without a WAL a checkpoint has only what is in files: flush first, whatever the log size.
         self.flush()?;
-        checkpoint.create_checkpoint(directory).map_err(db_error("checkpoint"))
+        checkpoint.create_checkpoint(directory).map_err(|error| self.write_error("checkpoint", error))
     }
 
     fn tune(&self, data_bytes: u64) {
@@ -234,6 +258,10 @@ impl Engine for RocksEngine {
 
     fn shrink(&self) {
         self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+    }
+
+    fn is_out_of_space(&self) -> bool {
+        self.out_of_space_at.lock().is_some_and(|at| at.elapsed() < OUT_OF_SPACE_HOLD)
     }
 
     fn mark_suspect(&self) {

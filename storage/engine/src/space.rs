@@ -5,11 +5,14 @@ use std::path::Path;
 
 use nix::sys::statvfs::statvfs;
 
-/// Free and total bytes of a file system.
+/// Free and total bytes and inodes of a file system.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct FsUsage {
     pub free: u64,
     pub total: u64,
+    /// `None` if the file system has no limit, such as btrfs.
+    pub free_inodes: Option<u64>,
+    pub total_inodes: u64,
 }
 
 impl FsUsage {
@@ -17,10 +20,16 @@ impl FsUsage {
     ///
     /// # Errors
     /// If `statvfs` fails.
-    #[allow(clippy::useless_conversion, reason = "block counts have 32 bits on macOS")]
+    #[allow(clippy::useless_conversion, reason = "block and inode counts have 32 bits on macOS")]
     pub fn measure(path: &Path) -> io::Result<Self> {
         let stats = statvfs(path)?;
         let unit = stats.fragment_size();
-        Ok(Self { free: u64::from(stats.blocks_available()) * unit, total: u64::from(stats.blocks()) * unit })
+        let total_inodes = u64::from(stats.files());
+        Ok(Self {
+            free: u64::from(stats.blocks_available()) * unit,
+            total: u64::from(stats.blocks()) * unit,
+            free_inodes: (total_inodes > 0).then(|| u64::from(stats.files_available())),
+            total_inodes,
+        })
     }
 }

@@ -162,6 +162,11 @@ impl Store {
         self.engine.load().size_bytes()
     }
 
+    /// See [`Engine::is_out_of_space`].
+    pub fn is_out_of_space(&self) -> bool {
+        self.engine.load().is_out_of_space()
+    }
+
     /// See [`Engine::shrink`].
     pub fn shrink(&self) {
         self.engine.load_full().shrink();

@@ -11,7 +11,7 @@ pub fn stalled_disk(node: &Node) -> Option<String> {
     node.is_disk_stalled().then(|| "the disk is stalled: an fsync of the raft log hangs".to_owned())
 }
 
-/// Describes the problem if this member is behind its leader and makes no progress, or leads a majority that makes none.
+/// Describes the problem if this member is behind the commit index and makes no progress, or leads a majority that makes none.
 pub fn stalled_replication(node: &Node) -> Option<String> {
     let lag = node.lag();
     let is_stalled = |id| lag.followers.iter().any(|follower| follower.id == id && follower.error.is_some());
@@ -19,14 +19,17 @@ pub fn stalled_replication(node: &Node) -> Option<String> {
     if !lag.followers.is_empty() && !stored.membership.is_quorum(|id| !is_stalled(id)) {
         return Some("this leader cannot commit: replication to too many members is stalled".to_owned());
     }
-    lag.error.map(|error| format!("cannot catch up with the leader: {error}"))
+    let problem = if node.is_leader() { "this leader cannot apply entries" } else { "cannot catch up with the leader" };
+    lag.error.map(|error| format!("{problem}: {error}"))
 }
 
-/// Describes the problem if the disk's reserve is in use.
+/// Describes the problem if the disk's reserve is in use, or a write has found no space.
 pub fn full_disk(node: &Node) -> Option<String> {
     let (free, reserve) = node.disk().bytes();
-    (node.disk().get() != DiskSpace::Sufficient)
-        .then(|| format!("the disk is full: {free} bytes are free, the reserve is {reserve}"))
+    (node.disk().get() != DiskSpace::Sufficient).then(|| {
+        let inodes = node.disk().free_inodes().map(|free| format!("; {free} inodes are free")).unwrap_or_default();
+        format!("the disk is full: {free} bytes are free, the reserve is {reserve}{inodes}")
+    })
 }
 
 /// Fills in the replication lag, snapshot transfers, disk space, and the errors and alarms that follow from them.

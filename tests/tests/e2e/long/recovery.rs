@@ -93,6 +93,7 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
 
 /// The size of a member's small disk.
 const DISK_MIB: u64 = 96;
+const DISK_INODES: u64 = 1000;
 
 /// Restarts a member with its data on a small private tmpfs. Returns `None` if this machine does not allow that.
 fn on_small_disk(cluster: &Cluster, name: &str) -> Result<Option<PathBuf>> {
@@ -103,8 +104,8 @@ fn on_small_disk(cluster: &Cluster, name: &str) -> Result<Option<PathBuf>> {
     }
     let data = cluster.dir().join(name);
     let script = format!(
-        "set -e; mkdir -p $0.disk; mount -t tmpfs -o size={DISK_MIB}m tmpfs $0.disk; cp -a $0/. $0.disk; \
-         mount --bind $0.disk $0; exec \"$@\""
+        "set -e; mkdir -p $0.disk; mount -t tmpfs -o size={DISK_MIB}m,nr_inodes={DISK_INODES} tmpfs $0.disk; \
+         cp -a $0/. $0.disk; mount --bind $0.disk $0; exec \"$@\""
     );
     let mut command = namespaces.to_vec();
     command.extend(["sh".to_owned(), "-c".to_owned(), script, data.display().to_string()]);
@@ -196,4 +197,44 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     cluster.wait_for_equal_hashes()?;
     ensure!(ids()? == before, "a member was restarted");
     cluster.check_logs()
+}
+
+/// With a reserve, the lack of inodes is measured. Without one, it shows only when a write fails.
+#[test]
+fn leader_without_inodes_raises_the_alarm_and_hands_over() -> Result<()> {
+    let _machine = lock_machine();
+    for env in [&[][..], &[("KUORUM_DISK_RESERVE_BYTES", "0")]] {
+        let cluster = Cluster::start_with_env(3, 1, env)?;
+        let (k, name) = (Kubectl::newest(&cluster.kubeconfig())?, "storage-1");
+        let Some(disk) = on_small_disk(&cluster, name)? else {
+            println!("SKIPPED: no mounts in namespaces here");
+            return Ok(());
+        };
+        wait_caught_up(&cluster, name)?;
+        wait::until("the leadership", || Ok(cluster.ctl(&["move-leader", name]).ok()))?;
+
+        let (fillers, value) = (disk.join("fillers"), cluster.dir().join("value"));
+        fs::create_dir(&fillers)?;
+        fs::write(&value, "a".repeat(500_000))?;
+        let (from_file, mut number) = (format!("--from-file={}", value.display()), 0);
+        wait::until("the alarm, and another leader", || {
+            for _ in 0..DISK_INODES {
+                number += 1;
+                drop(File::create(fillers.join(number.to_string())));
+            }
+            k.try_run(&["create", "cm", &format!("large-{number}"), &from_file, "--request-timeout=2s"])?;
+            let status = cluster.statuses().remove(name).unwrap_or_default();
+            let is_alarmed = status["alarms"].to_string().contains("NOSPACE");
+            ensure!(!status["errors"].to_string().contains("replace"), "{status}");
+            let names_inodes = status["errors"].to_string().contains("; 0 inodes are free");
+            Ok((is_alarmed && names_inodes && cluster.leader()? != name).then_some(()))
+        })?;
+        wait::until("a put", || Ok((k.try_run(&["create", "cm", "small"])?.0 == 0).then_some(())))?;
+
+        fs::remove_dir_all(&fillers)?;
+        wait_caught_up(&cluster, name)?;
+        cluster.wait_for_equal_hashes()?;
+        cluster.check_logs()?;
+    }
+    Ok(())
 }
