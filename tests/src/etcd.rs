@@ -60,6 +60,11 @@ impl Etcd {
         Self::start_in(TempDir::new()?, Ports::reserve()?)
     }
 
+    /// Starts etcd on what is in `directory/data`.
+    pub fn start_on(directory: TempDir) -> Result<Self> {
+        Self::start_in(directory, Ports::reserve()?)
+    }
+
     /// Restores a snapshot with etcd's own tool, and starts etcd on the resulting data directory.
     pub fn restore(snapshot: &Path) -> Result<Self> {
         let (directory, ports) = (TempDir::new()?, Ports::reserve()?);

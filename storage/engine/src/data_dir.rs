@@ -6,7 +6,7 @@
 //! DIRECTORY   random id that distinguishes this directory from the member's past and future ones
 //! MEMBER      name, member id and cluster id, written once bootstrap has finished
 //! RESTORED    when the member was restored, or else when the older history began that it has joined
-//! member      an empty file where etcd needs a directory, so that etcd cannot start here
+//! proxy       an empty file that keeps etcd from starting here
 //! raft-log/   log segments and the watermark
 //! state/      the state machine's databases
 //! snapshots/  raft snapshots, including those being built or received
@@ -149,11 +149,7 @@ impl DataDir {
         }
         let directory = Self { root: root.to_path_buf(), _lock: lock };
         directory.check_format()?;
-        // etcd would find no data of its own and found an empty cluster, if a manifest named its image by mistake.
-        let etcd_path = root.join("member");
-        if !etcd_path.exists() {
-            File::create(&etcd_path).map_err(Error::io("create", &etcd_path))?;
-        }
+        keep_out_etcd(root)?;
         if root.join("MEMBER").exists()
             && let Some(part) = [directory.raft_log(), directory.state()].iter().find(|part| !part.exists())
         {
@@ -302,6 +298,25 @@ fn check_not_etcd(root: &Path) -> Result<()> {
     }
 }
 
+/// Keeps etcd from founding an empty cluster here, if a manifest names its image by mistake. It takes a directory with
+/// `proxy` for that of a v2 proxy, which it has dropped or cannot start on a file.
+///
+/// Earlier releases had a file `member` for this. kubeadm takes that name for all of etcd's data: if its copy has it, a
+/// rollback removes it and copies the rest over the member's later files, which corrupts them.
+fn keep_out_etcd(root: &Path) -> Result<()> {
+    let (guard, former) = (root.join("proxy"), root.join("member"));
+    if !guard.exists() {
+        File::create(&guard).map_err(Error::io("create", &guard))?;
+        sync_parent(&guard)?;
+    }
+    // The names are listed, because `member` also finds `MEMBER` on a file system that ignores case.
+    let mut entries = fs::read_dir(root).map_err(Error::io("list", root))?.flatten();
+    if entries.any(|entry| entry.file_name() == "member") && former.is_file() {
+        fs::remove_file(&former).map_err(Error::io("remove", &former))?;
+    }
+    Ok(())
+}
+
 /// Restricts the directory to its owner, because it contains Secrets.
 fn restrict(root: &Path) -> Result<()> {
     use std::os::unix::fs::PermissionsExt;
@@ -351,9 +366,14 @@ mod tests {
     }
 
     #[test]
-    fn etcd_cannot_create_its_data_beside_ours() {
+    fn etcd_is_kept_out_without_the_name_that_kubeadm_rolls_back() {
         let dir = tempfile::tempdir().unwrap();
-        DataDir::open(dir.path()).unwrap();
-        assert!(fs::create_dir_all(dir.path().join("member/snap")).is_err());
+        let identity = Identity::new("a", 1, 2);
+        DataDir::open(dir.path()).unwrap().set_identity(&identity).unwrap();
+        // As release 0.3.0 does at each start.
+        File::options().create(true).append(true).open(dir.path().join("member")).unwrap();
+        assert_eq!(DataDir::open(dir.path()).unwrap().identity().unwrap(), Some(identity));
+        assert!(fs::read_dir(dir.path()).unwrap().all(|entry| entry.unwrap().file_name() != "member"));
+        assert!(dir.path().join("proxy").is_file());
     }
 }

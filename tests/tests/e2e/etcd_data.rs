@@ -5,6 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use kuorum_etcd::{Error, Source, live, snapshot};
 use kuorum_proto::Record;
+use kuorum_tests::dev::Dev;
 use kuorum_tests::etcd::{self, Etcd};
 use kuorum_tests::{lock_machine, script, wait};
 use serde_json::Value;
@@ -138,5 +139,28 @@ fn etcd_restores_serves_and_maintains_a_written_snapshot() -> Result<()> {
     for name in ["compacted.db", "defragmented.db"] {
         assert_reads(&snapshot::Reader::open(&directory.path().join(name))?, &expected).context(name)?;
     }
+    Ok(())
+}
+
+#[test]
+fn etcd_does_not_start_in_a_members_directory() -> Result<()> {
+    if !etcd::is_installed() {
+        return Ok(());
+    }
+    let (_machine, directory) = (lock_machine(), TempDir::new()?);
+    let dev = Dev::start(&["--controllers="])?;
+    let data = directory.path().join("data");
+    std::fs::create_dir(&data)?;
+    // etcd looks only at the names at the top.
+    for entry in std::fs::read_dir(dev.data_dir().join("store"))? {
+        let path = entry?.path();
+        let name = path.file_name().context("a name")?;
+        ensure!(name != "member", "kubeadm would roll this directory back");
+        if path.is_file() {
+            std::fs::copy(&path, data.join(name))?;
+        }
+    }
+    let error = Etcd::start_on(directory).err().context("etcd has founded a cluster")?;
+    ensure!(format!("{error:#}").contains("proxy"), "{error:#}");
     Ok(())
 }
