@@ -10,6 +10,8 @@ from kubernetes import client, config
 # Long enough for the slowest test machine. A passing test never reaches it.
 TIMEOUT_SECONDS = 120
 POLL_SECONDS = 0.2
+# A recovered state must last this long, so that a controller that is about to spoil it is noticed.
+STABLE_SECONDS = 3
 # The API version of each resource that the test names.
 VERSIONS = {
     resource: version
@@ -36,6 +38,18 @@ def until_none(what, find_problems):
     while problems := find_problems():
         assert time.monotonic() < deadline, "\n  ".join([f"timed out waiting for {what}:", *map(str, problems)])
         time.sleep(POLL_SECONDS)
+
+
+def wait_until_stable(what, find_problems):
+    last_problem = time.monotonic()
+
+    def problems_or_too_early():
+        nonlocal last_problem
+        if problems := find_problems():
+            last_problem = time.monotonic()
+        return problems or (["it has not lasted"] if time.monotonic() - last_problem < STABLE_SECONDS else [])
+
+    until_none(what, problems_or_too_early)
 
 
 def path(resource, namespace="", name="", version=None):

@@ -1,9 +1,10 @@
 """Deletes namespaces and seeded random parts of them under real controllers, recovers them, and compares.
+Then it runs the cases of `advice.py`.
 
   recover.py CLUSTER_DIRECTORY
 
 The cluster is that of `deploy/local/up`, without built-in controllers. `undo_controllers.rs` starts it, and sets
-KUORUM_BIN, KUORUM_TOOLS, KUORUM_SEED and the variables with which `kuorum ctl` reaches the store.
+KUORUM_BIN, KUBECTL, KUORUM_TOOLS, KUORUM_SEED and the variables with which `kuorum ctl` reaches the store.
 """
 
 import contextlib
@@ -12,16 +13,14 @@ import os
 import random
 import subprocess
 import sys
-import time
 from pathlib import Path
 
-from api import Api, until_none
+from advice import follow_advice
+from api import Api, until_none, wait_until_stable
 from machines import Disks, Kubelets, container_of
 from shop import MISTAKES, PRIORITY_CLASS, Shop, define_databases, retire_first_version
 from state import differences, objects_of, summarize
 
-# A recovered state must last this long, so that a controller that is about to spoil it is noticed.
-STABLE_SECONDS = 3
 # This reason promises the same object back, and so excuses nothing.
 RECREATED = "a controller recreates it"
 # What cannot come back as it was, by the object whose line in the plan must say so. Nothing else may differ.
@@ -154,20 +153,7 @@ class Incident:
         return {container_of(pod) for pod in pods if pod["status"]["phase"] in ("Pending", "Running")}
 
 
-def wait_until_stable(what, find_problems):
-    last_problem = time.monotonic()
-
-    def problems_or_too_early():
-        nonlocal last_problem
-        if problems := find_problems():
-            last_problem = time.monotonic()
-        return problems or (["it has not lasted"] if time.monotonic() - last_problem < STABLE_SECONDS else [])
-
-    until_none(what, problems_or_too_early)
-
-
-def run(api, shops, seed):
-    kubelets, disks = Kubelets(api), Disks(api)
+def run(api, shops, seed, kubelets, disks):
     for step in [Shop.install, Shop.begin_rollouts, Shop.halt_rollouts]:
         for shop in shops:
             step(shop)
@@ -210,7 +196,9 @@ def main():
     shops = [Shop(api, kubeconfig, namespace) for namespace in ["whole", "at-once", "one-by-one"]]
     define_databases(api, {"v1alpha1": False, "v1": True})
     with control_plane(directory):
-        run(api, shops, seed)
+        kubelets, disks = Kubelets(api), Disks(api)
+        run(api, shops, seed, kubelets, disks)
+        follow_advice(api, disks)
 
 
 if __name__ == "__main__":

@@ -1,8 +1,9 @@
-//! Recovers deleted workloads, volumes and quotas under kube-controller-manager and kube-scheduler
-//! (`tests/controllers/recover.py`).
+//! Undoes deletions, edits and scale-downs under kube-controller-manager and kube-scheduler, and follows the advice of
+//! `ctl recover` (`tests/controllers/recover.py`).
 
 use anyhow::{Context, Result};
 use kuorum_tests::cluster::Cluster;
+use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::{lock_machine, paths, script};
 
 #[test]
@@ -18,6 +19,7 @@ fn recovery_gives_back_what_was_there_or_says_how_it_differs() -> Result<()> {
     let mut test = script::python("controllers/recover.py");
     test.arg(cluster.dir()).env("KUORUM_SEED", &seed).env("KUORUM_ENDPOINTS", cluster.endpoints().join(","));
     test.env("KUORUM_BIN", paths::kuorum()).env("KUORUM_TOOLS", paths::tools());
+    test.env("KUBECTL", Kubectl::newest(&cluster.kubeconfig())?.program());
     for (variable, file) in
         [("KUORUM_CACERT", "ca.crt"), ("KUORUM_CERT", "operator.crt"), ("KUORUM_KEY", "operator.key")]
     {
