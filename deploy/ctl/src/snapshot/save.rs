@@ -85,6 +85,11 @@ async fn download(client: &Client, args: &SaveArgs) -> Result<Saved> {
 async fn write_file(args: &SaveArgs, fill: impl AsyncFnOnce(&mut AtomicFile) -> Result<Saved>) -> Result<Saved> {
     let mut file = create_file(&args.file, args.data_dir.as_deref())?;
     let saved = fill(&mut file).await?;
+    ensure!(
+        saved.loss.is_none() || args.file.symlink_metadata().is_err(),
+        "the snapshot is incomplete, and does not replace {}: choose another name",
+        args.file.display()
+    );
     file.commit().with_context(|| format!("write {}", args.file.display()))?;
     Ok(saved)
 }

@@ -2,11 +2,13 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::backup::{Backup, create};
 use kuorum_tests::cluster::Cluster;
 use kuorum_tests::kubectl::Kubectl;
+use kuorum_tests::process::Process;
 use kuorum_tests::runbook::{self, Operator};
 use kuorum_tests::seaweedfs::{BUCKET, SeaweedFs};
 use kuorum_tests::{lock_machine, wait};
@@ -87,15 +89,27 @@ fn a_cluster_is_restored_to_a_moment_from_a_directory() -> Result<()> {
 #[test]
 fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
     let _machine = lock_machine();
-    let [drill] = runbook::steps("backup-and-restore.md", "Restore drill")?;
+    let [drill, serve, read] = runbook::steps("backup-and-restore.md", "Restore drill")?;
     let cluster = Cluster::start(1, 1)?;
     let (mut operator, backup) = (Operator::new(&cluster)?, Backup::new(cluster.dir(), &cluster.endpoints()));
     let _running = backup.start(&[])?;
     backup.wait_for(1)?;
+    let ca = "get configmap kube-root-ca.crt -n default -o jsonpath={.data}";
+    let original_ca = wait::until("the CA's ConfigMap", || Ok(operator.shell(&format!("kubectl {ca}"), "").ok()))?;
     let revision = create(operator.kubectl(), "early")?;
     backup.wait_for(create(operator.kubectl(), "late")?)?;
     operator.set("BACKUP", &backup.location);
     ensure!(operator.run(&drill, "")?.contains("Restored member default into drill/store"));
+    let mut command = Command::new("bash");
+    command.args(["-c", &format!("exec {} --secure-port=0", serve[0])]).current_dir(cluster.dir());
+    command.env("PATH", format!("{}:{}", cluster.dir().join("bin").display(), std::env::var("PATH")?));
+    let mut copy = Process::start("the drill", command, &cluster.dir().join("drill.txt"))?;
+    wait::until("the copy", || copy.check_alive().map(|()| copy.output().contains("endpoint:").then_some(())))?;
+    ensure!(operator.run(&read, "")?.contains("configmap/late"));
+    // A controller would replace the CA in this ConfigMap with the copy's own.
+    let in_copy = operator.shell(&format!("kubectl --kubeconfig drill/kubeconfig {ca}"), "")?;
+    ensure!(in_copy == original_ca, "the drill has changed the copy");
+    copy.terminate()?;
 
     let moment = format!("--revision={revision}");
     cluster.ctl(&["prefix", "restore", &backup.location, &moment, "--from-prefix=/registry", "--etcd-prefix=/copy"])?;

@@ -316,6 +316,7 @@ fn the_only_copy_is_damaged() -> Result<()> {
         expect_failure(operator, plain, &leader, &["--skip-damaged saves what is readable"])?;
         let without_log = format!("{plain} --skip-damaged --skip-log");
         expect_failure(operator, &without_log, &leader, &["the snapshot was saved, but is incomplete"])?;
+        expect_failure(operator, &without_log, &leader, &["does not replace"])?;
         operator.run(&save, &leader)?;
         restore(cluster, operator)
     })
