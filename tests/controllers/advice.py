@@ -14,7 +14,7 @@ from shop import claim, claim_templates, owned_by, template, workload
 from state import differences, objects_of, summarize
 
 FINALIZER = {"finalizers": ["example.com/operator"]}
-COMMAND = re.compile(r"`([^`]+)`")
+COMMAND = re.compile(r"`((?:kubectl|kuorum ctl recover) [^`]+)`")
 
 
 class Case:
@@ -68,8 +68,7 @@ class Case:
         assert process.returncode == code, f"{process.args} exits with {process.returncode}: {output}{errors}"
         warnings = json.loads(output)["warnings"]
         self.warnings += warnings
-        commands = [command for warning in warnings for command in COMMAND.findall(warning)]
-        return [command for command in commands if "snapshot save" not in command]
+        return [command for warning in warnings for command in COMMAND.findall(warning)]
 
     def recover(self, *arguments, code=0):
         return self.finish(self.start([*arguments, "--yes"]), code)
