@@ -54,5 +54,6 @@ pub use node::{Node, PROPOSAL_BYTES_MAX, Proposal, Unavailable};
 pub use peers::transfer::{Direction, Transfer, TransferCount};
 pub use service::RaftService;
 pub use shutdown_log::is_shutdown_noise;
+pub use snapshot::last_snapshot_entry;
 pub use status::{Leader, Status};
 pub use threads::may_block;

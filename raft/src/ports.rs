@@ -373,15 +373,15 @@ pub trait StateMachine: Send + 'static {
 /// Finds files that were already damaged on the sender's disk, which the checksums of a transfer cannot show. Calls may
 /// block.
 pub trait SnapshotVerifier: Send + Sync + 'static {
-    /// Verifies a snapshot from another member before it is installed.
+    /// Verifies a snapshot from another member before it is installed. It must hold the entries up to `last`.
     ///
     /// # Errors
     /// If it must not be installed.
-    fn verify_received(&self, dir: &Path) -> io::Result<()>;
+    fn verify_received(&self, dir: &Path, last: Option<LogId>) -> io::Result<()>;
 
     /// Verifies this member's own snapshot after a peer rejected it, and takes the member out of service if it is
     /// damaged. Before that it calls `discard`, so that the next start builds another snapshot.
-    fn verify_rejected(&self, dir: &Path, discard: &dyn Fn());
+    fn verify_rejected(&self, dir: &Path, last: Option<LogId>, discard: &dyn Fn());
 }
 
 /// The second half of building a snapshot.

@@ -174,6 +174,13 @@ impl SnapshotStore {
     }
 }
 
+/// Returns the last entry of the newest finished snapshot below `root`, without changing anything there.
+pub fn last_snapshot_entry(root: &Path) -> Option<ports::LogId> {
+    let entries = fs::read_dir(root).ok()?.flatten();
+    let finished = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(FINISHED_PREFIX));
+    finished.filter_map(|entry| read_meta(&entry.path()).ok()?.last_log_id).max().map(Into::into)
+}
+
 /// Validates a file list received from a peer.
 ///
 /// # Errors
@@ -302,6 +309,7 @@ mod tests {
         }
         fs::create_dir(root.path().join("snapshot-1-1-99")).unwrap();
         fs::write(root.path().join("snapshot-1-1-99").join(META_FILE), b"\x01\0\0\0damaged").unwrap();
+        assert_eq!(last_snapshot_entry(root.path()).unwrap().index, 5);
         let store = SnapshotStore::open(root.path()).unwrap();
         assert_eq!(store.current().unwrap().0, meta(5));
         assert_eq!(directories(root.path()), 1);

@@ -17,12 +17,12 @@ use kuorum_raft::ports::{self, LogEntry, Payload, SnapshotBuild, SnapshotVerifie
 
 use self::feature_level::{check_state, decode_command};
 use self::prefix_quota::PrefixQuotas;
-use self::raft_snapshot::ChecksumVerifier;
+use self::raft_snapshot::{TransferVerifier, UncheckedSnapshot};
 use self::store::Counters;
 pub use self::store::Store;
 pub(crate) use self::store::load_applied;
 use crate::engine::data_dir::FormatFile;
-use crate::engine::{self, Engine, StateLocation, encode_applied};
+use crate::engine::{self, Engine, RocksEngine, StateLocation, encode_applied};
 use crate::mvcc::{Applier, CommandResult, KeyCache, MvccState};
 use crate::watch::Progress;
 
@@ -133,7 +133,12 @@ impl Machine {
     }
 
     fn install_files(&mut self, directory: &Path) -> engine::Result<()> {
-        let engine = Arc::new(self.location.install_if(&directory.join(STATE_FILES), |snapshot| {
+        let files = directory.join(STATE_FILES);
+        if let StateLocation::Disk(_) = self.location {
+            // A member also installs its own snapshot, when it starts with an older state. Nothing has verified that.
+            RocksEngine::read_checkpoint(&files)?;
+        }
+        let engine = Arc::new(self.location.install_if(&files, |snapshot| {
             let level = MvccState::load_counters(snapshot)?.feature_level;
             check_state("the leader's snapshot", level)?;
             self.enter_level(level)
@@ -187,8 +192,12 @@ impl StateMachine for Machine {
         // Snapshots are built when much was written and when the disk is nearly full, which is when the sizes change.
         self.engine.tune(self.state.used_bytes());
         // Flushing one memtable and creating hard links is quick, and captures exactly the applied state.
-        self.store.checkpoint(&directory.join(STATE_FILES)).map_err(io::Error::other)?;
-        Ok(Box::new(()))
+        let files = directory.join(STATE_FILES);
+        let applied_index = self.store.write_checkpoint(&files).map_err(io::Error::other)?;
+        Ok(match self.location {
+            StateLocation::Volume(_) => Box::new(()),
+            StateLocation::Disk(_) => Box::new(UncheckedSnapshot { store: self.store.clone(), files, applied_index }),
+        })
     }
 
     fn install(&mut self, directory: &Path) -> io::Result<()> {
@@ -198,7 +207,7 @@ impl StateMachine for Machine {
     fn snapshot_verifier(&self) -> Option<Arc<dyn SnapshotVerifier>> {
         match self.location {
             StateLocation::Volume(_) => None,
-            StateLocation::Disk(_) => Some(Arc::new(ChecksumVerifier(self.store.clone()))),
+            StateLocation::Disk(_) => Some(Arc::new(TransferVerifier(self.store.clone()))),
         }
     }
 }

@@ -19,6 +19,7 @@ mod feature_levels;
 mod format;
 mod fuzz;
 mod history;
+mod incomplete_copies;
 mod inspect;
 mod monitoring;
 mod network;

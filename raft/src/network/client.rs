@@ -329,7 +329,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         let files = snapshot.snapshot.files().map_err(unreachable)?;
         let name = self.transport.addresses.locate(self.id, &self.member).name;
         let to = (Direction::Sending, self.id, name.as_str());
-        let last_index = snapshot.meta.last_log_id.map_or(0, |id| id.index);
+        let last = snapshot.meta.last_log_id;
+        let last_index = last.map_or(0, |id| id.index);
         let bytes = files.iter().map(|file| file.size_bytes).sum();
         let attempt = self.transport.peers.transfers.attempt(to, last_index, bytes);
         let dir = snapshot.snapshot;
@@ -351,7 +352,7 @@ impl RaftNetworkV2<TypeConfig> for Peer {
                 attempt.fail(status.message());
                 self.reporter().record_failure(status.message());
                 if let (tonic::Code::DataLoss, Some(verifier)) = (status.code(), self.transport.verifier.clone()) {
-                    let verify = move || verifier.verify_rejected(dir.path(), &|| dir.discard());
+                    let verify = move || verifier.verify_rejected(dir.path(), last.map(Into::into), &|| dir.discard());
                     let _ = crate::threads::spawn_blocking(verify).await;
                 }
                 Err(unreachable(status).into())

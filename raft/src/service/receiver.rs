@@ -19,7 +19,7 @@ use crate::{
         Peers,
         transfer::{Attempt, Direction},
     },
-    ports::{NodeId, SnapshotVerifier},
+    ports::{LogId, NodeId, SnapshotVerifier},
     snapshot::{SnapshotDir, SnapshotStore},
     types::Vote,
 };
@@ -99,14 +99,14 @@ impl SnapshotReceiver {
         if let Some(response) = self.vote_if_unneeded(vote, &header) {
             return Ok(response);
         }
-        let last_index = header.meta.last_log_id.map_or(0, |id| id.index);
+        let last = header.meta.last_log_id.map(LogId::from);
         let route = (Direction::Receiving, from, name.as_str());
-        let attempt = peers.transfers.attempt(route, last_index, header.bytes());
+        let attempt = peers.transfers.attempt(route, last.map_or(0, |id| id.index), header.bytes());
         attempt.start();
         let received = match self.check_disk_space(header.bytes()) {
             Err(status) => Err(status),
             Ok(()) => tokio::select! {
-                received = self.receive(stream, header.files, &attempt) => received,
+                received = self.receive(stream, header.files, last, &attempt) => received,
                 () = self.superseded(number) => {
                     tracing::info!("snapshot from {name} was superseded by a newer one");
                     return Err(Status::aborted("superseded by a newer snapshot"));
@@ -166,6 +166,7 @@ impl SnapshotReceiver {
         &self,
         stream: Streaming<RaftSnapshotChunk>,
         files: Vec<v1::SnapshotFile>,
+        last: Option<LogId>,
         attempt: &Attempt,
     ) -> Result<SnapshotDir, Status> {
         let dir = self
@@ -175,7 +176,8 @@ impl SnapshotReceiver {
             .map_err(|e| Status::internal(format!("cannot create a snapshot directory: {e}")))?;
         let dir = snapshot::receive(stream, files, dir, attempt).await?;
         let Some(verifier) = self.0.verifier.clone() else { return Ok(dir) };
-        let verified = crate::threads::spawn_blocking(move || verifier.verify_received(dir.path()).map(|()| dir)).await;
+        let verified =
+            crate::threads::spawn_blocking(move || verifier.verify_received(dir.path(), last).map(|()| dir)).await;
         let verified = verified.map_err(|e| Status::internal(e.to_string()))?;
         verified.map_err(|e| Status::data_loss(format!("corrupt snapshot: {e}")))
     }

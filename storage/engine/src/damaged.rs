@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use rocksdb::{DB, DBRawIterator, Options};
 
 use crate::options::{self, db_error};
+use crate::verify::{table_files, unlisted_table};
 use crate::{Engine, Error, Result, location, manifest, verify};
 
 /// Rows between these two may be missing. `None` stands for the start or the end of the database.
@@ -38,12 +39,21 @@ pub struct DamagedDatabase {
 
 impl DamagedDatabase {
     /// Opens the current database below `state`, and reads all of it. `scratch` must be on the same file system.
+    /// The manifest is not used if `is_outdated` says so of the row at `position_key`, which every write changes.
     ///
     /// # Errors
     /// Failures of the file system.
-    pub fn open(state: &Path, scratch: &Path) -> Result<Self> {
+    pub fn open(
+        state: &Path,
+        scratch: &Path,
+        position_key: &[u8],
+        is_outdated: impl FnOnce(Option<&[u8]>) -> Result<bool>,
+    ) -> Result<Self> {
         let directory = location::current_directory(state)?;
-        let original = DB::open_for_read_only(&tolerant_options(), &directory, false).ok();
+        let original = match DB::open_for_read_only(&tolerant_options(), &directory, false) {
+            Ok(db) if !is_manifest_torn(&db, position_key, is_outdated)? => Some(db),
+            _ => None,
+        };
         let files: Vec<String> = match &original {
             Some(original) => live_files(original)?.into_iter().map(|(name, _)| name).collect(),
             None => table_files(&directory)?,
@@ -144,10 +154,13 @@ fn live_files(db: &DB) -> Result<Vec<(String, i32)>> {
     Ok(files.into_iter().map(|file| (file.name.trim_start_matches('/').to_owned(), file.level)).collect())
 }
 
-fn table_files(directory: &Path) -> Result<Vec<String>> {
-    let entries = fs::read_dir(directory).map_err(Error::io("list", directory))?;
-    let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
-    Ok(names.filter(|name| name.ends_with(".sst")).collect())
+/// Returns whether RocksDB has opened the database without a part of its manifest.
+fn is_manifest_torn(db: &DB, key: &[u8], is_outdated: impl FnOnce(Option<&[u8]>) -> Result<bool>) -> Result<bool> {
+    match db.get(key) {
+        Ok(row) => is_outdated(row.as_deref()),
+        // The row is in a damaged file, or in one that a compaction has replaced since.
+        Err(_) => Ok(unlisted_table(db)?.is_some()),
+    }
 }
 
 /// Returns whether a table file exists and can be read whole. A failure in `scratch` must not pass for damage.

@@ -61,10 +61,28 @@ impl RocksEngine {
         verify::verify_if_suspect(directory)?;
         let options = options::state_machine_options(options::block_cache());
         let db = DB::open(&options, directory).map_err(db_error("open state machine"))?;
+        Ok(Self::with_database(db, directory))
+    }
+
+    /// Opens a checkpoint without changing it.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if its manifest is incomplete.
+    pub fn read_checkpoint(directory: &Path) -> Result<impl Read + use<>> {
+        let options = options::state_machine_options(options::block_cache());
+        let db = DB::open_for_read_only(&options, directory, false).map_err(db_error("open checkpoint"))?;
+        // The table files are those that the running database uses, but the manifest is a copy of the one on disk.
+        match verify::unlisted_table(&db)? {
+            Some(name) => Err(Error::Corrupt(format!("the MANIFEST does not list the table file {name}"))),
+            None => Ok(Self::with_database(db, directory)),
+        }
+    }
+
+    fn with_database(db: DB, directory: &Path) -> Self {
         let mut no_slowdown = unsynced();
         no_slowdown.set_no_slowdown(true);
         let files = DbFiles { directory: directory.to_path_buf(), retired: AtomicBool::new(false) };
-        Ok(Self {
+        Self {
             db,
             files,
             unsynced: unsynced(),
@@ -72,7 +90,7 @@ impl RocksEngine {
             batch_bytes: AtomicUsize::new(0),
             sizes: Mutex::new(Sizes::SMALL),
             out_of_space_at: Mutex::default(),
-        })
+        }
     }
 
     pub fn directory(&self) -> &Path {

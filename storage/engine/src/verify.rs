@@ -1,6 +1,7 @@
 //! Verifies every checksum of a database. RocksDB checks a block only when it reads it, and snapshots are copies of its
 //! files, so a damaged block would otherwise spread to other members and to backups.
 
+use std::collections::HashSet;
 use std::fs;
 use std::path::Path;
 
@@ -32,6 +33,20 @@ pub fn verify(directory: &Path) -> Result<()> {
         rows.next();
     }
     rows.status().map_err(db_error("verify"))
+}
+
+/// Returns the name of a table file in the database's directory that its manifest does not list. RocksDB takes some
+/// damage of a manifest for a torn write, and silently opens without the records that follow.
+pub(super) fn unlisted_table(db: &DB) -> Result<Option<String>> {
+    let listed = db.live_files().map_err(db_error("list table files"))?;
+    let listed: HashSet<_> = listed.iter().map(|file| file.name.trim_start_matches('/')).collect();
+    Ok(table_files(db.path())?.into_iter().find(|name| !listed.contains(name.as_str())))
+}
+
+pub(super) fn table_files(directory: &Path) -> Result<Vec<String>> {
+    let entries = fs::read_dir(directory).map_err(Error::io("list", directory))?;
+    let names = entries.flatten().filter_map(|entry| entry.file_name().into_string().ok());
+    Ok(names.filter(|name| name.ends_with(".sst")).collect())
 }
 
 /// Records that corruption was found, so that a restart does not put the member back into service.

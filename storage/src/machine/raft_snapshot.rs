@@ -1,29 +1,50 @@
-//! Keeps a damaged database from spreading to other members in Raft snapshots.
+//! Checks Raft snapshots, so that no log is purged behind an incomplete one, and no damage spreads to other members.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuorum_raft::ports::SnapshotVerifier;
+use kuorum_raft::ports::{LogId, SnapshotBuild, SnapshotVerifier};
 
+use super::store::check_checkpoint;
 use super::{STATE_FILES, Store};
 use crate::engine;
 
-/// Verifies RocksDB's checksums in the snapshots of the member that owns the store.
-pub struct ChecksumVerifier(pub Arc<Store>);
+/// A snapshot that this member has written at `applied_index`. It is checked off the apply path.
+pub struct UncheckedSnapshot {
+    pub store: Arc<Store>,
+    pub files: PathBuf,
+    pub applied_index: u64,
+}
 
-impl SnapshotVerifier for ChecksumVerifier {
-    fn verify_received(&self, dir: &Path) -> io::Result<()> {
-        engine::verify(&dir.join(STATE_FILES)).map_err(|error| match error {
+impl SnapshotBuild for UncheckedSnapshot {
+    fn finish(self: Box<Self>) -> io::Result<()> {
+        let checked = check_checkpoint(&self.files, self.applied_index);
+        checked.inspect_err(|error| self.store.stop_if_corrupt(error)).map_err(io::Error::other)
+    }
+}
+
+/// Verifies the snapshots that the member that owns the store sends and receives.
+pub struct TransferVerifier(pub Arc<Store>);
+
+impl SnapshotVerifier for TransferVerifier {
+    fn verify_received(&self, dir: &Path, last: Option<LogId>) -> io::Result<()> {
+        verify(dir, last).map_err(|error| match error {
             engine::Error::Corrupt(cause) => io::Error::other(cause),
             error => io::Error::other(error),
         })
     }
 
-    fn verify_rejected(&self, dir: &Path, discard: &dyn Fn()) {
-        if let Err(error @ engine::Error::Corrupt(_)) = engine::verify(&dir.join(STATE_FILES)) {
+    fn verify_rejected(&self, dir: &Path, last: Option<LogId>, discard: &dyn Fn()) {
+        if let Err(error @ engine::Error::Corrupt(_)) = verify(dir, last) {
             discard();
             self.0.stop_if_corrupt(&error);
         }
     }
+}
+
+fn verify(dir: &Path, last: Option<LogId>) -> engine::Result<()> {
+    let files = dir.join(STATE_FILES);
+    check_checkpoint(&files, last.map_or(0, |id| id.index))?;
+    engine::verify(&files)
 }

@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::clock::Clock;
 use super::prefix_quota::PrefixQuotas;
-use crate::engine::{self, ClosedEngine, Engine, Read, decode_applied};
+use crate::engine::{self, ClosedEngine, Engine, Read, RocksEngine, decode_applied};
 use crate::mvcc::{
     self, Alarm, Bounds, ChangeLogReader, HistoryRow, MvccState, ObjectCursor, RangeReader, RevisionEvents, key,
 };
@@ -186,9 +186,20 @@ impl Store {
         kuorum_raft::threads::spawn_blocking(move || engine.flush()).await?.map_err(io::Error::other)
     }
 
-    /// Writes a durable copy of the state into `directory`, which must not exist.
+    /// Writes a durable copy of the state into `directory`, which must not exist, and checks that it is complete.
+    ///
+    /// # Errors
+    /// Storage failures. An incomplete copy shows that the database is corrupt.
     pub fn checkpoint(&self, directory: &Path) -> engine::Result<()> {
-        self.engine.load_full().checkpoint(directory).inspect_err(|error| self.stop_if_corrupt(error))
+        let applied_index = self.write_checkpoint(directory)?;
+        check_checkpoint(directory, applied_index).inspect_err(|error| self.stop_if_corrupt(error))
+    }
+
+    /// Writes the copy without checking it. Returns the applied index that it must have reached.
+    pub(super) fn write_checkpoint(&self, directory: &Path) -> engine::Result<u64> {
+        let applied_index = self.hub.current_progress().applied_index;
+        self.engine.load_full().checkpoint(directory).inspect_err(|error| self.stop_if_corrupt(error))?;
+        Ok(applied_index)
     }
 
     /// Calls `visit` with each key of a range at a revision (0: the newest), in order, until it returns false.
@@ -219,21 +230,26 @@ impl Store {
     /// returns false. Returns that revision.
     ///
     /// # Errors
-    /// Storage failures.
+    /// Storage failures. A scan of everything also fails if keys are missing.
     pub fn scan(
         &self,
         bounds: &Bounds,
         mut visit: impl FnMut(u64, &[u8], mvcc::row::Meta, &[u8]) -> bool,
     ) -> mvcc::Result<u64> {
         self.read(|view| {
-            let (revision, _) = revisions(view)?;
-            let mut cursor = ObjectCursor::new(view, bounds)?;
-            while let Some((key, meta, value)) = cursor.current()?
-                && visit(revision, key, meta, value)
-            {
+            let state = MvccState::load_counters(view)?;
+            let (mut cursor, mut keys) = (ObjectCursor::new(view, bounds)?, 0);
+            while let Some((key, meta, value)) = cursor.current()? {
+                if !visit(state.revision, key, meta, value) {
+                    return Ok(state.revision);
+                }
+                keys += 1;
                 cursor.advance()?;
             }
-            Ok(revision)
+            if *bounds == Bounds::everything() {
+                state.check_keys_found(keys)?;
+            }
+            Ok(state.revision)
         })
     }
 
@@ -367,6 +383,16 @@ impl Store {
 fn revisions(view: &dyn Read) -> engine::Result<(u64, u64)> {
     let state = MvccState::load_counters(view)?;
     Ok((state.revision, state.compact_revision))
+}
+
+/// Checks that the checkpoint in `directory` has all its table files, and the log entries up to `applied_index`.
+pub(super) fn check_checkpoint(directory: &Path, applied_index: u64) -> engine::Result<()> {
+    let found = load_applied(&RocksEngine::read_checkpoint(directory)?)?.log_id.map_or(0, |id| id.index);
+    if found < applied_index {
+        let problem = format!("a copy of the state machine ends at log entry {found} instead of {applied_index}");
+        return Err(engine::Error::Corrupt(problem));
+    }
+    Ok(())
 }
 
 /// Reads the last applied log entry and the membership.

@@ -2,20 +2,22 @@
 
 use xxhash_rust::xxh3::Xxh3;
 
-use super::Result;
 use super::range::{Bounds, RangeReader};
+use super::{MvccState, Result};
 use crate::engine::Read;
 
 /// Hashes keys, values, revisions and versions at `revision`. `newest` and `compacted` are those of the view. Reads
 /// every object: seconds for a big store, never on a hot path.
 ///
 /// # Errors
-/// As [`RangeReader::new`].
+/// As [`RangeReader::new`], and if keys of the newest revision are missing.
 pub fn hash_at(view: &dyn Read, revision: u64, newest: u64, compacted: u64) -> Result<u64> {
     let mut hash = Xxh3::new();
     hash.update(&revision.to_le_bytes());
     let mut range = RangeReader::new(view, &Bounds::everything(), revision, newest, compacted)?;
+    let mut keys = 0;
     while let Some(kv) = range.next_key()? {
+        keys += 1;
         for bytes in [&kv.key, &kv.value] {
             hash.update(&(bytes.len() as u64).to_le_bytes());
             hash.update(bytes);
@@ -23,6 +25,9 @@ pub fn hash_at(view: &dyn Read, revision: u64, newest: u64, compacted: u64) -> R
         for number in [kv.create_revision, kv.mod_revision, kv.version] {
             hash.update(&number.to_le_bytes());
         }
+    }
+    if revision == newest {
+        MvccState::load_counters(view)?.check_keys_found(keys)?;
     }
     Ok(hash.digest())
 }

@@ -11,7 +11,7 @@ use super::{Error, Result, key};
 use crate::engine::{Cursor, Error as EngineError, Read};
 
 /// `[start, end)` of user keys.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Bounds {
     pub start: Vec<u8>,
     pub end: Vec<u8>,

@@ -119,6 +119,17 @@ impl MvccState {
         self.live_bytes + (self.change_log_bytes - self.change_log_floor)
     }
 
+    /// Compares the number of keys that a read of all current ones has found with the number that were written.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if keys are missing.
+    pub fn check_keys_found(&self, found: u64) -> Result<()> {
+        match found < self.live_keys {
+            true => Err(Error::Corrupt(format!("the state machine has only {found} of its {} keys", self.live_keys))),
+            false => Ok(()),
+        }
+    }
+
     pub fn has_alarm(&self, kind: &str) -> bool {
         self.alarms.iter().any(|a| a.kind == kind)
     }

@@ -18,7 +18,7 @@ use super::SnapshotEncoder;
 use super::scratch::Scratch;
 use crate::engine::data_dir::DataDir;
 use crate::engine::{Error, LogTuning, RaftLog, Result, StateLocation};
-use crate::machine::{Machine, Store};
+use crate::machine::{Machine, Store, load_applied};
 use crate::mvcc::Alarm;
 
 /// The bytes of a snapshot file, and how far the member's log reached.
@@ -52,7 +52,12 @@ impl LocalSnapshot {
     pub fn of_directory(data_dir: &Path, temporary: &Path, skip_log: bool) -> Result<Self> {
         let scratch = Scratch::create(temporary)?;
         let copy = DirectoryCopy::create(data_dir, &scratch, skip_log)?;
-        Self::replay(StateLocation::Disk(copy.directory.state()), copy.log.as_deref(), copy.member_id, scratch)
+        let state = StateLocation::Disk(copy.directory.state());
+        if copy.lacks_entries(load_applied(state.open()?.as_ref())?.log_id)? {
+            let problem = format!("the state machine is older than log entry {}, which it had stored", copy.flushed);
+            return Err(Error::Corrupt(problem));
+        }
+        Self::replay(state, copy.log.as_deref(), copy.member_id, scratch)
     }
 
     fn replay(
@@ -96,6 +101,8 @@ struct DirectoryCopy {
     /// `None` if the log is skipped.
     log: Option<Arc<dyn LogRead>>,
     purged: Option<LogId>,
+    /// The index that the state on disk had reached, according to the log and the Raft snapshot.
+    flushed: u64,
     member_id: Option<u64>,
 }
 
@@ -108,7 +115,22 @@ impl DirectoryCopy {
         let mut log = RaftLog::open(&directory.raft_log(), LogTuning { fsync: false, ..LogTuning::default() })?;
         let purged = log.load().map_err(log_error)?.purged;
         let member_id = directory.identity()?.map(|identity| identity.member_id);
-        Ok(Self { directory, log: (!skip_log).then(|| log.reader()), purged, member_id })
+        let snapshot = kuorum_raft::last_snapshot_entry(&data_dir.join("snapshots"));
+        let flushed = purged.max(snapshot).map_or(0, |id| id.index);
+        Ok(Self { directory, log: (!skip_log).then(|| log.reader()), purged, flushed, member_id })
+    }
+
+    /// Returns whether the log has every entry after `applied`.
+    fn continues(&self, applied: Option<LogId>) -> Result<bool> {
+        let Some(log) = &self.log else { return Ok(false) };
+        let Some(id) = applied.filter(|_| applied != self.purged) else { return Ok(applied == self.purged) };
+        let entries = log.read(id.index, id.index + 1, usize::MAX).map_err(log_error)?;
+        Ok(entries.first().is_some_and(|entry| entry.id == id))
+    }
+
+    /// Returns whether a state at `applied` has lost entries that the log cannot bring back.
+    fn lacks_entries(&self, applied: Option<LogId>) -> Result<bool> {
+        Ok(applied.map_or(0, |id| id.index) < self.flushed && !self.continues(applied)?)
     }
 }
 

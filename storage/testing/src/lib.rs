@@ -2,6 +2,7 @@
 
 mod client;
 pub mod contract;
+pub mod damage;
 mod memory;
 
 pub use client::{Client, Session, SessionMessage, compare, delete, put, put_with_ttl};

@@ -201,13 +201,14 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
     history::check_same(&members)?;
     // Members without a leader are asked too, because they wait for an election that is in progress.
     members.sort_by_key(|(endpoint, status)| (client.has_failed(endpoint), status.leader_id == 0));
-    let mut without_quorum: Vec<&String> = Vec::new();
-    for (endpoint, _) in &members {
-        match Download::start(client, endpoint, false).await {
+    let mut without_quorum: Vec<(&String, u64)> = Vec::new();
+    for (endpoint, status) in &members {
+        let member = (endpoint, status.revision);
+        match Download::start(client, endpoint, false).await.and_then(|download| download.reaching(status.revision)) {
             Ok(download) => return Ok(download),
-            Err(status) if status.code() == Code::Unavailable && !require_quorum => without_quorum.push(endpoint),
+            Err(status) if status.code() == Code::Unavailable && !require_quorum => without_quorum.push(member),
             Err(status) => {
-                without_quorum.extend((status.code() == Code::Unavailable).then_some(endpoint));
+                without_quorum.extend((status.code() == Code::Unavailable).then_some(member));
                 failures.push(rpc_error(endpoint, status).to_string());
             }
         }
@@ -216,8 +217,8 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
         bail!("no quorum, and --require-quorum forbids saving one member's own data: {}", failures.join("; "));
     }
     let mut downloads = Vec::new();
-    for endpoint in without_quorum {
-        match Download::start(client, endpoint, true).await {
+    for (endpoint, revision) in without_quorum {
+        match Download::start(client, endpoint, true).await.and_then(|download| download.reaching(revision)) {
             Ok(download) => downloads.push(download),
             Err(status) => failures.push(rpc_error(endpoint, status).to_string()),
         }
@@ -245,6 +246,17 @@ impl Download {
         let mut rest = connection.snapshot(SnapshotRequest { local }).await?.into_inner();
         let first = timeout.next(&mut rest).await?.ok_or_else(|| Status::internal("the snapshot is empty"))?;
         Ok(Self { endpoint: endpoint.to_owned(), first, rest, timeout })
+    }
+
+    /// Rejects a snapshot below the revision that its member has `reported` before. Members of release 0.3 and earlier
+    /// send one if their database's manifest is damaged.
+    fn reaching(self, reported: u64) -> Result<Self, Status> {
+        match self.first.revision {
+            revision if (1..reported).contains(&revision) => Err(Status::data_loss(format!(
+                "the member's data is corrupt: it is at revision {reported}, but its snapshot ends at {revision}"
+            ))),
+            _ => Ok(self),
+        }
     }
 
     /// Orders logs as an election does. A snapshot without a log position was confirmed by a quorum, and ranks highest.

@@ -7,12 +7,14 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kuorum_raft::ports::{LogId, LogRead, StateMachine};
+use kuorum_raft::ports::{LogRead, StateMachine};
 
-use super::{DirectoryCopy, LocalSnapshot, entries_after, log_error};
-use crate::engine::{Batch, Cursor, DamagedDatabase, Engine, Gap, Read, Result, StateLocation, Unreadable};
+use super::{DirectoryCopy, LocalSnapshot, entries_after};
+use crate::engine::{
+    Batch, Cursor, DamagedDatabase, Engine, Gap, Read, Result, StateLocation, Unreadable, decode_applied,
+};
 use crate::machine::{Machine, load_applied};
-use crate::mvcc::{MvccState, key};
+use crate::mvcc::{MvccState, hash_at, key};
 use crate::snapshot::Builder;
 use crate::snapshot::contents::records;
 use crate::snapshot::scratch::Scratch;
@@ -48,12 +50,16 @@ impl LocalSnapshot {
         let scratch = Scratch::create(temporary)?;
         let copy = DirectoryCopy::create(data_dir, &scratch, skip_log)?;
         let (log, member_id) = (copy.log.as_deref(), copy.member_id);
-        let damaged = Arc::new(DamagedDatabase::open(&copy.directory.state(), scratch.path())?);
+        let is_outdated =
+            |row: Option<&[u8]>| copy.lacks_entries(row.and_then(decode_applied).and_then(|at| at.log_id));
+        let damaged = DamagedDatabase::open(&copy.directory.state(), scratch.path(), key::CONSENSUS, is_outdated)?;
+        let damaged = Arc::new(damaged);
 
         let earlier = StateLocation::Disk(scratch.subdirectory("replayed")?);
         let engine = earlier.open()?;
         let is_current = damaged.copy_last_sound_state(engine.as_ref())?;
-        if is_current || continues(log, copy.purged, load_applied(engine.as_ref())?.log_id)? {
+        let is_usable = is_current || copy.continues(load_applied(engine.as_ref())?.log_id)?;
+        if is_usable && has_all_keys(engine.as_ref())? {
             engine.flush()?;
             drop((engine, damaged));
             return Ok((Self::replay(earlier, log, member_id, scratch)?, None));
@@ -68,12 +74,9 @@ impl LocalSnapshot {
     }
 }
 
-/// Returns whether the log has every entry after `applied`.
-fn continues(log: Option<&dyn LogRead>, purged: Option<LogId>, applied: Option<LogId>) -> Result<bool> {
-    let Some(log) = log else { return Ok(false) };
-    let Some(id) = applied.filter(|_| applied != purged) else { return Ok(applied == purged) };
-    let entries = log.read(id.index, id.index + 1, usize::MAX).map_err(log_error)?;
-    Ok(entries.first().is_some_and(|entry| entry.id == id))
+fn has_all_keys(view: &dyn Read) -> Result<bool> {
+    let MvccState { revision, compact_revision, .. } = MvccState::load_counters(view)?;
+    Ok(hash_at(view, revision, revision, compact_revision).is_ok())
 }
 
 /// The readable rows, as an engine in which a lost object is an error. It must not pass for absent: a transaction would

@@ -5,7 +5,8 @@ use std::fs;
 use std::path::PathBuf;
 
 use kuorum_proto::v1::{self, command};
-use kuorum_raft::ports::{LogDisk, LogEntry, LogOp, Payload};
+use kuorum_raft::ports::{LogDisk, LogEntry, LogId, LogOp, Payload};
+use kuorum_storage_testing::damage::{lose_row, tear_manifest};
 use kuorum_storage_testing::{delete, put};
 use prost::Message;
 use rand::rngs::StdRng;
@@ -174,4 +175,23 @@ fn a_damaged_manifest_leaves_the_keys_but_no_proof_that_they_are_current() {
     let (saved, loss) = member.salvage();
     assert_eq!(saved, "/0=0 /1=1 /2=2 /3=3 /4=4 /5=5 /6=6 /7=7");
     assert!(loss.unwrap().may_be_outdated);
+}
+
+#[test]
+fn a_manifest_that_ends_early_does_not_pass_for_an_earlier_state() {
+    let later = [Step::Commit(vec![put("/1", value(11)), put("/9", value(9))]), Step::Flush];
+    let member = Stopped::after(eight_keys().into_iter().chain(later), true);
+    tear_manifest(&member.0.path().join("data/state/1"));
+    let (saved, loss) = member.salvage();
+    assert_eq!(saved, "/0=0 /1=11 /2=2 /3=3 /4=4 /5=5 /6=6 /7=7 /9=9");
+    assert!(loss.unwrap().may_be_outdated);
+}
+
+#[test]
+fn a_key_that_has_vanished_is_counted_as_missing() {
+    let member = Stopped::after(eight_keys(), true);
+    lose_row(&member.0.path().join("data/state/1"), &key::current(b"/3"));
+    let (saved, loss) = member.salvage();
+    assert_eq!(saved, "/0=0 /1=1 /2=2 /4=4 /5=5 /6=6 /7=7");
+    assert_eq!(loss.unwrap().missing_keys, Some(1));
 }
