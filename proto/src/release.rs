@@ -9,7 +9,9 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 /// The feature level of release 0.1, which announces nothing, and of a cluster whose level was never raised.
 pub const BASE_LEVEL: u64 = 1;
 /// The highest feature level that this build supports. `docs/operations/upgrades.md` lists what each level adds.
-pub const SUPPORTED_LEVEL: u64 = 2;
+pub const SUPPORTED_LEVEL: u64 = 3;
+/// The committed level from which the changes of a transaction have consecutive revisions. Below it, they share one.
+pub const REVISION_PER_CHANGE_LEVEL: u64 = 3;
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 

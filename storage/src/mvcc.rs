@@ -2,10 +2,10 @@
 //! clock or randomness. [`Applier`] reads a state, applies commands, and returns a write batch and its events.
 //!
 //! Each version of a value is stored once. The current version has its own row. When it is overwritten or deleted, it
-//! becomes an *undo row* keyed by (key, revision of the change). An *event row* keyed by (revision, index) records each
-//! change. A read at an old revision takes the current state and undoes newer changes. Compaction deletes event rows as
-//! one range and finds the undo rows through them. Both kinds of rows together are the *change log*, which flags and
-//! messages call history, as etcd does.
+//! becomes an *undo row* keyed by (key, revision of the change). An *event row* keyed by (revision, index in its
+//! transaction) records each change. A read at an old revision takes the current state and undoes newer changes.
+//! Compaction deletes event rows as one range and finds the undo rows through them. Both kinds of rows together are the
+//! *change log*, which flags and messages call history, as etcd does.
 
 mod apply;
 mod change_log;
@@ -25,7 +25,7 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-pub use apply::{Applier, RevisionEvents, validate_txn};
+pub use apply::{Applier, TxnEvents, validate_txn};
 pub use change_log::{ChangeLogReader, prefix_end, revision_at};
 pub use charge::{Charge, charges};
 pub use clients::{CLIENT_ID_BYTES, CLIENT_IDLE_MS, ClientTable, RecordedOutcome, idle_clients};

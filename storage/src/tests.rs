@@ -27,6 +27,7 @@ mod pki;
 mod prefix_quota;
 mod prefixes;
 mod quota;
+mod resumed_sessions;
 mod roles;
 mod snapshots;
 mod tenants;

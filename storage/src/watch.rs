@@ -1,4 +1,4 @@
-//! Event fan-out. Committed revisions go into a small in-memory ring, and each subscriber reads from its own position.
+//! Event fan-out. Committed transactions go into a small in-memory ring, which each subscriber reads from its position.
 //! Publishers and readers hold the ring's lock only to copy pointers, so a slow reader never delays publishing.
 
 use std::collections::VecDeque;
@@ -9,14 +9,14 @@ use bytes::Bytes;
 use parking_lot::RwLock;
 use tokio::sync::{Notify, watch};
 
-use crate::mvcc::RevisionEvents;
+use crate::mvcc::TxnEvents;
 
 /// Maximum bytes of events in the ring. It serves only sessions that lag slightly; older events are read from disk.
 const RING_BYTES_MAX: usize = 2 << 20;
 /// How much the ring keeps of what every subscriber has read, for a session that moves here from another member.
 const RING_BYTES_MIN: usize = 128 << 10;
-/// Maximum revisions in the ring. Small events reach this limit before [`RING_BYTES_MAX`].
-const RING_REVISIONS_MAX: usize = 8_192;
+/// Maximum transactions in the ring. Small events reach this limit before [`RING_BYTES_MAX`].
+const RING_TXNS_MAX: usize = 8_192;
 
 /// The state machine's position. Values only increase, except when a snapshot is installed.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -29,8 +29,8 @@ pub struct Progress {
 /// The result of reading the ring after a position.
 #[derive(Debug)]
 pub enum RingRead {
-    /// The revisions after the position, in order and complete up to `up_to`. Empty if there are none yet.
-    Events { revisions: Vec<Arc<RevisionEvents>>, up_to: u64 },
+    /// The transactions that end after the position, in order and complete up to `up_to`. Empty if there are none yet.
+    Events { txns: Vec<Arc<TxnEvents>>, up_to: u64 },
     /// The ring no longer reaches so far back.
     Behind,
 }
@@ -38,8 +38,8 @@ pub enum RingRead {
 /// One subscriber's place in the hub. Events under other prefixes neither wake it nor make it fall behind.
 pub struct Subscription {
     pub prefix: Bytes,
-    /// No revision between the subscriber's position and this one has an event under the prefix. The ring's lock orders
-    /// all accesses.
+    /// No transaction that ends between the subscriber's position and this revision has an event under the prefix. The
+    /// ring's lock orders all accesses.
     first_unread: AtomicU64,
     /// Signaled when there may be something to read.
     pub wake: Notify,
@@ -58,9 +58,9 @@ pub struct Hub {
     progress: watch::Sender<Progress>,
 }
 
-/// Invariant: holds every revision in `(floor, newest]` that changed something.
+/// Invariant: holds every transaction that ends in `(floor, newest]` and changed something.
 struct Ring {
-    revisions: VecDeque<Arc<RevisionEvents>>,
+    txns: VecDeque<Arc<TxnEvents>>,
     bytes: usize,
     floor: u64,
     newest: u64,
@@ -71,26 +71,26 @@ impl Ring {
     fn evict(&mut self) {
         let subscriptions = self.subscriptions.iter().filter_map(Weak::upgrade);
         let first_unread = subscriptions.map(|s| s.first_unread.load(Ordering::Relaxed)).min().unwrap_or(u64::MAX);
-        while let Some(oldest) = self.revisions.front() {
+        while let Some(oldest) = self.txns.front() {
             let bytes_max = if oldest.revision < first_unread { RING_BYTES_MIN } else { RING_BYTES_MAX };
-            if self.bytes <= bytes_max && self.revisions.len() <= RING_REVISIONS_MAX {
+            if self.bytes <= bytes_max && self.txns.len() <= RING_TXNS_MAX {
                 break;
             }
-            self.bytes -= revision_bytes(oldest);
+            self.bytes -= txn_bytes(oldest);
             self.floor = oldest.revision;
-            self.revisions.pop_front();
+            self.txns.pop_front();
         }
     }
 }
 
-fn revision_bytes(revision: &RevisionEvents) -> usize {
-    revision.events.iter().map(|e| e.key.len() + e.value.len() + size_of_val(e)).sum()
+fn txn_bytes(txn: &TxnEvents) -> usize {
+    txn.events.iter().map(|e| e.key.len() + e.value.len() + size_of_val(e)).sum()
 }
 
 impl Hub {
     pub fn new(progress: Progress) -> Self {
         let (floor, newest) = (progress.revision, progress.revision);
-        let ring = Ring { revisions: VecDeque::new(), bytes: 0, floor, newest, subscriptions: Vec::new() };
+        let ring = Ring { txns: VecDeque::new(), bytes: 0, floor, newest, subscriptions: Vec::new() };
         Self { ring: RwLock::new(ring), progress: watch::Sender::new(progress) }
     }
 
@@ -103,25 +103,26 @@ impl Hub {
         subscription
     }
 
-    /// Adds committed and written revisions, then notifies subscribers.
-    pub fn publish(&self, revisions: Vec<RevisionEvents>, progress: Progress) {
+    /// Adds committed and written transactions, then notifies subscribers.
+    pub fn publish(&self, txns: Vec<TxnEvents>, progress: Progress) {
+        let used = |txn: &TxnEvents| txn.events.first().map_or(0, |first| txn.revision - first.revision + 1);
         // Revisions were skipped. Only the disk tells whether a new history has begun, which ends all sessions.
-        if progress.revision > self.current_progress().revision + revisions.len() as u64 {
+        if progress.revision > self.current_progress().revision + txns.iter().map(used).sum::<u64>() {
             return self.reset(progress);
         }
-        if !revisions.is_empty() {
+        if !txns.is_empty() {
             let mut ring = self.ring.write();
             for subscription in ring.subscriptions.iter().filter_map(Weak::upgrade) {
-                let is_wanted = |r: &&RevisionEvents| r.events.iter().any(|e| e.key.starts_with(&subscription.prefix));
-                if let Some(first) = revisions.iter().find(is_wanted) {
+                let is_wanted = |r: &&TxnEvents| r.events.iter().any(|e| e.key.starts_with(&subscription.prefix));
+                if let Some(first) = txns.iter().find(is_wanted) {
                     subscription.notify(first.revision);
                 }
             }
-            for revision in revisions {
-                debug_assert!(revision.revision > ring.newest);
-                ring.bytes += revision_bytes(&revision);
-                ring.newest = revision.revision;
-                ring.revisions.push_back(Arc::new(revision));
+            for txn in txns {
+                debug_assert!(txn.revision > ring.newest);
+                ring.bytes += txn_bytes(&txn);
+                ring.newest = txn.revision;
+                ring.txns.push_back(Arc::new(txn));
             }
             ring.evict();
         }
@@ -131,37 +132,37 @@ impl Hub {
     /// Clears the ring after a snapshot install or a skip of revisions, because its events do not lead up to `progress`.
     pub fn reset(&self, progress: Progress) {
         let mut ring = self.ring.write();
-        ring.revisions.clear();
+        ring.txns.clear();
         (ring.bytes, ring.floor, ring.newest) = (0, progress.revision, progress.revision);
         ring.subscriptions.iter().filter_map(Weak::upgrade).for_each(|subscription| subscription.notify(0));
         drop(ring);
         self.progress.send_replace(progress);
     }
 
-    /// Returns the revisions after `after`, up to about `bytes_max` but at least one if any exists. Leading
-    /// revisions that have nothing for the subscription may be left out. `after` must not decrease between calls.
+    /// Returns the transactions that end after `after`, up to about `bytes_max` but at least one if any exists. Leading
+    /// ones that have nothing for the subscription may be left out. `after` must not decrease between calls.
     pub fn read_after(&self, subscription: &Subscription, after: u64, bytes_max: usize) -> RingRead {
         let ring = self.ring.read();
         let after = after.max(subscription.first_unread.load(Ordering::Relaxed).saturating_sub(1).min(ring.newest));
         if after < ring.floor {
             return RingRead::Behind;
         }
-        let first = ring.revisions.partition_point(|r| r.revision <= after);
-        let mut revisions = Vec::new();
+        let first = ring.txns.partition_point(|r| r.revision <= after);
+        let mut txns = Vec::new();
         let mut bytes = 0;
         let mut up_to = ring.newest.max(after);
-        for revision in ring.revisions.range(first..) {
+        for txn in ring.txns.range(first..) {
             if bytes >= bytes_max {
                 break;
             }
-            bytes += revision_bytes(revision);
-            revisions.push(revision.clone());
+            bytes += txn_bytes(txn);
+            txns.push(txn.clone());
         }
-        if let Some(last) = revisions.last() {
+        if let Some(last) = txns.last() {
             up_to = last.revision;
         }
         subscription.first_unread.store(if up_to < ring.newest { up_to + 1 } else { u64::MAX }, Ordering::Relaxed);
-        RingRead::Events { revisions, up_to }
+        RingRead::Events { txns, up_to }
     }
 
     /// Subscribes to the state machine's progress.
@@ -184,13 +185,13 @@ mod tests {
 
     fn publish(hub: &Hub, revision: u64, bytes: usize) {
         let event = Event { revision, value: vec![0; bytes].into(), ..Default::default() };
-        let events = RevisionEvents { revision, events: vec![event] };
+        let events = TxnEvents { revision, events: vec![event] };
         hub.publish(vec![events], Progress { revision, ..Default::default() });
     }
 
     fn revisions(read: RingRead) -> Option<(Vec<u64>, u64)> {
         match read {
-            RingRead::Events { revisions, up_to } => Some((revisions.iter().map(|r| r.revision).collect(), up_to)),
+            RingRead::Events { txns, up_to } => Some((txns.iter().map(|r| r.revision).collect(), up_to)),
             RingRead::Behind => None,
         }
     }
@@ -219,6 +220,16 @@ mod tests {
     }
 
     #[test]
+    fn a_transaction_with_several_revisions_is_kept_and_read_whole() {
+        let hub = Hub::new(Progress::default());
+        let subscription = hub.subscribe(Bytes::new());
+        let events = (1..=3).map(|revision| Event { revision, ..Default::default() }).collect();
+        hub.publish(vec![TxnEvents { revision: 3, events }], Progress { revision: 3, ..Default::default() });
+        publish(&hub, 4, 1);
+        assert_eq!(revisions(hub.read_after(&subscription, 0, 1)), Some((vec![3], 3)));
+    }
+
+    #[test]
     fn other_prefixes_neither_wake_a_subscription_nor_leave_it_behind() {
         let hub = Hub::new(Progress::default());
         let quiet = hub.subscribe("/quiet/".into());
@@ -230,7 +241,7 @@ mod tests {
 
         publish(&hub, 4, RING_BYTES_MAX);
         let events = vec![Event { key: "/quiet/a".into(), revision: 5, ..Default::default() }];
-        hub.publish(vec![RevisionEvents { revision: 5, events }], Progress { revision: 5, ..Default::default() });
+        hub.publish(vec![TxnEvents { revision: 5, events }], Progress { revision: 5, ..Default::default() });
         assert!(is_woken());
         assert_eq!(revisions(hub.read_after(&quiet, 3, 1)), Some((vec![5], 5)));
 
@@ -255,11 +266,11 @@ mod tests {
     fn the_ring_is_bounded() {
         let hub = Hub::new(Progress::default());
         let _stalled = hub.subscribe(Bytes::new());
-        for revision in 1..=2 * RING_REVISIONS_MAX as u64 {
+        for revision in 1..=2 * RING_TXNS_MAX as u64 {
             publish(&hub, revision, 0);
         }
         let ring = hub.ring.read();
-        assert!(ring.revisions.len() <= RING_REVISIONS_MAX && ring.bytes <= RING_BYTES_MAX);
-        assert_eq!(ring.floor + 1, ring.revisions[0].revision);
+        assert!(ring.txns.len() <= RING_TXNS_MAX && ring.bytes <= RING_BYTES_MAX);
+        assert_eq!(ring.floor + 1, ring.txns[0].revision);
     }
 }

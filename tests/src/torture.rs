@@ -160,8 +160,11 @@ fn run_plan(
 ) -> Result<()> {
     let api = Api::new(cluster.servers(), &cluster.pki())?;
     let injector = Injector { cluster: cluster.clone(), recorder: recorder.clone(), runtime: runtime.handle().clone() };
-    let start =
-        |epoch| runtime.block_on(Load::start(api.clone(), recorder.clone(), settings.load_size, epoch, settings.seed));
+    let start = |epoch| {
+        let load =
+            runtime.block_on(Load::start(api.clone(), recorder.clone(), settings.load_size, epoch, settings.seed))?;
+        runtime.block_on(load.watch_transactions(settings.seed))
+    };
     let finish = |load: Load, backup: &mut Backup| {
         let registers = load.registers();
         let contents = finish(cluster, recorder, runtime, load)?;

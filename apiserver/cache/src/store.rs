@@ -229,7 +229,7 @@ impl Store {
     }
 }
 
-/// Times an in-flight transaction, attributed to the resource of its first operation.
+/// Times an in-flight transaction, attributed to the resource of its last operation, which writes the request's object.
 struct RequestTimer {
     resource: Option<Resource>,
     operation: usize,
@@ -239,7 +239,7 @@ struct RequestTimer {
 impl RequestTimer {
     fn start(txn: &Txn, store: &StoreInner) -> Self {
         let creates = txn.compares.first().is_some_and(|compare| compare.mod_revision == Expect::Absent.to_wire());
-        let (key, operation) = match txn.ops.first().and_then(|op| op.op.as_ref()) {
+        let (key, operation) = match txn.ops.last().and_then(|op| op.op.as_ref()) {
             Some(Op::Put(put)) => (&put.key[..], usize::from(!creates)),
             Some(Op::Delete(key)) => (&key[..], 2),
             None => (&[][..], 1),

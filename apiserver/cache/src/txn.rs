@@ -1,4 +1,5 @@
-//! Transactions: preconditions and operations that are applied atomically at one revision.
+//! Transactions: preconditions and operations that are applied atomically. Each change gets the next revision, or all
+//! get the same one below feature level 3.
 
 use std::sync::Arc;
 
@@ -107,7 +108,7 @@ impl Txn {
 /// The outcome of a transaction that the store evaluated.
 #[derive(Clone, Debug)]
 pub enum CommitOutcome {
-    /// Applied, at this revision (the store's current one when no operation changed anything).
+    /// Applied. This is the revision of the last change, or the store's current one if no operation changed anything.
     Committed(u64),
     /// Nothing was written: a precondition did not hold.
     Conflict {

@@ -188,8 +188,8 @@ impl DeleteAttempt<'_> {
         if self.options.dry_run {
             return self.confirmed_revision().await;
         }
-        transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
         services::claim(request, None, Some(&self.current.value), &mut transaction).await?;
+        transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
         transaction.commit(request).await
     }
 

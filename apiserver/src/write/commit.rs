@@ -48,8 +48,8 @@ impl<'a> Draft<'a> {
     ) -> Result<WriteResult, AttemptError> {
         let (request, encoded) = (self.write.request, self.objects.encode(&self.object).await?);
         if !self.write.options.dry_run {
-            transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
             services::claim(request, None, Some(&old.value), &mut transaction).await?;
+            transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
             transaction.commit(request).await?;
         }
         self.to_result(&encoded, old.object.revision()).await

@@ -2,6 +2,7 @@
 //! through all layers, without a socket except in the TLS tests.
 
 mod harness;
+mod resumed_watches;
 mod samples;
 
 mod admission;

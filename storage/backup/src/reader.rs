@@ -93,7 +93,8 @@ impl Backup {
         self.size_bytes
     }
 
-    /// Finds a restorable moment. For a time, it is the one before the first later change.
+    /// Finds a restorable moment. For a time, it is the one before the first later change. For a revision inside a
+    /// transaction, it is the one before that transaction.
     ///
     /// # Errors
     /// [`Error::Outside`] and [`Error::Damaged`] name the nearest good moment, and [`Error::Ambiguous`] the chains.
@@ -115,7 +116,7 @@ impl Backup {
         let shortest =
             spans.filter(|(_, span)| has_time(span)).min_by_key(|(_, span)| span.end.time_ms - span.start.time_ms);
         if let Some((range, span)) = shortest {
-            return Ok(range.point(self.last_where(range, span, |moment| moment.time_ms <= time_ms).await?));
+            return Ok(range.point(self.last_where(range, span, |moment| moment.time_ms <= time_ms).await?.0));
         }
         let outside = || self.outside(When::Time(time_ms), |end| end.time_ms.abs_diff(time_ms));
         found.first().map(|range| range.end()).ok_or_else(outside)
@@ -128,24 +129,31 @@ impl Backup {
         let outside = || self.outside(When::Revision(revision), |end| end.revision.abs_diff(revision));
         let range = *found.last().ok_or_else(outside)?;
         let span = Segment { start: range.moment_before(revision), end: Moment { revision, time_ms: 0 } };
-        let time_ms = self.last_where(range, span, |_| true).await?.time_ms;
-        Ok(range.point(Moment { revision, time_ms }))
+        let (last, is_cut) = self.last_where(range, span, |_| true).await?;
+        Ok(range.point(if is_cut { last } else { Moment { revision, ..last } }))
     }
 
-    /// Returns the moment of the last change in `span` before the first that is not `wanted`.
-    async fn last_where(&self, range: &Range, span: Segment, wanted: impl Fn(Moment) -> bool) -> Result<Moment> {
-        let (mut frames, mut last) = (Frames::new(self, range, span), span.start);
+    /// Returns the moment of the last whole transaction in `span` before the first change that is not `wanted`, and
+    /// whether a part of another one follows it.
+    async fn last_where(
+        &self,
+        range: &Range,
+        span: Segment,
+        wanted: impl Fn(Moment) -> bool,
+    ) -> Result<(Moment, bool)> {
+        let (mut frames, mut last, mut is_cut) = (Frames::new(self, range, span), span.start, false);
         while wanted(frames.reached())
             && let Some(changes) = frames.next().await?
         {
             for change in changes {
                 match (Moment { revision: change.revision, time_ms: change.time_ms }) {
-                    moment if wanted(moment) => last = moment,
-                    _ => return Ok(last),
+                    moment if !wanted(moment) => return Ok((last, is_cut)),
+                    _ if change.is_partial => is_cut = true,
+                    moment => (last, is_cut) = (moment, false),
                 }
             }
         }
-        Ok(last)
+        Ok((last, is_cut))
     }
 
     fn outside(&self, when: When, distance: impl Fn(&Moment) -> u64) -> Error {

@@ -15,6 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_proto::Record;
+use kuorum_proto::release::SUPPORTED_LEVEL;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{HashKvRequest, RangeRequest, StatusRequest, StatusResponse};
 use kuorum_raft::threads::run_workers_as_tasks;
@@ -61,7 +62,9 @@ impl Fixture {
         let store = Embedded::start(&root.path().join("store")).await.unwrap();
         let (client, location) = (Client::new(vec![store.channel()]), Location::directory(root.path().join("backup")));
         let fixture = Self { store, client, location, events: RefCell::default(), root };
-        let is_ready = |status: &StatusResponse| status.feature_level >= 2 && status.history.is_some_and(|h| h.id != 0);
+        let is_ready = |status: &StatusResponse| {
+            status.feature_level == SUPPORTED_LEVEL && status.history.is_some_and(|h| h.id != 0)
+        };
         until(async || Some(fixture.status().await).filter(is_ready)).await;
         fixture
     }
@@ -149,10 +152,11 @@ impl Fixture {
     }
 
     async fn assert_state(&self, backup: &Backup, revision: u64) {
+        let point = backup.resolve(When::Revision(revision)).await.unwrap();
+        let revision = point.moment.revision;
         let request = RangeRequest { start: "/".into(), end: "0".into(), revision, ..Default::default() };
         let expected = self.client.range(0, request).await.unwrap().1.into_iter();
         let expected = expected.map(|kv| (kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version));
-        let point = backup.resolve(When::Revision(revision)).await.unwrap();
         let found = records(backup, &point, |_| true).await.into_iter();
         let found = found.map(|r| (r.key, r.value, r.create_revision, r.mod_revision, r.version));
         assert!(found.eq(expected), "the state at revision {revision} differs");

@@ -345,9 +345,9 @@ mod tests {
         fs::remove_dir_all(root.path().join("raft-log")).unwrap();
         assert!(matches!(DataDir::open(root.path()), Err(Error::Corrupt(_))), "votes are gone");
         fs::create_dir(root.path().join("raft-log")).unwrap();
-        fs::write(root.path().join("FORMAT"), "kuorum-storage 4\n").unwrap();
+        fs::write(root.path().join("FORMAT"), "kuorum-storage 5\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();
-        assert!(matches!(error, Error::NewerFormat { found: 4, supported: 3 }), "{error}");
+        assert!(matches!(error, Error::NewerFormat { found: 5, supported: 4 }), "{error}");
         fs::write(root.path().join("FORMAT"), "kuorum-storage 1\n").unwrap();
         let error = DataDir::open(root.path()).unwrap_err();
         assert!(matches!(error, Error::OlderFormat { found: 1, supported: 2 }), "{error}");

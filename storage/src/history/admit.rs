@@ -154,12 +154,12 @@ impl History {
 fn has_events(store: &Store, fingerprints: &[Fingerprint], prefix: &[u8]) -> mvcc::Result<bool> {
     for expected in fingerprints.chunk_by(|a, b| a.revision == b.revision) {
         let revision = expected[0].revision;
-        let revisions = match store.change_log(prefix, revision.saturating_sub(1), revision, false, usize::MAX) {
-            Ok((revisions, _)) => revisions,
+        let txns = match store.change_log(prefix, revision.saturating_sub(1), revision, false, usize::MAX) {
+            Ok((txns, _)) => txns,
             Err(mvcc::Error::Compacted { .. }) => continue,
             Err(error) => return Err(error),
         };
-        let events = revisions.iter().flat_map(|revision| &revision.events);
+        let events = txns.iter().flat_map(|txn| &txn.events);
         let found: Vec<_> = events.map(|event| Fingerprint::new(revision, &event.key, &event.value)).collect();
         if !expected.iter().all(|fingerprint| found.contains(fingerprint)) {
             return Ok(false);

@@ -17,7 +17,7 @@ use super::clock::Clock;
 use super::prefix_quota::PrefixQuotas;
 use crate::engine::{self, ClosedEngine, Engine, Read, RocksEngine, decode_applied};
 use crate::mvcc::{
-    self, Alarm, Bounds, ChangeLogReader, HistoryRow, MvccState, ObjectCursor, RangeReader, RevisionEvents, key,
+    self, Alarm, Bounds, ChangeLogReader, HistoryRow, MvccState, ObjectCursor, RangeReader, TxnEvents, key,
 };
 use crate::watch::{Hub, Progress};
 
@@ -253,7 +253,7 @@ impl Store {
         })
     }
 
-    /// Returns the events in `(after, up_to]` under a prefix, in whole revisions up to about `bytes_max`, and the
+    /// Returns the events in `(after, up_to]` under a prefix, in whole transactions up to about `bytes_max`, and the
     /// revision up to which the result is complete.
     ///
     /// # Errors
@@ -265,7 +265,7 @@ impl Store {
         up_to: u64,
         with_previous: bool,
         bytes_max: usize,
-    ) -> mvcc::Result<(Vec<RevisionEvents>, u64)> {
+    ) -> mvcc::Result<(Vec<TxnEvents>, u64)> {
         self.read(|view| {
             let (newest, compacted) = revisions(view)?;
             let end = up_to.min(newest);
@@ -273,12 +273,11 @@ impl Store {
             let mut batches = Vec::new();
             let mut bytes = 0;
             while bytes < bytes_max {
-                let Some(revision) = reader.next_revision()? else { return Ok((batches, end.max(after))) };
-                bytes +=
-                    revision.events.iter().map(|e| e.key.len() + e.value.len() + e.prev_value.len()).sum::<usize>();
-                batches.push(revision);
+                let Some(txn) = reader.next_txn()? else { return Ok((batches, end.max(after))) };
+                bytes += txn.events.iter().map(|e| e.key.len() + e.value.len() + e.prev_value.len()).sum::<usize>();
+                batches.push(txn);
             }
-            let reached = batches.last().map_or(end, |r| r.revision);
+            let reached = batches.last().map_or(end, |txn| txn.revision);
             Ok((batches, reached))
         })
     }

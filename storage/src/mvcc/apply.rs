@@ -5,6 +5,7 @@ use std::collections::HashMap;
 
 use bytes::Bytes;
 use kuorum_proto::CommandResult;
+use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 use kuorum_proto::v1::{self, command, event, op, txn_result};
 
 use super::charge::Charge;
@@ -18,9 +19,10 @@ use crate::engine::{Batch, Engine, Error, Result};
 /// Quota cost of a row of the change log in addition to its key and value.
 pub(super) const ROW_OVERHEAD_BYTES: u64 = 48;
 
-/// The events of one revision, shared by all subscribers.
+/// The events of one transaction, shared by all subscribers.
 #[derive(Debug, Clone, PartialEq)]
-pub struct RevisionEvents {
+pub struct TxnEvents {
+    /// The revision of the last event.
     pub revision: u64,
     pub events: Vec<v1::Event>,
 }
@@ -33,8 +35,8 @@ pub struct Applier<'a> {
     batch: Batch,
     /// Keys read or changed in this batch, whose changes the engine does not have yet.
     overlay: HashMap<Bytes, Option<Object>>,
-    events: Vec<RevisionEvents>,
-    /// The value of `change_log_bytes` after each revision of this batch.
+    events: Vec<TxnEvents>,
+    /// The value of `change_log_bytes` after each change of this batch, with its revision.
     change_log_marks: Vec<(u64, u64)>,
     /// The leader's wall clock in the command that is being applied.
     wall_time_ms: u64,
@@ -103,7 +105,7 @@ impl<'a> Applier<'a> {
 
     /// Returns the write batch and its events. `consensus` is the encoded Raft applied state, written in the same
     /// batch.
-    pub fn finish(mut self, consensus: &[u8]) -> (Batch, Vec<RevisionEvents>) {
+    pub fn finish(mut self, consensus: &[u8]) -> (Batch, Vec<TxnEvents>) {
         self.state.clients.save(&mut self.batch, &mut self.scratch);
         if self.alarms_changed {
             self.batch.put(key::ALARMS, &encode_alarms(&self.state.alarms));
@@ -185,12 +187,15 @@ impl<'a> Applier<'a> {
         Ok(v1::TxnResult { seq, outcome: Some(txn_result::Outcome::Failed(failed)) })
     }
 
-    /// Applies the changes under a new revision. If they change nothing, returns the current revision.
+    /// Applies the changes under new revisions, and returns the last one. If they change nothing, that is the current
+    /// revision. See `docs/decisions/0049-revision-per-change.md`.
     fn commit(&mut self, changes: Vec<Change>) -> Result<u64> {
-        let revision = self.state.revision + 1;
+        let (first_revision, is_consecutive) =
+            (self.state.revision + 1, self.state.feature_level >= REVISION_PER_CHANGE_LEVEL);
         let mut events = Vec::with_capacity(changes.len());
         for change in changes {
             let index = events.len() as u32;
+            let revision = if is_consecutive { first_revision + u64::from(index) } else { first_revision };
             let event = match change {
                 Change::Put { key, value, expires_ms } => self.put(revision, index, key, value, expires_ms)?,
                 Change::Delete { key } => match self.object(&key)? {
@@ -199,15 +204,13 @@ impl<'a> Applier<'a> {
                 },
             };
             events.push(v1::Event { time_ms: self.wall_time_ms, ..event });
+            self.change_log_marks.push((revision, self.state.change_log_bytes));
         }
-        if events.is_empty() {
-            return Ok(self.state.revision);
-        }
+        let Some(revision) = events.last().map(|last| last.revision) else { return Ok(self.state.revision) };
         // The deletes of absent keys have left room that the watch ring would keep, and not count.
         events.shrink_to_fit();
         self.state.revision = revision;
-        self.change_log_marks.push((revision, self.state.change_log_bytes));
-        self.events.push(RevisionEvents { revision, events });
+        self.events.push(TxnEvents { revision, events });
         Ok(revision)
     }
 
@@ -289,7 +292,7 @@ impl<'a> Applier<'a> {
         self.batch.put(&key::event(revision, index), &self.scratch);
     }
 
-    /// Deletes expired keys under one revision. Keys written since the leader's scan are kept.
+    /// Deletes expired keys in one transaction. Keys written since the leader's scan are kept.
     fn expire(&mut self, keys: Vec<v1::command::ExpiredKey>) -> Result<()> {
         let mut changes: Vec<Change> = Vec::with_capacity(keys.len());
         let mut seen = std::collections::HashSet::new();

@@ -1,9 +1,9 @@
-//! Reads past events from disk in whole revisions, for watchers that are behind the in-memory ring.
+//! Reads past events from disk in whole transactions, for watchers that are behind the in-memory ring.
 
 use bytes::Bytes;
 use kuorum_proto::v1::{Event, event};
 
-use super::apply::RevisionEvents;
+use super::apply::TxnEvents;
 use super::row::{EventRow, Object};
 use super::{Error, Result, key};
 use crate::engine::{Cursor, Error as EngineError, Read};
@@ -54,18 +54,20 @@ impl<'a> ChangeLogReader<'a> {
         Ok(Self { view, rows, prefix: prefix.to_vec(), with_previous })
     }
 
-    /// The next revision that changed something under the prefix, with those events.
-    pub fn next_revision(&mut self) -> Result<Option<RevisionEvents>> {
-        let mut next: Option<RevisionEvents> = None;
+    /// The next transaction that changed something under the prefix, with those events.
+    pub fn next_txn(&mut self) -> Result<Option<TxnEvents>> {
+        let mut next: Option<TxnEvents> = None;
         while let Some((row_key, row)) = self.rows.current()? {
             let revision = key::event_revision(row_key).ok_or_else(|| EngineError::bad_row("event", row_key))?;
-            if next.as_ref().is_some_and(|f| f.revision != revision) {
+            if next.is_some() && key::event_begins_txn(row_key) {
                 break;
             }
             let row = EventRow::decode(row).ok_or_else(|| EngineError::bad_row("event", row_key))?;
             if row.key.starts_with(&self.prefix) {
                 let event = self.event(revision, row)?;
-                next.get_or_insert_with(|| RevisionEvents { revision, events: Vec::new() }).events.push(event);
+                let txn = next.get_or_insert_with(|| TxnEvents { revision, events: Vec::new() });
+                txn.revision = revision;
+                txn.events.push(event);
             }
             self.rows.advance()?;
         }

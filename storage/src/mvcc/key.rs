@@ -54,6 +54,11 @@ pub fn event_revision(key: &[u8]) -> Option<u64> {
     Some(u64::from_be_bytes(key.get(1..9)?.try_into().ok()?))
 }
 
+/// Returns whether an `e` row is the first of its transaction.
+pub fn event_begins_txn(key: &[u8]) -> bool {
+    key.ends_with(&0_u32.to_be_bytes())
+}
+
 /// Terminates a user key inside a longer key. It sorts before any escaped byte, which preserves key order.
 const TERMINATOR: [u8; 2] = [0, 1];
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use kuorum_proto::release::{BASE_LEVEL, REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
 use kuorum_proto::v1::{self, Event, KeyValue, command, event, op, txn_result};
 use kuorum_storage_testing::MemoryEngine;
 use proptest::prelude::*;
@@ -16,7 +17,7 @@ struct Fixture {
     engine: Box<dyn Engine>,
     state: MvccState,
     cache: KeyCache,
-    events: Vec<RevisionEvents>,
+    events: Vec<TxnEvents>,
 }
 
 const CLIENT: Bytes = Bytes::from_static(b"0123456789abcdef");
@@ -58,13 +59,13 @@ impl Fixture {
         Ok(items)
     }
 
-    fn change_log(&self, after: u64, with_previous: bool) -> Result<Vec<RevisionEvents>> {
+    fn change_log(&self, after: u64, with_previous: bool) -> Result<Vec<TxnEvents>> {
         let view = self.engine.view();
         let (newest, compacted) = (self.state.revision, self.state.compact_revision);
         let mut reader = ChangeLogReader::new(view.as_ref(), b"", (after, u64::MAX), newest, compacted, with_previous)?;
         let mut items = Vec::new();
-        while let Some(revision) = reader.next_revision()? {
-            items.push(revision);
+        while let Some(txn) = reader.next_txn()? {
+            items.push(txn);
         }
         Ok(items)
     }
@@ -279,6 +280,9 @@ type Objects = BTreeMap<String, (String, u64, u64, u64, u64)>;
 /// The state at every revision, each a whole map.
 struct Model {
     states: Vec<Objects>,
+    /// The last revision of each transaction.
+    txn_ends: Vec<u64>,
+    shares_revisions: bool,
     compacted: u64,
     time_ms: u64,
 }
@@ -291,14 +295,30 @@ impl Model {
     fn revision(&self) -> u64 {
         self.states.len() as u64 - 1
     }
+
+    /// Applies one change of the transaction that began after revision `before`. `change` gets its revision.
+    fn change(&mut self, before: u64, change: impl FnOnce(&mut Objects, u64)) {
+        let is_first = self.revision() == before;
+        if is_first || !self.shares_revisions {
+            self.states.push(self.latest().clone());
+        }
+        let revision = self.revision();
+        change(self.states.last_mut().unwrap(), revision);
+        if !is_first {
+            self.txn_ends.pop();
+        }
+        self.txn_ends.push(revision);
+    }
 }
 
 fn key_name(key: u8) -> String {
     format!("/k\0{}", key / 2).repeat(1 + usize::from(key % 2))
 }
 
-fn run(steps: &[Step], fixture: &mut Fixture) -> Model {
-    let mut model = Model { states: vec![Objects::new(), Objects::new()], compacted: 0, time_ms: 0 };
+fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
+    fixture.apply(0, vec![command::Body::FeatureLevel(command::FeatureLevel { level })]);
+    let (states, shares_revisions) = (vec![Objects::new(); 2], level < REVISION_PER_CHANGE_LEVEL);
+    let mut model = Model { states, txn_ends: Vec::new(), shares_revisions, compacted: 0, time_ms: 0 };
     let mut seq = 0;
     for step in steps {
         model.time_ms += 700;
@@ -327,10 +347,9 @@ fn run(steps: &[Step], fixture: &mut Fixture) -> Model {
                 let due = |o: &(String, u64, u64, u64, u64)| o.4 != 0 && o.4 <= model.time_ms;
                 let keys: Vec<_> =
                     model.latest().iter().filter(|(_, o)| due(o)).map(|(k, o)| (k.clone(), o.2)).collect();
-                if !keys.is_empty() {
-                    let mut next = model.latest().clone();
-                    next.retain(|_, o| !due(o));
-                    model.states.push(next);
+                let before = model.revision();
+                for (key, _) in &keys {
+                    model.change(before, |objects, _| drop(objects.remove(key)));
                 }
                 let keys =
                     keys.into_iter().map(|(key, mod_revision)| command::ExpiredKey { key: key.into(), mod_revision });
@@ -368,9 +387,7 @@ fn run_txn(
         holds &= if mod_revision == u64::MAX { current_revision != 0 } else { current_revision == mod_revision };
         request.compares.push(v1::Compare { key: key_name(*key).into(), mod_revision });
     }
-    let revision = model.revision() + 1;
-    let mut next = model.latest().clone();
-    let mut changed = false;
+    let before = model.revision();
     let mut seen = BTreeSet::new();
     for change in changes {
         let (Change::Put(key, ..) | Change::Delete(key)) = change;
@@ -381,26 +398,24 @@ fn run_txn(
         match change {
             Change::Put(_, value, ttl) => {
                 request.ops.push(put(&name, &value.to_string(), u64::from(*ttl)));
-                let (create, version) = next.get(&name).map_or((revision, 0), |o| (o.1, o.3));
                 let expires = if *ttl == 0 { 0 } else { model.time_ms + u64::from(*ttl) * 1000 };
-                next.insert(name, (value.to_string(), create, revision, version + 1, expires));
-                changed = true;
+                if holds {
+                    model.change(before, |objects, revision| {
+                        let (create, version) = objects.get(&name).map_or((revision, 0), |o| (o.1, o.3));
+                        objects.insert(name, (value.to_string(), create, revision, version + 1, expires));
+                    });
+                }
             }
             Change::Delete(_) => {
                 request.ops.push(delete(&name));
-                changed |= next.remove(&name).is_some();
+                if holds && model.latest().contains_key(&name) {
+                    model.change(before, |objects, _| drop(objects.remove(&name)));
+                }
             }
         }
     }
     requests.push(request);
-    expected.push(if !holds {
-        None
-    } else if changed {
-        model.states.push(next);
-        Some(revision)
-    } else {
-        Some(revision - 1)
-    });
+    expected.push(holds.then(|| model.revision()));
 }
 
 fn objects(kvs: Vec<KeyValue>) -> Vec<(String, String, u64, u64, u64)> {
@@ -442,24 +457,21 @@ fn check(model: &Model, fixture: &Fixture) {
     let text = |b: &Bytes| String::from_utf8(b.to_vec()).unwrap();
     let after = model.compacted.max(1);
     let logged = fixture.change_log(after, true).unwrap();
-    assert_eq!(
-        logged.iter().map(|r| r.revision).collect::<Vec<_>>(),
-        (after + 1..=model.revision()).collect::<Vec<_>>()
-    );
-    for changes in &logged {
+    let txn_ends = model.txn_ends.iter().copied().filter(|end| *end > after);
+    assert_eq!(Vec::from_iter(logged.iter().map(|txn| txn.revision)), Vec::from_iter(txn_ends));
+    for revision in after + 1..=model.revision() {
+        let events = logged.iter().flat_map(|txn| &txn.events).filter(|event| event.revision == revision);
         let summarize = |e: &Event| (text(&e.key), (e.kind() == event::Kind::Put).then(|| text(&e.value)));
-        assert_eq!(
-            changes.events.iter().map(summarize).collect::<BTreeMap<_, _>>(),
-            model_events(model, changes.revision)
-        );
-        for event in &changes.events {
-            let before = model.states[changes.revision as usize - 1].get(&text(&event.key));
+        assert_eq!(events.clone().map(summarize).collect::<BTreeMap<_, _>>(), model_events(model, revision));
+        for event in events {
+            let before = model.states[revision as usize - 1].get(&text(&event.key));
             assert_eq!(event.prev_revision, before.map_or(0, |o| o.2));
             assert_eq!(text(&event.prev_value), before.map_or(String::new(), |o| o.0.clone()));
         }
     }
     // Published events must equal the change log read from disk.
-    let published: Vec<_> = fixture.events.iter().filter(|r| r.revision > after).cloned().collect();
+    let mut published: Vec<_> = fixture.events.iter().filter(|txn| txn.revision > after).cloned().collect();
+    published.iter_mut().for_each(|txn| txn.events.retain(|event| event.revision > after));
     assert_eq!(fixture.change_log(after, false).unwrap(), published);
 }
 
@@ -467,9 +479,9 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 192, ..Default::default() })]
 
     #[test]
-    fn every_readable_revision_matches_the_model(steps in steps()) {
+    fn every_readable_revision_matches_the_model(steps in steps(), level in BASE_LEVEL..=SUPPORTED_LEVEL) {
         let mut fixture = Fixture::memory();
-        let model = run(&steps, &mut fixture);
+        let model = run(&steps, level, &mut fixture);
         check(&model, &fixture);
         // A restart finds the same counters.
         let reloaded = MvccState::load(fixture.engine.as_ref() as &dyn Read).unwrap();
@@ -481,12 +493,12 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 12, ..Default::default() })]
 
     #[test]
-    fn equal_logs_give_equal_bytes_on_different_engines(steps in steps()) {
+    fn equal_logs_give_equal_bytes_on_different_engines(steps in steps(), level in BASE_LEVEL..=SUPPORTED_LEVEL) {
         let directory = tempfile::tempdir().unwrap();
         let mut memory = Fixture::memory();
         let mut rocks = Fixture::new(Box::new(RocksEngine::open(directory.path()).unwrap()));
-        run(&steps, &mut memory);
-        let model = run(&steps, &mut rocks);
+        run(&steps, level, &mut memory);
+        let model = run(&steps, level, &mut rocks);
         check(&model, &rocks);
         prop_assert_eq!(memory.rows(), rocks.rows());
         let hash = |b: &Fixture| hash_at(b.engine.view().as_ref(), b.state.revision, b.state.revision, b.state.compact_revision).unwrap();

@@ -85,6 +85,7 @@ fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<C
             version: meta.version,
             time_ms: 0,
             expires_at_ms: now.expires_at_ms(meta.expires_ms),
+            is_partial: false,
         });
         if bytes >= CHUNK_BYTES_MAX {
             bytes = 0;

@@ -128,11 +128,11 @@ fn read_history(service: &StoreService, request: &HistoryRequest, sender: &Sende
     let mut room = if request.bytes_max == 0 { u64::MAX } else { request.bytes_max };
     while after < request.up_to_revision && room > 0 {
         // Each chunk uses a new view. A compaction in between causes an error, never a gap.
-        let (revisions, reached) = service
+        let (txns, reached) = service
             .store
             .change_log(&request.prefix, after, request.up_to_revision, true, room.min(CHUNK_BYTES_MAX as u64) as usize)
             .map_err(from_mvcc)?;
-        let events: Vec<_> = revisions.into_iter().flat_map(|r| r.events).collect();
+        let events: Vec<_> = txns.into_iter().flat_map(|txn| txn.events).collect();
         room = room.saturating_sub(events.iter().map(Event::data_bytes).sum());
         if !events.is_empty() && blocking_send(sender, Ok(EventBatch { events })).is_err() {
             return Ok(());

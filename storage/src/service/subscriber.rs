@@ -6,17 +6,19 @@ use bytes::Bytes;
 use kuorum_proto::v1::Event;
 
 use crate::machine::Store;
-use crate::mvcc::{self, RevisionEvents};
+use crate::mvcc;
 use crate::tenant::PrefixRestriction;
 use crate::watch::{RingRead, Subscription};
 
 /// Maximum payload per delivery: large enough to be efficient, and small enough for sessions to interleave.
 const DELIVERY_BYTES_MAX: usize = 512 << 10;
 
-/// One batch of events: whole revisions, in order.
+/// One batch of events: whole transactions, in order.
 #[derive(Debug)]
 pub struct Delivery {
     pub events: Vec<Event>,
+    /// The last revision of each transaction, in order.
+    pub txn_ends: Vec<u64>,
     /// Everything under the prefix up to this revision has now been delivered.
     pub up_to: u64,
 }
@@ -58,16 +60,18 @@ impl Subscriber {
     pub async fn next(&mut self) -> mvcc::Result<Option<Delivery>> {
         match self.store.hub().read_after(&self.subscription, self.position, DELIVERY_BYTES_MAX) {
             RingRead::Events { up_to, .. } if up_to == self.position => Ok(None),
-            RingRead::Events { revisions, up_to } => {
-                let events = revisions.iter().flat_map(|r| r.events.iter());
+            RingRead::Events { txns, up_to } => {
+                let txn_ends = txns.iter().map(|txn| txn.revision).collect();
+                // The first position may be inside a transaction.
+                let events = txns.iter().flat_map(|txn| &txn.events).filter(|e| e.revision > self.position);
                 let events = events.filter(|e| e.key.starts_with(&self.subscription.prefix)).cloned().collect();
                 self.position = up_to;
-                Ok(Some(Delivery { events, up_to }))
+                Ok(Some(Delivery { events, txn_ends, up_to }))
             }
             RingRead::Behind => {
                 let (store, prefix, after) = (self.store.clone(), self.subscription.prefix.clone(), self.position);
                 let read = move || store.change_log(&prefix, after, u64::MAX, false, DELIVERY_BYTES_MAX);
-                let (revisions, up_to) =
+                let (txns, up_to) =
                     self.restriction.read_on(|tenant| &tenant.catch_ups, read).await.map_err(|e| {
                         mvcc::Error::Engine(crate::engine::Error::Database {
                             operation: "read history",
@@ -75,12 +79,9 @@ impl Subscriber {
                         })
                     })??;
                 self.position = up_to;
-                Ok(Some(Delivery { events: flatten(revisions), up_to }))
+                let txn_ends = txns.iter().map(|txn| txn.revision).collect();
+                Ok(Some(Delivery { events: txns.into_iter().flat_map(|txn| txn.events).collect(), txn_ends, up_to }))
             }
         }
     }
-}
-
-fn flatten(revisions: Vec<RevisionEvents>) -> Vec<Event> {
-    revisions.into_iter().flat_map(|r| r.events).collect()
 }

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
+use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 use kuorum_proto::v1::command;
 use kuorum_raft::threads::spawn_blocking;
 
@@ -11,7 +13,7 @@ use crate::timing::ticks;
 
 /// Interval between the leader's scans for expired keys. A key expires at most this much late, plus the commit latency.
 const EXPIRY_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum keys per expiry command, which is one revision and therefore one batch of events.
+/// Maximum keys per expiry command, which is one transaction and therefore one batch of events.
 const EXPIRE_KEYS_MAX: usize = 256;
 /// Interval between scans for idle clients.
 const CLIENT_EVICTION_INTERVAL: Duration = Duration::from_secs(60);
@@ -29,8 +31,11 @@ impl Housekeeping {
                 if keys.is_empty() {
                     break;
                 }
-                let expire = command::Body::Expire(command::Expire { keys });
-                if propose_at(&self.node, now_ms, expire).await.is_err() {
+                // Where a command has one revision, a watch that resumed after one deletion would miss the others.
+                let per_command = if self.node.feature_level() >= REVISION_PER_CHANGE_LEVEL { keys.len() } else { 1 };
+                let commands = keys.chunks(per_command).map(|keys| command::Expire { keys: keys.to_vec() });
+                let proposals = commands.map(|expire| propose_at(&self.node, now_ms, command::Body::Expire(expire)));
+                if try_join_all(proposals).await.is_err() {
                     break;
                 }
             }

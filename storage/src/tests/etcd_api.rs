@@ -8,6 +8,7 @@ use kuorum_etcd::api::{
     AlarmRequest, AlarmType, Empty, HashKvRequest, Member, MemberAddRequest, MemberIdRequest, MemberListRequest,
     MemberUpdateRequest, RangeRequest,
 };
+use kuorum_proto::release::SUPPORTED_LEVEL;
 use kuorum_proto::v1;
 use kuorum_proto::v1::meet_response::Place;
 use kuorum_storage_testing::{Client, delete, put};
@@ -136,8 +137,12 @@ async fn a_nameless_member_is_claimed_only_with_its_url_and_a_free_certified_nam
     let config = &cluster.configs["m1"];
     let meet = async |certificate: &str, name: &str, directory_id, peer_urls: &[String]| {
         let founder = Some(v1::Founder { name: name.into(), directory_id, client_urls: Vec::new() });
-        let request =
-            v1::MeetRequest { cluster_id: 1, founder, peer_urls: peer_urls.to_vec(), supported_feature_level: 2 };
+        let request = v1::MeetRequest {
+            cluster_id: 1,
+            founder,
+            peer_urls: peer_urls.to_vec(),
+            supported_feature_level: SUPPORTED_LEVEL,
+        };
         let channel = cluster.pki.channel(&config.listen_peer_urls[0], certificate, "kuorum:peer");
         let response = v1::bootstrap_client::BootstrapClient::new(channel).meet(request).await;
         response.map(|response| response.into_inner().place()).map_err(|status| status.code())

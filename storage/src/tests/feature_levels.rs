@@ -271,11 +271,11 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     assert_eq!(format(&data), "kuorum-storage 2\n");
     drop(older);
     wait_for_status(operator.clone(), |status| status.front_ends.len() == 1).await;
-    for previous_level in [1, 2] {
+    for previous_level in [1, 3] {
         let raised = operator.raise_feature_level(v1::RaiseFeatureLevelRequest {}).await.unwrap().into_inner();
-        assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level, level: 2 });
+        assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level, level: 3 });
     }
-    assert_eq!((levels.next().await, format(&data).as_str()), (Some(2), "kuorum-storage 3\n"));
+    assert_eq!((levels.next().await, format(&data).as_str()), (Some(3), "kuorum-storage 4\n"));
     store.shutdown().await;
 }
 
@@ -300,7 +300,7 @@ async fn confined_front_end_does_not_block_a_raise() {
     as_leader.metadata_mut().insert("kuorum-unconfined-only", "true".parse().unwrap());
     assert_eq!(operator.status(as_leader).await.unwrap().into_inner().front_ends, []);
     let raised = operator.raise_feature_level(v1::RaiseFeatureLevelRequest {}).await.unwrap().into_inner();
-    assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level: 1, level: 2 });
+    assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level: 1, level: 3 });
     session.fence().await.unwrap();
     cluster.shutdown().await;
 }
@@ -310,7 +310,7 @@ async fn new_cluster_raises_its_level_and_admits_no_older_member() {
     let cluster = Cluster::start(3).await;
     for name in cluster.names() {
         wait_for_status(cluster.operator(&name), |status| status.feature_level == SUPPORTED_LEVEL).await;
-        assert_eq!(format(&cluster.configs[&name].data_dir), "kuorum-storage 3\n");
+        assert_eq!(format(&cluster.configs[&name].data_dir), "kuorum-storage 4\n");
     }
     let config = &cluster.configs["m1"];
     let older = v1::MeetRequest {
@@ -320,6 +320,6 @@ async fn new_cluster_raises_its_level_and_admits_no_older_member() {
     };
     let mut peer = BootstrapClient::new(cluster.pki.channel(&config.listen_peer_urls[0], "m4", "kuorum:peer"));
     let refused = peer.meet(older).await.unwrap_err();
-    assert_eq!(refused.message(), "the cluster is at feature level 2: upgrade this member");
+    assert_eq!(refused.message(), "the cluster is at feature level 3: upgrade this member");
     cluster.shutdown().await;
 }

@@ -117,13 +117,13 @@ async fn confined_certificate_reaches_only_its_prefix() {
     for (prefix, is_allowed) in [("/a/", true), ("/a", false), ("/b/", false), ("", false)] {
         let request = v1::HistoryRequest {
             prefix: prefix.into(),
-            after_revision: revision - 1,
+            after_revision: revision - 3,
             up_to_revision: revision,
             ..Default::default()
         };
         let events = a.history(0, request).await.map(|events| events.len()).map_err(|status| status.code());
         assert_eq!(events, if is_allowed { Ok(1) } else { Err(Code::PermissionDenied) }, "{prefix}");
-        let mut session = a.session(0, prefix, revision - 1).await.unwrap();
+        let mut session = a.session(0, prefix, revision - 3).await.unwrap();
         assert_eq!(session.fence().await.is_ok(), is_allowed, "{prefix}");
         assert_eq!(session.events.len(), usize::from(is_allowed));
     }
@@ -171,7 +171,7 @@ async fn confined_claims_do_not_affect_other_prefixes() {
             RangeRequest { position: Some(Position { history, revision, fingerprints }), ..range("/a/x", "") };
         a.range(0, request).await.map(drop).map_err(|status| status.code())
     };
-    assert_eq!(claim(revision, "/a/x").await, Ok(()));
+    assert_eq!(claim(revision - 1, "/a/x").await, Ok(()));
     assert_eq!(claim(revision, "/b/x").await, Err(Code::Aborted));
     assert_eq!(claim(revision + 1000, "/a/x").await, Err(Code::Aborted));
     assert_eq!(fixture.status("kuorum:operator").await.history, history);

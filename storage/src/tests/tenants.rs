@@ -150,7 +150,7 @@ async fn an_entry_has_few_confined_puts_with_a_ttl() {
         a.commit(vec![], largest.clone().collect()).await.unwrap();
     }
     let after = fixture.status("kuorum:operator").await;
-    assert_eq!(after.revision - before.revision, 1024 + 2);
+    assert_eq!(after.revision - before.revision, 1024 + 2 * TXN_OPS_MAX as u64);
     assert!(after.applied_index - before.applied_index >= 1024 / 64 + 2);
     fixture.cluster.shutdown().await;
 }

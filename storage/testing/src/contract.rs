@@ -54,10 +54,10 @@ fn prefix_range(prefix: &str, revision: u64) -> RangeRequest {
     }
 }
 
-/// A transaction happens as a whole, under one revision, or not at all.
+/// A transaction happens as a whole or not at all, and its result is the revision of its last change.
 async fn atomic(client: &Client) -> CheckResult {
     let first =
-        client.commit(vec![compare("/atomic/a", 0)], vec![put("/atomic/a", "1"), put("/atomic/b", "1")]).await?;
+        client.commit(vec![compare("/atomic/a", 0)], vec![put("/atomic/b", "1"), put("/atomic/a", "1")]).await?;
     match client.write(vec![compare("/atomic/a", 0)], vec![put("/atomic/c", "1")]).await? {
         Outcome::Failed(failed) => {
             let current = failed.current.ok_or("the current object is missing")?;
@@ -68,7 +68,7 @@ async fn atomic(client: &Client) -> CheckResult {
     let second = client
         .commit(
             vec![compare("/atomic/a", first), compare("/atomic/b", u64::MAX)],
-            vec![put("/atomic/a", "2"), delete("/atomic/b")],
+            vec![delete("/atomic/b"), put("/atomic/a", "2")],
         )
         .await?;
     ensure(second > first, "revisions do not grow")?;
@@ -134,7 +134,7 @@ async fn resumable(client: &Client) -> CheckResult {
     for round in 0..100 {
         let key = format!("/resume/{}", round % 7);
         let ops =
-            if round % 5 == 4 { vec![delete(&key)] } else { vec![put(&key, format!("{round}")), put("/other", "")] };
+            if round % 5 == 4 { vec![delete(&key)] } else { vec![put("/other", ""), put(&key, format!("{round}"))] };
         let revision = client.commit(vec![], ops).await?;
         let deleted = round % 5 == 4;
         let existed =

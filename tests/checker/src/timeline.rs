@@ -4,6 +4,9 @@
 //! A write response, a read and a watch event each show that an object had a value at a revision. Contradictory
 //! observations are reported immediately. At the end, [`Timeline::check`] replays all revisions in order: each watcher
 //! must have received each revision exactly once, and each list must match the contents at its revision.
+//!
+//! A watch can resume at any event's revision, and must then get every later event. No two events of a collection may
+//! therefore share a revision.
 
 use std::collections::{BTreeMap, HashMap};
 use std::fmt::Debug;
@@ -151,9 +154,11 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         let same_change = existing.change.is_none() || new.change.is_none() || existing.change == new.change;
         // Write responses and reads never carry the revision of a deletion.
         let deleted = [existing.change, new.change].contains(&Some(Change::Deleted)) && existing.change != new.change;
-        if existing.name != new.name || existing.value != new.value || !same_change || deleted {
+        let is_shared = existing.name != new.name;
+        if is_shared || existing.value != new.value || !same_change || deleted {
             let (one, other) = (self.describe(revision), self.describe_observation(&new));
-            return Err(format!("revision {revision} was assigned twice: {one}, and {other}"));
+            let effect = if is_shared { "; a watch that resumes after one misses the other" } else { "" };
+            return Err(format!("revision {revision} was assigned twice: {one}, and {other}{effect}"));
         }
         existing.change = existing.change.or(new.change);
         Ok(())
@@ -173,11 +178,12 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
 
     /// Checks all lists and watchers, and returns the violations.
     pub fn check(&self, watchers: &[WatchLog], lists: &[ListResult<V>]) -> Vec<String> {
-        let mut violations = self.replay(lists);
-        for watcher in watchers {
-            violations.extend(self.check_watcher(watcher));
-        }
-        violations
+        [self.replay(lists), self.check_watchers(watchers)].concat()
+    }
+
+    /// Checks only the watchers. Unlike [`Timeline::check`], this allows for changes that no client has observed.
+    pub fn check_watchers(&self, watchers: &[WatchLog]) -> Vec<String> {
+        watchers.iter().flat_map(|watcher| self.check_watcher(watcher)).collect()
     }
 
     /// Replays all revisions and compares each list with the contents at its revision.
@@ -327,6 +333,14 @@ mod tests {
             let violations = timeline().check(&[watcher], &[]);
             assert!(!violations.is_empty() && violations[0].contains(expected), "{violations:?}: {expected}");
         }
+    }
+
+    #[test]
+    fn detects_events_that_a_resumed_watch_would_miss() {
+        let violation = timeline().observe(20, "d", 5, Some(Added)).unwrap_err();
+        assert!(violation.ends_with("d added with 5; a watch that resumes after one misses the other"), "{violation}");
+        let resumed = watched(&[11, 15, 16], &[(10, 11), (11, 16)]);
+        assert!(timeline().check_watchers(&[resumed])[0].contains("missed revision 12"));
     }
 
     #[test]

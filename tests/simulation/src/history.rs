@@ -144,7 +144,7 @@ impl History {
         let MvccState { revision, compact_revision, .. } = MvccState::load_counters(state)?;
         let range = (after.max(compact_revision), revision);
         let mut reader = ChangeLogReader::new(state, REGISTERS.as_bytes(), range, revision, compact_revision, true)?;
-        while let Some(applied) = reader.next_revision()? {
+        while let Some(applied) = reader.next_txn()? {
             for event in &applied.events {
                 let (change, stored) = match event.kind() {
                     Kind::Put if event.version == 1 => (Change::Added, &event.value),
@@ -165,11 +165,12 @@ impl History {
     pub fn check(&self) {
         self.check_linearizability();
         self.check_exactly_once();
-        let inconsistent = self.timeline.check(&[], &self.lists);
-        for violation in self.timeline.check(&self.watches, &[]).into_iter().filter(|v| !inconsistent.contains(v)) {
+        for violation in self.timeline.check_watchers(&self.watches) {
             report::violation(Check::WatchOrder, violation);
         }
-        inconsistent.into_iter().for_each(|violation| report::violation(Check::Revisions, violation));
+        for violation in self.timeline.check(&[], &self.lists) {
+            report::violation(Check::Revisions, violation);
+        }
     }
 
     fn check_linearizability(&self) {

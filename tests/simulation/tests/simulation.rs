@@ -27,6 +27,7 @@ fn seeds_pass_and_exercise_the_cluster() {
         ("raft, snapshot installed", 3),
         ("raft, log truncated", 1),
         ("operation, write", 300),
+        ("operation, write of several objects", 20),
         ("operation, read", 300),
         ("watch, event", 1000),
     ] {

@@ -6,6 +6,7 @@ mod faults;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
+use kuorum_proto::codec::TXN_OPS_MAX;
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
 use serde_json::Value;
@@ -110,7 +111,10 @@ impl<'a> Backup<'a> {
     fn restore(&self, revision: u64) -> Result<ListResult<u32>> {
         let directory = tempfile::tempdir_in(self.cluster.dir())?;
         let restored = self.backup.restore(directory.path(), &[&format!("--revision={revision}")])?;
-        ensure!(restored["revision"] == revision, "a restore of revision {revision} has reached {restored}");
+        // A restore stops before a transaction that continues. No transaction writes a register and another key.
+        let is_near = |reached: u64| reached <= revision && revision - reached < TXN_OPS_MAX as u64;
+        let reached = restored["revision"].as_u64();
+        ensure!(reached.is_some_and(is_near), "a restore of revision {revision} has reached {restored}");
         Ok(ListResult { source: "the restored backup".into(), revision, items: read_registers(directory.path())? })
     }
 

@@ -28,7 +28,7 @@ impl Metadata {
 
 /// A kind of object whose history is checked.
 pub trait Kind: Debug + DeserializeOwned + Send + Sync + 'static {
-    /// The value to compare, which must distinguish any two versions of an object.
+    /// The value to compare, which distinguishes any two versions of an object, or `()` to check only revisions.
     type Value: Clone + Debug + PartialEq + Send + Sync;
     /// The URL path of the collection.
     const PATH: &'static str;
@@ -111,6 +111,44 @@ impl Kind for ServiceObject {
         let spec = self.spec.as_ref()?;
         let node_port = spec.ports.first()?.node_port?;
         Some(Allocation { address: spec.cluster_ip.clone()?, node_port })
+    }
+}
+
+/// A ResourceQuota. One Service charges several in its transaction.
+#[derive(Debug, Deserialize)]
+pub struct QuotaObject {
+    metadata: Metadata,
+}
+
+impl Kind for QuotaObject {
+    type Value = ();
+    const PATH: &'static str = "/api/v1/namespaces/torture/resourcequotas";
+
+    fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    fn value(&self) -> Option<()> {
+        Some(())
+    }
+}
+
+/// An Event. Several expire in one transaction.
+#[derive(Debug, Deserialize)]
+pub struct EventObject {
+    metadata: Metadata,
+}
+
+impl Kind for EventObject {
+    type Value = ();
+    const PATH: &'static str = "/api/v1/namespaces/torture/events";
+
+    fn metadata(&self) -> &Metadata {
+        &self.metadata
+    }
+
+    fn value(&self) -> Option<()> {
+        Some(())
     }
 }
 

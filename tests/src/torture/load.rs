@@ -20,7 +20,7 @@ use tokio::task::JoinHandle;
 
 use super::api::Api;
 use super::history::{History, parse_list};
-use super::kinds::{Kind, NAMESPACE, RegisterObject, ServiceObject};
+use super::kinds::{EventObject, Kind, NAMESPACE, QuotaObject, RegisterObject, ServiceObject};
 use super::recorder::Recorder;
 use super::timeline::WatchLog;
 use watchers::Watcher;
@@ -30,6 +30,8 @@ pub use expiry::TTL as EVENT_TTL;
 /// The number of leader election candidates.
 const CANDIDATES: usize = 3;
 const SERVICE_WORKERS: usize = 3;
+/// The number of watchers of quotas, and of Events.
+const TRANSACTION_WATCHERS: usize = 2;
 
 /// The size of the workload.
 #[derive(Clone, Copy, Debug)]
@@ -56,6 +58,28 @@ pub struct Load {
     register_watchers: Vec<JoinHandle<WatchLog>>,
     service_until: watch::Sender<Option<u64>>,
     service_watchers: Vec<JoinHandle<WatchLog>>,
+    transactions: Option<(Watched<QuotaObject>, Watched<EventObject>)>,
+}
+
+/// A collection whose changes only its watchers observe.
+struct Watched<K: Kind> {
+    history: Arc<History<K>>,
+    until: watch::Sender<Option<u64>>,
+    watchers: Vec<JoinHandle<WatchLog>>,
+}
+
+impl<K: Kind> Watched<K> {
+    async fn start(api: &Api, recorder: &Arc<Recorder>, seed: &mut impl FnMut() -> u64) -> Result<Self> {
+        let (history, (until, ending)) = (History::begin(api, recorder.clone()).await?, watch::channel(None));
+        Ok(Self { watchers: spawn_watchers(api, &history, TRANSACTION_WATCHERS, &ending, seed), history, until })
+    }
+
+    async fn finish(self) -> Result<()> {
+        let watched = join_watchers(&self.until, &self.history, self.watchers).await?;
+        let violations = self.history.timeline().check_watchers(&watched);
+        violations.into_iter().for_each(|violation| self.history.recorder.report_violation(violation));
+        Ok(())
+    }
 }
 
 /// The registers' values by name after the workload has stopped.
@@ -69,7 +93,7 @@ impl Load {
     pub async fn start(api: Api, recorder: Arc<Recorder>, size: LoadSize, epoch: u32, seed: u64) -> Result<Self> {
         let namespace = json!({"metadata": {"name": NAMESPACE}});
         api.retry(Method::POST, "/api/v1/namespaces", namespace.to_string()).await?;
-        services::create_quota(&api).await?;
+        services::create_quotas(&api).await?;
         let registers = History::<RegisterObject>::begin(&api, recorder.clone()).await?;
         let services = History::<ServiceObject>::begin(&api, recorder.clone()).await?;
         let start_revision = registers.last_revision();
@@ -113,7 +137,20 @@ impl Load {
             register_watchers,
             service_until,
             service_watchers,
+            transactions: None,
         })
+    }
+
+    /// Watches the collections of which one transaction changes several objects. That needs feature level 3.
+    ///
+    /// # Errors
+    /// If they cannot be listed.
+    pub async fn watch_transactions(mut self, seed: u64) -> Result<Self> {
+        let mut seeds = seed..;
+        let mut seed = || seeds.next().unwrap_or_default();
+        let quotas = Watched::start(&self.api, &self.recorder, &mut seed).await?;
+        self.transactions = Some((quotas, Watched::start(&self.api, &self.recorder, &mut seed).await?));
+        Ok(self)
     }
 
     /// Returns the history of the registers, which is complete after [`Load::finish`].
@@ -160,6 +197,10 @@ impl Load {
         self.registers.check(&registers);
         let services = join_watchers(&self.service_until, &self.services, self.service_watchers).await?;
         self.services.check(&services);
+        if let Some((quotas, events)) = self.transactions {
+            quotas.finish().await?;
+            events.finish().await?;
+        }
         services::check_allocations(&self.services);
         services::check_no_leaks(&self.api, &self.services).await?;
         expiry::check_expired(&self.api, &self.recorder, &self.events).await?;

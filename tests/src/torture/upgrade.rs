@@ -77,7 +77,10 @@ impl Upgrade {
         self.wait_for_level(level)?;
         if level < SUPPORTED_LEVEL {
             self.raise_level()?;
-            self.check_previous_release_is_excluded()?;
+        }
+        let load = runtime.block_on(load.watch_transactions(seed))?;
+        if level < SUPPORTED_LEVEL {
+            self.check_previous_release_is_excluded(level)?;
         }
         finish(&self.cluster, &self.recorder, &runtime, load).map(drop)
     }
@@ -123,36 +126,29 @@ impl Upgrade {
         self.recorder.log("raise the feature level");
         retry("raise the feature level", || self.cluster.ctl(&["feature-level", "raise"]))?;
         self.wait_for_level(SUPPORTED_LEVEL)?;
-        // Level 2 changes nothing that a front-end reads.
+        // No level changes what a front-end must understand.
         self.switch(FRONT_ENDS[0], Release::Previous)
     }
 
-    /// The messages are those of release 0.1.0, the only one with a lower level.
-    fn check_previous_release_is_excluded(&self) -> Result<()> {
+    /// `level` is that of the previous release. Release 0.1.0 has other messages.
+    fn check_previous_release_is_excluded(&self, level: u64) -> Result<()> {
         let [leader, _, name] = MEMBERS;
         self.move_leader(leader)?;
         self.cluster.stop(name)?;
-        self.expect_exit(name, Release::Previous, "data format 3 is newer than this kuorum supports (2)")?;
+        let (format, supported) = (SUPPORTED_LEVEL + 1, level + 1);
+        let refusal = format!("data format {format} is newer than this kuorum supports ({supported})");
+        self.expect_exit(name, Release::Previous, &refusal)?;
 
         self.recorder.log("an operator edits FORMAT to make the previous release start");
-        fs::write(self.cluster.data(name).join("FORMAT"), "kuorum-storage 2\n")?;
-        self.cluster.start_node(name)?;
-        wait::until("the leader to report the older member", || {
-            let followers = self.status(leader).map(|status| status["followers"].to_string()).unwrap_or_default();
-            Ok(followers.contains("the cluster is at feature level 2, but the member runs kuorum 0.1.0").then_some(()))
-        })?;
-        let applied = self.number(name, "raftAppliedIndex")?;
-        self.wait_for_writes()?;
-        ensure!(self.number(name, "raftAppliedIndex")? == applied, "{name} follows the leader");
-        self.cluster.stop(name)?;
-        self.expect_exit(name, Release::Current, "an older release has applied entries of feature level 2")?;
+        fs::write(self.cluster.data(name).join("FORMAT"), format!("kuorum-storage {supported}\n"))?;
+        self.expect_exit(name, Release::Previous, &format!("the stored state is at feature level {SUPPORTED_LEVEL}"))?;
 
         self.recorder.log("the previous release cannot take its place either");
         fs::remove_dir_all(self.cluster.data(name))?;
         retry("replace the member", || self.cluster.ctl(&["member", "replace", name]))?;
         self.install(name, Release::Previous);
         self.cluster.start_node(name)?;
-        self.wait_for_log(name, "the cluster is at feature level 2: upgrade this member")?;
+        self.wait_for_log(name, &format!("the cluster is at feature level {SUPPORTED_LEVEL}: upgrade this member"))?;
         self.switch(name, Release::Current)?;
         self.wait_for_level(SUPPORTED_LEVEL)
     }

@@ -51,6 +51,7 @@ struct MemoryData {
     events: Vec<v1::Event>,
     transactions: u64,
     interleaves: bool,
+    shares_revisions: bool,
     past_reads: PastReads,
     reads_in_flight: usize,
     is_unavailable: bool,
@@ -83,6 +84,11 @@ impl MemoryBackend {
     /// Lets other tasks run before each transaction is applied, as a network would: concurrent writers then race.
     pub fn interleave_transactions(&self) {
         self.data.lock().interleaves = true;
+    }
+
+    /// Gives all changes of a transaction one revision, as a store below feature level 3 does.
+    pub fn share_revisions(&self) {
+        self.data.lock().shares_revisions = true;
     }
 
     /// Keeps the resource with this prefix from being loaded, until [`MemoryBackend::finish_load`].
@@ -137,17 +143,17 @@ impl MemoryBackend {
                 return self.caches.conflict(index, current.cloned(), data.revision);
             }
         }
-        let revision = data.revision + 1;
         let mut events = Vec::with_capacity(ops.len());
         for op in ops.into_iter().filter_map(|op| op.op) {
+            let revision = data.revision + 1 + if data.shares_revisions { 0 } else { events.len() as u64 };
             match op {
                 v1::op::Op::Put(put) => events.push(data.put(put, revision)),
                 v1::op::Op::Delete(key) => events.extend(data.delete(key, revision)),
             }
         }
-        if events.is_empty() {
+        let Some(revision) = events.last().map(|last| last.revision) else {
             return Ok(CommitOutcome::Committed(data.revision));
-        }
+        };
         data.revision = revision;
         data.events.extend(events.iter().cloned());
         self.caches.apply(&events)?;

@@ -138,6 +138,7 @@ async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
 #[tokio::test(start_paused = true)]
 async fn a_watcher_that_pauses_within_a_transaction_misses_nothing() {
     let cache = Fixture::new();
+    cache.backend().share_revisions();
     let mut watcher = cache.watch(0, None).await;
     for first in [1, 102] {
         cache.put(&[0, 1, 2], LARGE).await;

@@ -116,6 +116,7 @@ impl ModelWatcher {
 
 #[derive(Default)]
 struct Model {
+    shares_revisions: bool,
     revision: u64,
     current: BTreeMap<String, (Thing, u64)>,
     /// `(revision, key, before, after)`
@@ -199,8 +200,8 @@ impl Fixture {
     async fn write(&mut self, ops: Vec<(String, Option<Thing>)>) {
         let mut txn = Txn::new();
         let mut entries = Vec::new();
-        let revision = self.model.revision + 1;
         for (key, thing) in ops {
+            let revision = self.model.revision + 1 + if self.model.shares_revisions { 0 } else { entries.len() as u64 };
             let (namespace, name) = key.split_once('/').unwrap();
             let store_key = self.resource.key(namespace, name);
             let before = self.model.current.remove(&key).map(|(thing, _)| thing);
@@ -215,9 +216,7 @@ impl Fixture {
                 entries.push((revision, key, before, thing));
             }
         }
-        if !entries.is_empty() {
-            self.model.revision = revision;
-        }
+        self.model.revision = entries.last().map_or(self.model.revision, |last| last.0);
         let outcome = self.store.commit(txn, deadline()).await.unwrap();
         assert!(matches!(outcome, CommitOutcome::Committed(at) if at == self.model.revision));
         for watcher in &mut self.watchers {
@@ -279,10 +278,14 @@ fn deadline() -> Instant {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn every_stream_is_complete_and_ordered(steps in prop::collection::vec(step(), 1..120)) {
+    fn every_stream_is_complete_and_ordered(steps in prop::collection::vec(step(), 1..120), shares_revisions: bool) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
             let mut fixture = Fixture::new();
+            if shares_revisions {
+                fixture.model.shares_revisions = true;
+                fixture.store.memory_backend().unwrap().share_revisions();
+            }
             for step in steps {
                 fixture.step(step).await;
             }

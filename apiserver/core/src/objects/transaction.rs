@@ -89,7 +89,7 @@ impl Transaction {
         self.waits_for_caches = true;
     }
 
-    /// Returns the revision of the write.
+    /// Returns the revision of the last write, so add that of the request's object last.
     pub fn commit<'a>(
         self,
         request: &ResourceRequest<'a>,

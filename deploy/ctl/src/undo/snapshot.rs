@@ -61,9 +61,9 @@ impl Source for SnapshotSource {
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()> {
         let mut reader =
             self.contents.change_log(&keys.common_prefix(), *range.start(), *range.end()).map_err(read_error)?;
-        while let Some(revision) = reader.next_revision().map_err(read_error)? {
-            self.spinner.inc(revision.events.len() as u64);
-            let events = revision.events.into_iter().filter(|event| keys.contains(&event.key));
+        while let Some(txn) = reader.next_txn().map_err(read_error)? {
+            self.spinner.inc(txn.events.len() as u64);
+            let events = txn.events.into_iter().filter(|event| keys.contains(&event.key));
             events.map(change_of_event).try_for_each(&mut *visit)?;
         }
         Ok(())

@@ -64,6 +64,24 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_revision_inside_a_transaction_restores_the_state_before_it() {
+    let fixture = Fixture::start().await;
+    let write_three = async || fixture.client.commit(vec![], ["/a", "/b", "/c"].map(|key| put(key, "")).into()).await;
+    let first = write_three().await.unwrap();
+    let body = async {
+        fixture.base().await;
+        assert_eq!(write_three().await, Ok(first + 3));
+        write_three().await.unwrap();
+        fixture.caught_up().await
+    };
+    let backup = fixture.with_writer(options(), body).await;
+    for (asked, reached) in [(0, 0), (1, 0), (2, 0), (3, 3), (4, 3), (5, 3), (6, 6)] {
+        assert_eq!(backup.resolve(When::Revision(first + asked)).await.unwrap().moment.revision, first + reached);
+    }
+    assert_eq!(fixture.restore(When::Revision(first + 5), "restored").await.unwrap().info.revision, first + 3);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_directory_has_every_revision_and_is_private() {
     let fixture = Fixture::start().await;
     every_revision_survives_crashes(&fixture).await;

@@ -101,7 +101,7 @@ impl Feed {
         }
     }
 
-    async fn send_changes(&mut self, Delivery { events, up_to }: Delivery) -> Result<(), Status> {
+    async fn send_changes(&mut self, Delivery { events, txn_ends, up_to }: Delivery) -> Result<(), Status> {
         let now = Now::of(&self.service.store);
         if let Some(last) = events.last() {
             self.position.fingerprints = vec![Fingerprint::new(last.revision, &last.key, &last.value)];
@@ -115,6 +115,7 @@ impl Feed {
             // Below feature level 2, the store does not record when a change was made.
             time_ms: if event.time_ms == 0 { now.wall_ms } else { event.time_ms },
             expires_at_ms: now.expires_at_ms(event.expires_ms),
+            is_partial: txn_ends.binary_search(&event.revision).is_err(),
         });
         let changes: Vec<Change> = changes.collect();
         self.send(up_to, changes.last().map_or(now.wall_ms, |last| last.time_ms), changes).await

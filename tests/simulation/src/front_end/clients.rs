@@ -1,10 +1,11 @@
-//! A client of a front-end: conditional and unconditional writes, deletes, linearizable reads and lists.
+//! A client of a front-end: conditional and unconditional writes, deletes, transactions, linearizable reads and lists.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kuorum_cache::{CommitOutcome, Expect, Object, StoreError, Txn};
 use kuorum_checker::register::{Call, Outcome, Value};
+use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 use tokio::time::Instant;
 
 use super::FrontEnd;
@@ -16,6 +17,8 @@ pub const LEASES: &str = "/registry/simulation/leases/";
 
 /// Few keys, so that requests contend.
 const KEYS: [&str; 3] = ["a", "b", "c"];
+/// Objects beside the registers that are written together, and expire together.
+const GROUPS: [[&str; 3]; 3] = [["d", "e", "f"], ["g", "h", "i"], ["j", "k", "l"]];
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
 /// Returns a deadline that may or may not outlast an election.
@@ -38,11 +41,12 @@ impl Client {
     pub async fn run(mut self) {
         while !self.front_end.world.healed.is_cancelled() {
             let key = KEYS[rand::random_range(0..KEYS.len())];
-            match rand::random_range(0..20) {
+            match rand::random_range(0..21) {
                 0 => self.renew_lease(key).await,
                 1 => self.list_at_old_revision().await,
                 2 => _ = self.list().await,
-                3..9 => _ = self.read(key).await,
+                3 => self.write_group().await,
+                4..10 => _ = self.read(key).await,
                 _ => _ = self.write(key).await,
             }
             pause().await;
@@ -144,6 +148,22 @@ impl Client {
         let revision = store.revision().saturating_sub(rand::random_range(0..10)).max(1);
         if let Ok(snapshot) = registers.snapshot_at(revision, deadline()).await {
             world.history.lock().observe_list(name, &snapshot);
+        }
+    }
+
+    /// Changes several objects of the watched collection in one transaction, if each then gets its own revision.
+    async fn write_group(&self) {
+        let FrontEnd { world, store, registers, .. } = &self.front_end;
+        if store.feature_level() < REVISION_PER_CHANGE_LEVEL {
+            return;
+        }
+        let change = |txn: Txn, name| match rand::random_ratio(1, 4) {
+            true => txn.delete(registers.key("", name)),
+            false => txn.put_with_ttl(registers.key("", name), encode(name, world.history.lock().new_value()), 1),
+        };
+        let txn = GROUPS[rand::random_range(0..GROUPS.len())].into_iter().fold(Txn::new(), change);
+        if let Ok(CommitOutcome::Committed(revision)) = store.commit(txn, deadline()).await {
+            report::event("operation, write of several objects", revision);
         }
     }
 

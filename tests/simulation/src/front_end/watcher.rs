@@ -1,5 +1,5 @@
-//! A client that lists and then watches the registers, as an informer does. It often ends its watch, and resumes from
-//! its last revision or an earlier one.
+//! A client that lists and then watches the registers, as an informer does. It often ends its watch, after any event,
+//! and resumes from its last revision or an earlier one.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -75,6 +75,9 @@ impl Watcher {
                 history.lock().observe(revision, &name, value, Some(change));
                 history.lock().watches[index].revisions.push(revision);
                 report::event("watch, event", format_args!("{kind} {name} at {revision}"));
+                if rand::random_ratio(1, 30) {
+                    return cover(revision);
+                }
             }
             cover(chunk.revision.max(after));
         }

@@ -10,11 +10,11 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::super::api::{Api, SendOutcome};
-use super::super::kinds::NAMESPACE;
+use super::super::kinds::{EventObject, Kind, NAMESPACE};
 use super::super::lock;
 use super::super::recorder::{Counter, Recorder};
 
-const EVENTS: &str = "/api/v1/namespaces/torture/events";
+const EVENTS: &str = EventObject::PATH;
 /// The `--event-ttl` of the front-ends.
 pub const TTL: Duration = Duration::from_secs(15);
 /// The store's TTL resolution.

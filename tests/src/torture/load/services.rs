@@ -1,4 +1,4 @@
-//! Creates and deletes Services under a quota. Each Service takes a cluster IP, a node port and quota in one
+//! Creates and deletes Services under two quotas. Each Service takes a cluster IP, a node port and quota in one
 //! transaction, so no revision may have a duplicate allocation or exceed the quota, and nothing may leak.
 
 use std::collections::HashSet;
@@ -14,24 +14,26 @@ use tokio::sync::watch;
 
 use super::super::api::{Api, SendOutcome};
 use super::super::history::History;
-use super::super::kinds::{Kind, NAMESPACE, ServiceObject};
+use super::super::kinds::{Kind, NAMESPACE, QuotaObject, ServiceObject};
 use super::super::recorder::Counter;
 
 /// The quota's Service limit. Workers try to create up to [`NAMES`].
 const ALLOWED: usize = 10;
 const NAMES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(20);
-const QUOTAS: &str = "/api/v1/namespaces/torture/resourcequotas";
 /// How long to wait for the quota controller to recount and for all front-ends to catch up.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Creates the ResourceQuota.
+/// Creates the ResourceQuotas.
 ///
 /// # Errors
 /// If the request is rejected.
-pub async fn create_quota(api: &Api) -> Result<()> {
-    let quota = json!({"metadata": {"name": "services"}, "spec": {"hard": {"services": ALLOWED.to_string()}}});
-    api.retry(Method::POST, QUOTAS, quota.to_string()).await.map(drop)
+pub async fn create_quotas(api: &Api) -> Result<()> {
+    for resource in ["services", "services.nodeports"] {
+        let quota = json!({"metadata": {"name": resource}, "spec": {"hard": {resource: ALLOWED.to_string()}}});
+        api.retry(Method::POST, QuotaObject::PATH, quota.to_string()).await?;
+    }
+    Ok(())
 }
 
 /// Creates and deletes Services until `stop` is set.

@@ -21,6 +21,8 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(6);
 const BACKOFF: Duration = Duration::from_millis(50);
 /// The range of `timeoutSeconds`. Shorter watches resume more often.
 const TIMEOUT_SECONDS: std::ops::Range<u32> = 3..15;
+/// A watcher drops its stream after one event in this many, wherever that is in a transaction.
+const EVENTS_PER_BREAK: u32 = 200;
 /// The time that a watcher has to catch up at the end of the run.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -155,7 +157,7 @@ impl<K: Kind> Watcher<K> {
             self.history.observe(&object, Some(change));
         }
         self.advance_to(revision);
-        None
+        self.rng.random_ratio(1, EVENTS_PER_BREAK).then_some(StreamEnd::Closed)
     }
 
     fn advance_to(&mut self, revision: u64) {

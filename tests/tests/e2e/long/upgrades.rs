@@ -30,7 +30,7 @@ fn read_json(path: &Path) -> Result<Value> {
 /// Starts three members on the directories that `create` makes, given a member's name and its data directory.
 fn start_on(create: impl Fn(&Cluster, &str, &Path) -> Result<()>) -> Result<Cluster> {
     let cluster = Cluster::start(3, 1)?;
-    wait_for_level(&cluster, 2)?;
+    wait_for_level(&cluster, 3)?;
     cluster.restart_after(|dir| {
         cluster.store_names().iter().try_for_each(|name| {
             fs::remove_dir_all(dir.join(name))?;
@@ -86,13 +86,13 @@ fn directories_of_release_0_1_open_and_stay_at_their_level_until_it_is_raised() 
         })?;
         crashed.start()?;
         let raised = wait::until("the raise", || Ok(cluster.ctl(&["feature-level", "raise"]).ok()))?;
-        assert_eq!(raised["featureLevel"], 2);
-        wait_for_level(&cluster, 2)?;
+        assert_eq!(raised["featureLevel"], 3);
+        wait_for_level(&cluster, 3)?;
         let shown = cluster.ctl(&["feature-level", "show"])?;
-        assert_eq!((&shown["featureLevel"], &shown["members"][2]["supportedFeatureLevel"]), (&json!(2), &json!(2)));
+        assert_eq!((&shown["featureLevel"], &shown["members"][2]["supportedFeatureLevel"]), (&json!(3), &json!(3)));
         let kubectl = Kubectl::newest(&cluster.kubeconfig())?;
         wait::until("the front-end to learn the level", || {
-            Ok(kubectl.run(&["get", "--raw=/metrics"])?.contains("\nkuorum_store_feature_level 2\n").then_some(()))
+            Ok(kubectl.run(&["get", "--raw=/metrics"])?.contains("\nkuorum_store_feature_level 3\n").then_some(()))
         })?;
 
         cluster.restart()?;
@@ -113,11 +113,11 @@ fn snapshot_of_release_0_1_is_restored_at_the_current_level() -> Result<()> {
             cluster.ctl(&[&restore[..], &options, &["--initial-cluster-token=restored"]].concat()).map(drop)
         })?;
         check_objects(&cluster, fixture.path())?;
-        wait_for_level(&cluster, 2)?;
+        wait_for_level(&cluster, 3)?;
 
         let saved = fixture.path().join("saved.db");
         cluster.ctl(&["snapshot", "save", &saved.display().to_string()])?;
-        ensure!(fs::read(saved)?.starts_with(b"KUORUMSN\x02\0\0\0"), "release 0.1 would restore this snapshot");
+        ensure!(fs::read(saved)?.starts_with(b"KUORUMSN\x03\0\0\0"), "release 0.1 would restore this snapshot");
         cluster.check_logs()
     })
 }
