@@ -6,6 +6,7 @@
 pub mod auth_metrics;
 pub mod authorizer;
 pub mod certificate;
+pub mod client_cas;
 mod client_expiry;
 pub mod credentials;
 pub mod impersonation;

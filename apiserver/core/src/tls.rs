@@ -34,12 +34,17 @@ pub enum TlsError {
     Unusable { cert: PathBuf, key: PathBuf, source: IdentityError },
     #[error("client CA {}: {source}", path.display())]
     BadCa { path: PathBuf, source: BundleError },
+    #[error(
+        "--requestheader-client-ca-file trusts the certificates of {subject}, which is in --client-ca-file, so any client \
+         could name its own user and groups: set --requestheader-allowed-names, or give the front proxy a CA of its own"
+    )]
+    SharedCa { subject: String },
     #[error(transparent)]
     Protocol(#[from] rustls::Error),
 }
 
 /// How often the files are checked for changes.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The serving certificates, shared by the connections and the reload task.
 #[derive(Debug)]

@@ -83,7 +83,7 @@ pub struct AuthenticationOptions {
     #[arg(long, value_name = "FILE")]
     pub requestheader_client_ca_file: Option<PathBuf>,
     /// Common names allowed in a front proxy's client certificate. If empty, any certificate signed by
-    /// --requestheader-client-ca-file is allowed.
+    /// --requestheader-client-ca-file is allowed, and that file must share no CA with --client-ca-file.
     #[arg(long, value_delimiter = ',')]
     pub requestheader_allowed_names: Vec<String>,
     /// Request headers in which a front proxy passes the user name, usually X-Remote-User.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_core::app::background::Background;
+use kuorum_apiserver_core::auth::client_cas;
 use kuorum_apiserver_core::auth::setup::run_reload_loop;
 use kuorum_apiserver_core::encryption;
 use kuorum_apiserver_core::tls::Certificates;
@@ -16,9 +17,7 @@ pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
         let certificates = certificates.clone();
         async move { app.expiries.monitor(&app.config, &certificates).await }
     });
-    for ca in authenticator.client_ca.iter().chain(authenticator.front_proxy.as_ref().map(|proxy| &proxy.ca)) {
-        tasks.spawn_supervised("client-ca", ca, |ca| async move { ca.watch_file().await });
-    }
+    tasks.spawn_supervised("client-ca", app, |app| async move { client_cas::watch_files(&app.authenticator).await });
     if let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) {
         tasks.spawn_supervised("signer-keys", signer, |signer| async move { signer.run_key_refresh().await });
     }

@@ -86,6 +86,16 @@ impl Roots {
         self.0.iter().any(|root| root.der == certificate.der)
     }
 
+    /// Returns the subject of a CA in `other` whose certificates this bundle trusts too: because it has the same CA,
+    /// possibly reissued, or the CA that issued it.
+    pub fn trusted_ca_in<'a>(&self, other: &'a Roots) -> Option<&'a str> {
+        let trusts = |root: &Certificate, ca: &Certificate| {
+            let is_same = root.subject == ca.subject && root.key_info == ca.key_info;
+            is_same || (root.subject == ca.issuer && root.check_signature_of(ca).is_ok())
+        };
+        other.iter().find(|ca| self.iter().any(|root| trusts(root, ca))).map(|ca| ca.subject_text.as_str())
+    }
+
     /// Returns the distinct subjects in `bundles`, which a server sends so that clients can choose a certificate.
     /// Returns none if they would not fit in the handshake.
     pub fn subjects<'a>(bundles: impl IntoIterator<Item = &'a Roots>) -> Vec<DistinguishedName> {

@@ -21,7 +21,7 @@ use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
 use tokio::sync::mpsc;
 
-use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames};
+use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames, client_cas};
 use crate::tls::{ClientCa, TlsError, file_stamp};
 
 /// A failure to build the authenticators.
@@ -35,6 +35,8 @@ pub enum SetupError {
     Key { flag: &'static str, path: String, source: KeyError },
     #[error("--requestheader-client-ca-file: {0}")]
     FrontProxy(TlsError),
+    #[error(transparent)]
+    SharedCa(TlsError),
     #[error("--authentication-config: {0}")]
     Configuration(oidc::ConfigError),
     #[error("--oidc-issuer-url: {0}")]
@@ -119,6 +121,7 @@ pub fn authenticators(
         service_account_keys: keys,
         metrics: Default::default(),
     };
+    client_cas::validate(&authenticator).map_err(SetupError::SharedCa)?;
     Ok(AuthenticationSetup { authenticator, legacy_uses })
 }
 

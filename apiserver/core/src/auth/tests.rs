@@ -158,6 +158,61 @@ async fn only_the_front_proxy_can_assert_identities() {
 }
 
 #[tokio::test]
+async fn a_front_proxy_that_trusts_client_certificates_needs_allowed_names() {
+    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let root = params.self_signed(&key).unwrap().pem();
+    let reissued = params.self_signed(&key).unwrap().pem();
+    let namesake = params.self_signed(&KeyPair::generate().unwrap()).unwrap().pem();
+    let signer = Signer::new(params.clone(), key);
+    params.distinguished_name.push(DnType::CommonName, "intermediate");
+    let intermediate = params.signed_by(&KeyPair::generate().unwrap(), &signer).unwrap().pem();
+    let bundle = format!("{namesake}{root}");
+
+    let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
+    for (case, client_pem, proxy_pem, is_shared) in [
+        ("the same CA", &root, &root, true),
+        ("in the clients' bundle", &bundle, &root, true),
+        ("in the proxy's bundle", &root, &bundle, true),
+        ("reissued", &reissued, &root, true),
+        ("clients under the proxy's CA", &intermediate, &root, true),
+        ("the proxy under the clients' CA", &root, &intermediate, false),
+        ("only the same name", &namesake, &root, false),
+    ] {
+        std::fs::write(clients.file.path(), client_pem).unwrap();
+        std::fs::write(proxies.file.path(), proxy_pem).unwrap();
+        let start = |allowed: &[&str]| {
+            let ca = Arc::new(ClientCa::load(Some(clients.file.path())).unwrap());
+            setup::authenticators(&with_front_proxy(&proxies, allowed), &Store::memory(), ca).map(drop)
+        };
+        assert_eq!(matches!(start(&[]), Err(setup::SetupError::SharedCa(_))), is_shared, "{case}");
+        assert!(start(&["front"]).is_ok(), "{case}");
+    }
+}
+
+#[tokio::test]
+async fn a_reload_does_not_turn_clients_into_front_proxies() {
+    let (clients, proxies, next) = (TestCa::new("clients"), TestCa::new("proxies"), TestCa::new("next"));
+    let auth = authenticator(&with_front_proxy(&proxies, &[]), Some(&clients));
+    let [client_pem, proxy_pem, next_pem] =
+        [&clients, &proxies, &next].map(|ca| std::fs::read(ca.file.path()).unwrap());
+    let reload = |client_pem: &[u8], proxy_pem: &[u8]| {
+        std::fs::write(clients.file.path(), client_pem).unwrap();
+        std::fs::write(proxies.file.path(), proxy_pem).unwrap();
+        client_cas::reload(&auth).map(|result| result.is_ok())
+    };
+    assert_eq!(reload(&client_pem, &client_pem), [true, false]);
+    assert_eq!(name(&auth, &clients.client("bob"), &SPOOFED).await.unwrap(), "bob");
+    assert_eq!(reload(&proxy_pem, &proxy_pem), [false, true]);
+    assert_eq!(name(&auth, &proxies.client("front"), &[]).await, Err(401));
+    assert_eq!(reload(&next_pem, &next_pem), [true, false]);
+    assert_eq!(name(&auth, &next.client("bob"), &SPOOFED).await.unwrap(), "bob");
+    // The rejected file is accepted once the clients have left its CA.
+    assert_eq!(reload(&client_pem, &next_pem), [true, true]);
+    assert_eq!(name(&auth, &next.client("front"), &SPOOFED).await.unwrap(), "root");
+}
+
+#[tokio::test]
 async fn gates_decide_whether_uids_are_read() {
     let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
     for (gates, expected) in [

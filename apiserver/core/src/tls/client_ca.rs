@@ -8,7 +8,7 @@ use arc_swap::ArcSwapOption;
 use kuorum_certificates::{Purpose, Roots};
 use rustls_pki_types::CertificateDer;
 
-use super::{RELOAD_INTERVAL, TlsError, read};
+use super::{TlsError, read};
 
 /// A CA bundle file, reloaded when it changes.
 pub struct ClientCa {
@@ -27,36 +27,28 @@ impl ClientCa {
     /// Loads the file. Without a file, no certificate is accepted.
     pub fn load(file: Option<&Path>) -> Result<Self, TlsError> {
         let ca = ClientCa { file: file.map(Path::to_owned), current: ArcSwapOption::empty() };
-        if let Some(path) = file {
-            ca.replace(path, read(path)?)?;
-        }
+        ca.reload(|_| Ok(()))?;
         Ok(ca)
     }
 
-    fn replace(&self, path: &Path, pem: Vec<u8>) -> Result<(), TlsError> {
+    /// Uses the file's content if it has changed and `check` accepts it, and then returns the path. The content is
+    /// compared, because two CAs often have the same length, and a copy may keep the time.
+    pub fn reload(&self, check: impl FnOnce(&Roots) -> Result<(), TlsError>) -> Result<Option<&Path>, TlsError> {
         static GENERATIONS: AtomicU64 = AtomicU64::new(1);
-        let roots = Roots::from_pem(&pem).map_err(|source| TlsError::BadCa { path: path.to_owned(), source })?;
+        let Some(path) = &self.file else { return Ok(None) };
+        let pem = read(path)?;
+        if self.current.load().as_ref().is_some_and(|bundle| bundle.pem == pem) {
+            return Ok(None);
+        }
+        let roots = Roots::from_pem(&pem).map_err(|source| TlsError::BadCa { path: path.clone(), source })?;
+        check(&roots)?;
         let generation = GENERATIONS.fetch_add(1, Ordering::Relaxed);
         self.current.store(Some(Arc::new(Bundle { pem, roots: Arc::new(roots), generation })));
-        Ok(())
+        Ok(Some(path))
     }
 
-    /// Reloads the file whenever its content changes. Two CAs often have the same length, and a copy may keep the time.
-    pub async fn watch_file(&self) {
-        let Some(path) = &self.file else { return std::future::pending().await };
-        let mut last = self.pem();
-        loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            let content = read(path);
-            if content.as_ref().ok() == last.as_ref() {
-                continue;
-            }
-            last = content.as_ref().ok().cloned();
-            match content.and_then(|pem| self.replace(path, pem)) {
-                Ok(()) => tracing::info!(path = %path.display(), "client CA reloaded"),
-                Err(error) => tracing::error!(%error, "client CA failed to reload; keeping the old one"),
-            }
-        }
+    pub fn file(&self) -> Option<&Path> {
+        self.file.as_deref()
     }
 
     /// Returns the content of the file that is in use.
