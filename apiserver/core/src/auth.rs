@@ -8,17 +8,18 @@ pub mod authorizer;
 pub mod certificate;
 pub mod client_cas;
 mod client_expiry;
+mod configuration;
 pub mod credentials;
 pub mod impersonation;
 pub mod permission;
 pub mod setup;
 mod verification;
+mod watched_file;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Instant;
 
-use arc_swap::ArcSwap;
 use kuorum_auth::authn::service_account::Issuer;
 use kuorum_auth::authn::service_account::keys::Keys;
 use kuorum_auth::authn::tokens::TokenChain;
@@ -32,6 +33,7 @@ use crate::tls::ClientCa;
 use crate::watch_drain::WatchDrain;
 use auth_metrics::{Attempt, AuthenticationMetrics};
 use certificate::Subject;
+use configuration::AuthenticationFile;
 use credentials::Credentials;
 use verification::CachedVerification;
 
@@ -167,8 +169,9 @@ pub struct Authenticator {
     pub reads_certificate_uids: bool,
     pub front_proxy: Option<FrontProxy>,
     pub tokens: TokenChain,
-    /// Replaced when the configuration file changes.
-    pub anonymous: ArcSwap<Anonymous>,
+    pub anonymous: Anonymous,
+    /// The source of the OIDC issuers, if they are reloaded.
+    file: Option<AuthenticationFile>,
     /// Signs service account tokens. `None` without a signing key.
     pub issuer: Option<Issuer>,
     /// The keys that verify service account tokens, as published by OIDC discovery.
@@ -257,7 +260,7 @@ impl Authenticator {
         if has_invalid_credentials {
             return Err(ApiError::unauthorized());
         }
-        Ok(self.anonymous.load().user(path))
+        Ok(self.anonymous.user(path))
     }
 
     /// Returns the user that a front proxy asserts in its headers.

@@ -95,7 +95,7 @@ impl Certificates {
 }
 
 /// Returns a file's modification time and length, for detecting changes.
-pub fn file_stamp(path: &Path) -> Option<(SystemTime, u64)> {
+fn file_stamp(path: &Path) -> Option<(SystemTime, u64)> {
     let metadata = fs::metadata(path).ok()?;
     Some((metadata.modified().ok()?, metadata.len()))
 }

@@ -35,8 +35,8 @@ pub struct AuthenticationOptions {
     #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", require_equals = true, action = clap::ArgAction::Set)]
     pub enable_bootstrap_token_auth: bool,
 
-    /// AuthenticationConfiguration file (YAML) with JWT issuers and rules for anonymous requests. Reloaded when it
-    /// changes.
+    /// AuthenticationConfiguration file (YAML) with JWT issuers and rules for anonymous requests. The issuers are
+    /// reloaded when it changes.
     #[arg(long, value_name = "FILE")]
     pub authentication_config: Option<PathBuf>,
     /// HTTPS URL of the OpenID Connect (OIDC) issuer.

@@ -1,10 +1,10 @@
 //! Authorization options, in addition to `--authorization-mode` in [`super::Config`].
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kuorum_auth::authz::config::{Mode, SetupError, WebhookMode, load};
+use kuorum_auth::authz::config::{Mode, WebhookMode, load};
 use kuorum_auth::authz::webhook::Settings;
 
 use crate::{ConfigError, parse_duration};
@@ -50,16 +50,12 @@ impl AuthorizationOptions {
     pub fn modes(&self, flag: &[String]) -> Result<Vec<Mode>, ConfigError> {
         self.validate(flag)?;
         if let Some(path) = &self.authorization_config {
-            return self.load(path).map_err(|e| invalid("authorization-config", e.to_string()));
+            let modes = load(path, self.authorization_policy_file.as_deref());
+            return modes.map_err(|e| invalid("authorization-config", e.to_string()));
         }
         let default: Vec<String> = DEFAULT_MODES.iter().map(|mode| (*mode).to_owned()).collect();
         let names = if flag.is_empty() { &default } else { flag };
         names.iter().map(|name| self.mode(name)).collect()
-    }
-
-    /// Loads the modes from a configuration file.
-    pub fn load(&self, path: &Path) -> Result<Vec<Mode>, SetupError> {
-        load(path, self.authorization_policy_file.as_deref())
     }
 
     fn mode(&self, name: &str) -> Result<Mode, ConfigError> {

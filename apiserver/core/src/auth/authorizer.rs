@@ -1,9 +1,7 @@
 //! Builds a front-end's authorizer chain from its configuration, and feeds the RBAC index and node graph from the
 //! caches.
 
-use std::path::Path;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use kuorum_apiserver_options::AuthorizationOptions;
@@ -20,12 +18,10 @@ use kuorum_schema::api::storage_v1::VolumeAttachment;
 use kuorum_schema::features::Features;
 
 use super::User;
-use super::auth_metrics::{AuthorizationMetrics, record_reload};
+use super::auth_metrics::AuthorizationMetrics;
+use super::watched_file::WatchedFile;
 
 pub use kuorum_auth::authz::{Attributes, Chain, Decision, Denial, Reason, Selector};
-
-/// How often the configuration file is polled.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The authorization state, consulted on every request.
 pub struct Authorization {
@@ -39,6 +35,7 @@ pub struct Authorization {
     features: Arc<OnceLock<Features>>,
     /// The non-webhook modes, which cannot change after startup.
     static_modes: Vec<&'static str>,
+    file: Option<WatchedFile>,
     pub metrics: AuthorizationMetrics,
 }
 
@@ -52,6 +49,8 @@ fn static_modes(modes: &[Mode]) -> Vec<&'static str> {
 impl Authorization {
     /// Builds the authorizers from `--authorization-mode` or `--authorization-config`.
     pub fn from_config(config: &Config) -> Result<Self, ConfigError> {
+        let path = config.authorization.authorization_config.as_deref();
+        let file = path.map(|path| WatchedFile::new("authorization", path));
         let modes = config.authorization.modes(&config.authorization_mode)?;
         let shared = AuthorizerState::default();
         let chain = config::chain(&modes, &shared)
@@ -63,6 +62,7 @@ impl Authorization {
             graph,
             features,
             static_modes: static_modes(&modes),
+            file,
             metrics: Default::default(),
         })
     }
@@ -74,33 +74,16 @@ impl Authorization {
 
     /// Reloads the configuration file whenever it changes. An invalid file leaves the current configuration in place.
     pub async fn watch_file(&self, options: &AuthorizationOptions) {
-        let Some(path) = &options.authorization_config else { return };
-        let mut last_contents = tokio::fs::read(path).await.ok();
-        loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            let contents = tokio::fs::read(path).await.ok();
-            if contents == last_contents || contents.is_none() {
-                continue;
-            }
-            let result = self.reload(options, path);
-            record_reload("authorization", result.is_ok());
-            match result {
-                Ok(()) => tracing::info!(path = %path.display(), "authorization configuration reloaded"),
-                Err(error) => {
-                    tracing::error!(%error, "authorization configuration failed to reload; keeping the old one")
-                }
-            }
-            last_contents = contents;
+        if let Some(file) = &self.file {
+            file.watch(|text| self.reload(options, text)).await;
         }
     }
 
-    fn reload(&self, options: &AuthorizationOptions, path: &Path) -> Result<(), String> {
-        let modes = options.load(path).map_err(|e| e.to_string())?;
+    fn reload(&self, options: &AuthorizationOptions, text: &[u8]) -> Result<(), String> {
+        let modes = config::parse(text, options.authorization_policy_file.as_deref());
+        let modes = modes.map_err(|errors| errors.join("; "))?;
         if static_modes(&modes) != self.static_modes {
-            return Err(format!(
-                "{}: only webhook authorizers can be added or removed without a restart",
-                path.display()
-            ));
+            return Err("only webhook authorizers can be added or removed without a restart".to_owned());
         }
         let shared =
             AuthorizerState { rbac: self.rbac.clone(), graph: self.graph.clone(), features: self.features.clone() };

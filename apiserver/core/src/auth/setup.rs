@@ -2,13 +2,12 @@
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::bootstrap::BootstrapAuthenticator;
 use kuorum_auth::authn::objects::Objects;
-use kuorum_auth::authn::oidc::{self, AuthenticationConfiguration, Oidc};
+use kuorum_auth::authn::oidc::{self, Oidc};
 use kuorum_auth::authn::service_account::external::{ExternalSigner, SignerError};
 use kuorum_auth::authn::service_account::keys::Keys;
 use kuorum_auth::authn::service_account::{Issuer, LegacyTokenUse, Verifier};
@@ -21,8 +20,9 @@ use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
 use tokio::sync::mpsc;
 
+use super::configuration::AuthenticationFile;
 use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames, client_cas};
-use crate::tls::{ClientCa, TlsError, file_stamp};
+use crate::tls::{ClientCa, TlsError};
 
 /// A failure to build the authenticators.
 #[derive(Debug, thiserror::Error)]
@@ -53,8 +53,6 @@ pub enum SetupError {
 
 /// The capacity of the channel of legacy token uses waiting to be recorded.
 const LEGACY_USES_MAX: usize = 64;
-/// How often the configuration file is polled.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The authenticators, and the channel on which they report legacy token uses to a controller.
 pub struct AuthenticationSetup {
@@ -100,7 +98,17 @@ pub fn authenticators(
         )?),
         None => None,
     };
-    let (issuers, anonymous) = oidc_and_anonymous(config)?;
+    let (file, issuers) = match &flags.authentication_config {
+        Some(path) => {
+            let (file, issuers) = AuthenticationFile::load(config, path).map_err(SetupError::Configuration)?;
+            (Some(file), issuers)
+        }
+        None => (None, issuer_of_flags(config)?.into_iter().collect()),
+    };
+    let anonymous = match file.as_ref().and_then(|file| file.anonymous.clone()) {
+        Some(spec) => Anonymous::new(spec.enabled, spec.paths),
+        None => Anonymous::new(config.serves_anonymous(), Vec::new()),
+    };
     let features = config.features(config.emulated_version.unwrap_or(Release::LATEST));
     let authenticator = Authenticator {
         client_ca: Some(client_ca),
@@ -116,7 +124,8 @@ pub fn authenticators(
             objects,
             cache: Default::default(),
         },
-        anonymous: ArcSwap::from_pointee(anonymous),
+        anonymous,
+        file,
         issuer: signing.and_then(|key| Some(Issuer::new(config.service_account_issuer.first()?.clone(), key))),
         service_account_keys: keys,
         metrics: Default::default(),
@@ -203,15 +212,11 @@ fn front_proxy(config: &Config, features: Features) -> Result<Option<FrontProxy>
     }))
 }
 
-/// Returns the OIDC issuers and the anonymous settings, from the configuration file or from flags.
-fn oidc_and_anonymous(config: &Config) -> Result<(Vec<Arc<Oidc>>, Anonymous), SetupError> {
+/// Returns the issuer of the `--oidc-*` flags, if they name one.
+fn issuer_of_flags(config: &Config) -> Result<Option<Arc<Oidc>>, SetupError> {
     let flags = &config.authentication;
-    let default = Anonymous::new(config.serves_anonymous(), Vec::new());
-    if let Some(path) = &flags.authentication_config {
-        return read_configuration(config, path).map_err(SetupError::Configuration);
-    }
     if flags.oidc_issuer_url.is_empty() {
-        return Ok((Vec::new(), default));
+        return Ok(None);
     }
     let ca = match &flags.oidc_ca_file {
         Some(path) => Some(String::from_utf8_lossy(&read("oidc-ca-file", path)?).into_owned()),
@@ -230,50 +235,26 @@ fn oidc_and_anonymous(config: &Config) -> Result<(Vec<Arc<Oidc>>, Anonymous), Se
         signing_algorithms: flags.oidc_signing_algs.clone(),
     };
     let issuer = spec.spec().and_then(Oidc::new).map_err(SetupError::Oidc)?;
-    Ok((vec![Arc::new(issuer)], default))
-}
-
-fn read_configuration(config: &Config, path: &Path) -> Result<(Vec<Arc<Oidc>>, Anonymous), oidc::ConfigError> {
-    let loaded = AuthenticationConfiguration::load(path, &config.service_account_issuer)?;
-    let issuers = loaded.jwt.into_iter().map(|spec| Oidc::new(spec).map(Arc::new)).collect::<Result<_, _>>()?;
-    let anonymous = match loaded.anonymous {
-        Some(spec) => Anonymous::new(spec.enabled, spec.paths),
-        None => Anonymous::new(config.serves_anonymous(), Vec::new()),
-    };
-    Ok((issuers, anonymous))
+    Ok(Some(Arc::new(issuer)))
 }
 
 /// Fetches the issuers' keys and reloads the configuration file whenever it changes. An invalid file is logged and the
 /// previous configuration stays in effect.
 pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
     let mut fetching = initialize_issuers(authenticator);
-    let Some(path) = &config.authentication.authentication_config else {
+    let Some(file) = &authenticator.file else {
         while fetching.join_next().await.is_some() {}
         return;
     };
-    let mut last_stamp = file_stamp(path);
-    loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
-        let current_stamp = file_stamp(path);
-        if current_stamp == last_stamp {
-            continue;
-        }
-        last_stamp = current_stamp;
-        let loaded = read_configuration(config, path);
-        super::auth_metrics::record_reload("authentication", loaded.is_ok());
-        match loaded {
-            Ok((issuers, anonymous)) => {
-                authenticator.tokens.oidc.store(Arc::new(issuers));
-                authenticator.tokens.cache.clear();
-                authenticator.anonymous.store(Arc::new(anonymous));
-                // Cancel the retries for the previous issuers.
-                fetching.shutdown().await;
-                fetching = initialize_issuers(authenticator);
-                tracing::info!(path = %path.display(), "authentication configuration reloaded");
-            }
-            Err(error) => tracing::error!(%error, "authentication configuration failed to reload; keeping the old one"),
-        }
-    }
+    let apply = |text: &[u8]| {
+        let issuers = file.reload(config, text).map_err(|error| error.to_string())?;
+        authenticator.tokens.oidc.store(Arc::new(issuers));
+        authenticator.tokens.cache.clear();
+        // Dropping the previous tasks cancels the retries for the previous issuers.
+        drop(std::mem::replace(&mut fetching, initialize_issuers(authenticator)));
+        Ok(())
+    };
+    file.watched.watch(apply).await;
 }
 
 fn initialize_issuers(authenticator: &Authenticator) -> tokio::task::JoinSet<()> {

@@ -91,18 +91,16 @@ async fn invalid_credentials_are_not_anonymous() {
 
 #[tokio::test]
 async fn anonymous_may_be_limited_to_paths() {
-    let auth = authenticator(&Config::default(), None);
+    let mut auth = authenticator(&Config::default(), None);
     let none = Credentials::default();
-    let user = async |path| {
-        auth.authenticate(&plain_peer(), &none, path).await.map_err(|e| e.code().as_u16()).map(|u| u.user.name.clone())
-    };
     for (spec, allowed) in [
         (Anonymous::new(true, Vec::new()), [true, true]),
         (Anonymous::new(true, vec!["/livez".to_owned()]), [true, false]),
         (Anonymous::new(false, Vec::new()), [false, false]),
     ] {
-        auth.anonymous.store(Arc::new(spec));
-        assert_eq!([user("/livez").await.is_ok(), user("/api").await.is_ok()], allowed);
+        auth.anonymous = spec;
+        let is_allowed = async |path| auth.authenticate(&plain_peer(), &none, path).await.is_ok();
+        assert_eq!([is_allowed("/livez").await, is_allowed("/api").await], allowed);
     }
 }
 
