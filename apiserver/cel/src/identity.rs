@@ -119,6 +119,11 @@ impl Program {
         self.program.source()
     }
 
+    /// Returns whether the expression selects this field of its variable.
+    pub fn selects(&self, field: &str) -> bool {
+        self.program.selects(self.variable.name(), field)
+    }
+
     /// Evaluates the expression and returns its result as JSON.
     pub fn evaluate(&self, variable: &Value) -> Result<Value, CelError> {
         let budget = Budget::new(Budget::PER_CALL);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::ast::Expr;
+use crate::ast::{Expr, Literal, Node, operators};
 use crate::budget::Budget;
 use crate::check::infer::{CheckedTypes, Checker};
 use crate::declarations::Extensions;
@@ -76,6 +76,23 @@ impl Program {
     pub fn uses(&self, name: &str) -> bool {
         let mut found = false;
         self.plan.root.visit(&mut |node| found |= matches!(&node.expr, Expr::Ident(ident) if ident == name));
+        found
+    }
+
+    /// Returns whether the expression has `variable.field` or `variable.?field`. Upstream: `hasSelectExp`.
+    pub(crate) fn selects(&self, variable: &str, field: &str) -> bool {
+        let is_variable = |node: &Node| matches!(&node.expr, Expr::Ident(name) if name == variable);
+        let is_field = |node: &Node| matches!(&node.expr, Expr::Literal(Literal::String(name)) if name == field);
+        let mut found = false;
+        self.plan.root.visit(&mut |node| {
+            found |= match &node.expr {
+                Expr::Select(select) => is_variable(&select.operand) && select.field == field,
+                Expr::Call(call) if call.function == operators::OPTIONAL_SELECT => {
+                    matches!(&call.args[..], [operand, name] if is_variable(operand) && is_field(name))
+                }
+                _ => false,
+            };
+        });
         found
     }
 

@@ -228,6 +228,9 @@ impl App {
         for warning in [self.config.gates()?.warnings(release), self.config.apis()?.warnings(features)].concat() {
             tracing::warn!("{warning}");
         }
+        for error in self.config.tolerated_errors(features) {
+            tracing::warn!("kube-apiserver would refuse these flags: {error}");
+        }
         tracing::info!(%release, "serving Kubernetes");
         self.authorization.set_features(features);
         // Only `release::run` calls this, and only while the value is unset.

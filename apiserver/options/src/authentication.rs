@@ -148,6 +148,11 @@ impl AuthenticationOptions {
         Ok(())
     }
 
+    /// Returns the claims and values of `--oidc-required-claim`.
+    pub fn required_claims(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.oidc_required_claim.iter().filter_map(|pair| pair.split_once('='))
+    }
+
     /// Returns `--requestheader-uid-headers`, or nothing while its gate is off.
     pub fn uid_headers(&self, features: Features) -> &[String] {
         if features.enabled(Gate::RemoteRequestHeaderUID) { &self.requestheader_uid_headers } else { &[] }

@@ -61,6 +61,24 @@ impl FeatureGates {
         unknown.chain(known).map(|(name, problem)| format!("feature gate {name} {problem}")).collect()
     }
 
+    /// Returns the reasons for which kube-apiserver would refuse these settings.
+    pub(crate) fn tolerated_errors(&self, release: Release) -> Vec<String> {
+        let is_on =
+            |gate: Gate| self.requested(gate, release).unwrap_or_else(|| Features::defaults(release).enabled(gate));
+        let is_refused = |name: &str, enabled: bool| {
+            let Ok(gate) = name.parse::<Gate>() else { return STAGES.iter().all(|(all, _)| *all != name) };
+            let breaks_dependency = match enabled {
+                true => !gate.requires().iter().all(|required| is_on(*required)),
+                false => Gate::all().any(|other| other.requires().contains(&gate) && is_on(other)),
+            };
+            breaks_dependency || gate.spec(release).is_none_or(|spec| spec.locked && spec.default != enabled)
+        };
+        let refused = self.0.iter().filter(|(name, enabled)| is_refused(name, **enabled));
+        refused
+            .map(|(name, enabled)| format!("--feature-gates cannot set {name}={enabled} in Kubernetes {release}"))
+            .collect()
+    }
+
     /// A gate's own setting takes precedence over that of its stage.
     fn requested(&self, gate: Gate, release: Release) -> Option<bool> {
         let of_stage = || {

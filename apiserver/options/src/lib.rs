@@ -14,6 +14,7 @@ pub mod reported_version;
 pub mod runtime_config;
 pub mod serving;
 pub mod sni;
+mod tolerated;
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -242,6 +243,11 @@ impl Config {
     /// Whether anonymous requests are served. As in kube-apiserver, the `AlwaysAllow` mode disables them.
     pub fn serves_anonymous(&self) -> bool {
         self.anonymous_auth && !self.authorization_mode.iter().any(|mode| mode == "AlwaysAllow")
+    }
+
+    /// Whether a flag was given, which its value does not tell if it is the default.
+    pub fn is_given(&self, flag: &str) -> bool {
+        self.observability.process.given_flags.contains(flag)
     }
 
     /// Returns `--storage-servers` as URLs. As in etcd's client, an address without a scheme uses TLS if a CA is given.

@@ -1,6 +1,6 @@
 //! Flags for traces and debugging, and what the debugging endpoints know about the process.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::PathBuf;
 use std::time::SystemTime;
@@ -26,13 +26,20 @@ pub struct Process {
     pub started: SystemTime,
     /// The value of each flag. URLs may contain credentials.
     pub flags: BTreeMap<String, String>,
+    /// The flags that were given, even with their default value.
+    pub given_flags: BTreeSet<String>,
     /// Sets the log level from a verbosity of klog.
     pub set_verbosity: Option<fn(u32)>,
 }
 
 impl Default for Process {
     fn default() -> Self {
-        Process { started: SystemTime::now(), flags: BTreeMap::new(), set_verbosity: None }
+        Process {
+            started: SystemTime::now(),
+            flags: BTreeMap::new(),
+            given_flags: BTreeSet::new(),
+            set_verbosity: None,
+        }
     }
 }
 

@@ -12,6 +12,35 @@ const GA: &str = "api/ga";
 const BETA: &str = "api/beta";
 const ALPHA: &str = "api/alpha";
 
+const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io/v1";
+
+/// The versions that kube-apiserver knows and kuorum does not serve, by group.
+const OTHER_VERSIONS: &[(&str, &[&str])] = &[
+    ("admission.k8s.io", &["v1", "v1beta1"]),
+    ("admissionregistration.k8s.io", &["v1alpha1"]),
+    ("apiextensions.k8s.io", &["v1beta1"]),
+    ("apiregistration.k8s.io", &["v1beta1"]),
+    ("apps", &["v1beta1", "v1beta2"]),
+    ("authentication.k8s.io", &["v1alpha1", "v1beta1"]),
+    ("authorization.k8s.io", &["v1beta1"]),
+    ("batch", &["v1beta1"]),
+    ("certificates.k8s.io", &["v1alpha1"]),
+    ("coordination.k8s.io", &["v1alpha2", "v1beta1"]),
+    ("discovery.k8s.io", &["v1beta1"]),
+    ("events.k8s.io", &["v1beta1"]),
+    ("extensions", &["v1beta1"]),
+    ("flowcontrol.apiserver.k8s.io", &["v1beta1", "v1beta2", "v1beta3"]),
+    ("imagepolicy.k8s.io", &["v1alpha1"]),
+    ("internal.apiserver.k8s.io", &["v1alpha1"]),
+    ("networking.k8s.io", &["v1beta1"]),
+    ("node.k8s.io", &["v1beta1"]),
+    ("policy", &["v1beta1"]),
+    ("rbac.authorization.k8s.io", &["v1alpha1", "v1beta1"]),
+    ("resource.k8s.io", &["v1alpha3"]),
+    ("scheduling.k8s.io", &["v1alpha2", "v1beta1"]),
+    ("storage.k8s.io", &["v1alpha1", "v1beta1"]),
+];
+
 /// The value of `--runtime-config`: whether each key is on. Keys of the core group start with `api/v1`.
 #[derive(Debug, Default)]
 pub struct RuntimeConfig(BTreeMap<String, bool>);
@@ -36,12 +65,44 @@ impl RuntimeConfig {
         decided.unwrap_or(stage_key(descriptor) == GA)
     }
 
-    /// Explains each key that enables more than is served.
+    /// Explains each key that enables more than is served, or that disables a misspelled resource.
     pub fn warnings(&self, features: Features) -> Vec<String> {
-        let enabled = self.0.iter().filter(|(_, enabled)| **enabled);
-        let problems = enabled.filter_map(|(key, _)| Some((key, problem(key, features)?)));
-        problems.map(|(key, problem)| format!("--runtime-config enables {key}, but {problem}")).collect()
+        let warning = |(key, enabled): (&String, &bool)| {
+            if *enabled {
+                return Some(format!("--runtime-config enables {key}, but {}", problem(key, features)?));
+            }
+            let version = key.rsplit_once('/')?.0;
+            (version.contains('/') && is_served(version) && !is_served(key))
+                .then(|| format!("--runtime-config disables {key}, but kuorum serves no such resource"))
+        };
+        self.0.iter().filter_map(warning).collect()
     }
+
+    /// Returns the reasons for which kube-apiserver would refuse these settings.
+    pub(crate) fn tolerated_errors(&self, has_priority_and_fairness: bool) -> Vec<String> {
+        let unknown = self.0.keys().filter(|key| !has_known_version(key));
+        let mut errors: Vec<_> = unknown
+            .map(|key| format!("--runtime-config has no effect for {key}: the group or version is unknown"))
+            .collect();
+        let deciding = [FLOW_CONTROL, GA, ALL].into_iter().find_map(|key| self.0.get_key_value(key));
+        if let Some((key, false)) = deciding.filter(|_| has_priority_and_fairness) {
+            errors.push(format!("--runtime-config={key}=false conflicts with --enable-priority-and-fairness=true"));
+        }
+        errors
+    }
+}
+
+/// Whether the key covers a resource of any release.
+fn is_served(key: &str) -> bool {
+    descriptors().any(|descriptor| keys(descriptor).iter().any(|own| own == key))
+}
+
+fn has_known_version(key: &str) -> bool {
+    let mut parts = key.split('/');
+    let (group, version) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    [ALL, GA, BETA, ALPHA].contains(&key)
+        || is_served(&format!("{group}/{version}"))
+        || OTHER_VERSIONS.iter().any(|(other, versions)| *other == group && versions.contains(&version))
 }
 
 /// A key without a value is on, and the core group may lack its prefix `api/`.
@@ -148,6 +209,7 @@ mod tests {
         assert_eq!(warnings("api/ga,apps/v1,resource.k8s.io/v1beta1,batch/v1beta1=false"), "");
         for (settings, warning) in [
             ("batch/v1beta1", "enables batch/v1beta1, but kuorum does not serve it in Kubernetes 1.36"),
+            ("batch/v1/cronjob=false", "disables batch/v1/cronjob, but kuorum serves no such resource"),
             ("storagemigration.k8s.io/v1", "does not serve it in Kubernetes 1.36"),
             ("certificates.k8s.io/v1beta1/clustertrustbundles", "the feature gate ClusterTrustBundle is off"),
             ("api/all", "only these can be served: admissionregistration.k8s.io/v1beta1, resource.k8s.io/v1beta2"),

@@ -1,10 +1,11 @@
 //! The command line: the subcommands, their parsing and the runtime that each one uses.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use kuorum_apiserver_options::observability::Process;
 use kuorum_schema::features::Release;
@@ -112,7 +113,8 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         }
     }
     let flags = flag_values(&command, &matches).unwrap_or_default();
-    let process = Process { flags, set_verbosity: Some(logging::set_verbosity), ..Process::default() };
+    let given_flags = given_flags(&command, &matches).unwrap_or_default();
+    let process = Process { flags, given_flags, set_verbosity: Some(logging::set_verbosity), ..Process::default() };
     let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
     match &mut command {
         Command::Dev(args) => args.config.observability.process = process,
@@ -133,6 +135,15 @@ fn flag_values(command: &clap::Command, matches: &ArgMatches) -> Option<BTreeMap
         Some((flag.get_long()?.to_owned(), values.join(",")))
     });
     Some(values.collect())
+}
+
+/// Returns the flags that the command line, the environment or the settings file has given to the subcommand.
+fn given_flags(command: &clap::Command, matches: &ArgMatches) -> Option<BTreeSet<String>> {
+    let (name, matches) = matches.subcommand()?;
+    let is_given = |id: &&clap::Id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
+    let ids: Vec<_> = matches.ids().filter(is_given).collect();
+    let flags = command.find_subcommand(name)?.get_arguments().filter(|flag| ids.contains(&flag.get_id()));
+    Some(flags.filter_map(|flag| flag.get_long().map(str::to_owned)).collect())
 }
 
 /// Returns the subcommand and its position, if it is a server. Only `--config` can precede it.

@@ -7,6 +7,7 @@ pub mod etcd;
 pub mod tables;
 #[cfg(test)]
 mod tests;
+mod tolerated;
 pub mod unsupported;
 
 use std::ffi::{OsStr, OsString};
@@ -99,9 +100,12 @@ pub fn server_arguments(
         let settings_file = || env.get(etcd::SETTINGS_VARIABLE).filter(|_| is_etcd && name == "KUORUM_CONFIG");
         own.or_else(settings_file).cloned().or_else(|| Some(of_etcd()?.value.clone().into()))
     };
+    warnings.extend(tolerated::warnings(&line));
     let merged = settings::merge_sources(command.clone(), [prefix, &line.into_arguments()].concat(), variable)?;
     // The added settings may use Go's spellings too.
     let mut line = CommandLine::parse(server, &merged[prefix.len()..]);
+    let added: Vec<_> = tolerated::warnings(&line).into_iter().filter(|text| !warnings.contains(text)).collect();
+    warnings.extend(added);
     if program.is_some() {
         adjust::apply(server, &mut line, warnings);
     }

@@ -228,7 +228,13 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
             ));
         }
         match parse_mode(entry, &field_path, policy_file) {
-            Ok(mode) => modes.push(mode),
+            Ok(mode) => {
+                let expected = mode.name().to_lowercase();
+                if !matches!(mode, Mode::Webhook(_)) && entry.name != expected {
+                    warn_refused(&format!("{field_path}.name is ignored, and must be {expected:?}"));
+                }
+                modes.push(mode);
+            }
             Err(mut message) => errors.append(&mut message),
         }
     }
@@ -294,10 +300,11 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
     let version =
         one_of(field_path, "subjectAccessReviewVersion", &hook.subject_access_review_version, &["v1", "v1beta1"]);
     let version = version.map_err(|message| errors.push(message)).unwrap_or("v1");
-    if !hook.match_conditions.is_empty() {
-        let field = "matchConditionSubjectAccessReviewVersion";
-        let given = one_of(field_path, field, &hook.match_condition_subject_access_review_version, &["v1"]);
-        errors.extend(given.err());
+    let given = &hook.match_condition_subject_access_review_version;
+    match one_of(field_path, "matchConditionSubjectAccessReviewVersion", given, &["v1"]) {
+        Err(message) if !hook.match_conditions.is_empty() => errors.push(message),
+        Err(message) if !given.is_empty() => warn_refused(&message),
+        _ => {}
     }
     let policy = one_of(field_path, "failurePolicy", &hook.failure_policy, &["NoOpinion", "Deny"]);
     let policy = policy.map_err(|message| errors.push(message)).unwrap_or("Deny");
@@ -338,6 +345,10 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
         },
         conditions,
     })
+}
+
+fn warn_refused(problem: &str) {
+    tracing::warn!("kube-apiserver would refuse this authorization configuration: {problem}");
 }
 
 /// Validates that `given` is one of the `known` values and returns it.

@@ -195,13 +195,9 @@ fn verifying_keys(config: &Config, signing: Option<&SigningKey>) -> Result<Vec<P
 fn front_proxy(config: &Config, features: Features) -> Result<Option<FrontProxy>, SetupError> {
     let flags = &config.authentication;
     let Some(ca) = &flags.requestheader_client_ca_file else { return Ok(None) };
-    let uid = flags.uid_headers(features);
-    if uid != flags.requestheader_uid_headers {
-        tracing::warn!("--requestheader-uid-headers has no effect: the feature gate RemoteRequestHeaderUID is off");
-    }
     let names = RequestHeaderNames {
         user: flags.requestheader_username_headers.clone(),
-        uid: uid.to_vec(),
+        uid: flags.uid_headers(features).to_vec(),
         group: flags.requestheader_group_headers.clone(),
         extra_prefix: flags.requestheader_extra_headers_prefix.clone(),
     };
@@ -222,7 +218,6 @@ fn issuer_of_flags(config: &Config) -> Result<Option<Arc<Oidc>>, SetupError> {
         Some(path) => Some(String::from_utf8_lossy(&read("oidc-ca-file", path)?).into_owned()),
         None => None,
     };
-    let required = flags.oidc_required_claim.iter().filter_map(|c| c.split_once('='));
     let spec = oidc::Flags {
         issuer_url: flags.oidc_issuer_url.clone(),
         client_id: flags.oidc_client_id.clone(),
@@ -231,7 +226,7 @@ fn issuer_of_flags(config: &Config) -> Result<Option<Arc<Oidc>>, SetupError> {
         username_prefix: flags.oidc_username_prefix.clone(),
         groups_claim: flags.oidc_groups_claim.clone(),
         groups_prefix: flags.oidc_groups_prefix.clone(),
-        required_claims: required.map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
+        required_claims: flags.required_claims().map(|(k, v)| (k.to_owned(), v.to_owned())).collect(),
         signing_algorithms: flags.oidc_signing_algs.clone(),
     };
     let issuer = spec.spec().and_then(Oidc::new).map_err(SetupError::Oidc)?;

@@ -131,6 +131,59 @@ fn the_kube_apiserver_flags_of_installers_are_accepted() {
     }
 }
 
+/// Returns the warnings about what kube-apiserver would refuse in a command line that kuorum must accept.
+fn tolerated(flags: &str) -> String {
+    let (config, warnings) = front_end(&format!("kube-apiserver --service-account-signing-key-file=sa.key {flags}"));
+    config.validate().unwrap();
+    let features = config.features(kuorum_schema::features::Release::new(36));
+    let is_refused = warnings.contains("kube-apiserver would refuse");
+    config.tolerated_errors(features).into_iter().chain(is_refused.then_some(warnings)).collect()
+}
+
+#[test]
+fn flags_that_only_kube_apiserver_refuses_get_a_warning() {
+    for (flags, warning) in [
+        ("--oidc-username-claim=sub", "--oidc-username-claim has no effect without"),
+        ("--oidc-groups-claim=g --authentication-config=f", "--oidc-groups-claim has no effect beside"),
+        ("--oidc-issuer-url=https://a --oidc-client-id=a --oidc-username-claim=", "--oidc-username-claim is empty"),
+        ("--oidc-issuer-url=https://a --oidc-client-id=a --service-account-issuer=https://a", "is also a"),
+        ("--authorization-webhook-version=v1beta1 --authorization-config=f", "version has no effect beside"),
+        ("--authorization-mode=Node,,RBAC", "of --authorization-mode"),
+        ("--service-account-issuer=", "of --service-account-issuer"),
+        ("--service-account-issuer=a --service-account-issuer=a", "already specified"),
+        ("--service-account-issuer=://a", "is not a URL"),
+        ("--service-account-jwks-uri=https://%zz", "is not a URL"),
+        ("--service-account-signing-key-file=", "no tokens are issued"),
+        ("--service-account-signing-key-file= --service-account-signing-endpoint=@a/b", "abstract socket"),
+        ("--requestheader-uid-headers=X-Uid", "lacks X-Remote-Uid"),
+        ("--requestheader-uid-headers=X-Remote-Uid --feature-gates=RemoteRequestHeaderUID=false", "is off"),
+        ("--requestheader-allowed-names=a,,b", "of --requestheader-allowed-names"),
+        ("--cors-allowed-origins=^a$,", "of --cors-allowed-origins"),
+        ("--runtime-config=batsh/v1=false", "group or version is unknown"),
+        ("--runtime-config=batch/v9/jobs=false", "group or version is unknown"),
+        ("--runtime-config=api/all", "of --runtime-config"),
+        ("--runtime-config=api/ga=false,api/v1=true", "api/ga=false conflicts"),
+        ("--runtime-config=flowcontrol.apiserver.k8s.io/v1=false", "conflicts"),
+        ("--advertise-address=192.0.2.1 --service-cluster-ip-range=fd00::/112", "IP family"),
+        ("--tls-cipher-suites=TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384", "HTTP/2"),
+        ("--feature-gates=Teleport=true", "cannot set Teleport=true"),
+        ("--feature-gates=CRDValidationRatcheting=false", "cannot set"),
+        ("--feature-gates=ClusterTrustBundleProjection=true", "cannot set"),
+        ("--apiserver-count=0", "of --apiserver-count"),
+    ] {
+        assert!(tolerated(flags).contains(warning), "{flags}: {}", tolerated(flags));
+    }
+    for flags in [
+        "--oidc-issuer-url=https://a --oidc-client-id=a --oidc-username-claim=email --authorization-webhook-version=v1",
+        "--runtime-config=api/all=true,batch/v1beta1=false,batch/v1/jobs=false --requestheader-allowed-names=",
+        "--runtime-config=flowcontrol.apiserver.k8s.io/v1=false --enable-priority-and-fairness=false",
+        "--advertise-address=::1 --endpoint-reconciler-type=none --apiserver-count=3",
+        "--feature-gates=AllAlpha=false,CRDValidationRatcheting=true --service-account-issuer=kubernetes",
+    ] {
+        assert_eq!(tolerated(flags), "", "{flags}");
+    }
+}
+
 #[test]
 fn the_emulated_version_takes_upstreams_spellings() {
     for (line, expected) in [

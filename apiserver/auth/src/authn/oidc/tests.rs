@@ -308,6 +308,10 @@ fn configuration_files_are_validated() {
             format!("jwt: [{{{issuer}, claimMappings: {{username: {{expression: 'claims.email'}}}}}}]"),
             "claims.email_verified must be used",
         ),
+        (
+            format!("jwt: [{{{issuer}, {mappings}, userValidationRules: [{{expression: 'true', claim: team}}]}}]"),
+            "unknown field \"jwt[0].userValidationRules[0].claim\"",
+        ),
         (format!("jwt: [{{{issuer}, {mappings}, extra: 1}}]"), "unknown field \"jwt[0].extra\""),
         (
             "anonymous: {enabled: false, conditions: [{path: /livez}]}".to_owned(),
@@ -316,6 +320,20 @@ fn configuration_files_are_validated() {
     ] {
         let error = parse(&body).unwrap_err().to_string();
         assert!(error.contains(reason), "{body}: {error}");
+    }
+    for (expression, is_valid) in [
+        ("claims.email // claims.email_verified", false),
+        (r#"claims.email + "claims.email_verified""#, false),
+        ("(claims) . email", false),
+        (r#"claims.?email.orValue("")"#, false),
+        (r#"claims.email_verified == true ? claims.email : """#, true),
+        (r#"claims.?email_verified.orValue(false) == true ? claims.email : """#, true),
+        ("claims.sub // not claims.email", true),
+    ] {
+        let parsed =
+            parse(&format!("jwt: [{{{issuer}, claimMappings: {{username: {{expression: '{expression}'}}}}}}]"));
+        let error = parsed.err().map(|error| error.to_string().contains("claims.email_verified must be used"));
+        assert_eq!(error, (!is_valid).then_some(true), "{expression}");
     }
     let anonymous = parse("anonymous: {enabled: true, conditions: [{path: /livez}]}").unwrap().anonymous.unwrap();
     assert_eq!(anonymous, AnonymousSpec { enabled: true, paths: vec!["/livez".to_owned()] });
