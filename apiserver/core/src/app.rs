@@ -231,6 +231,13 @@ impl App {
         for error in self.config.tolerated_errors(features) {
             tracing::warn!("kube-apiserver would refuse these flags: {error}");
         }
+        if let Some(reported) = self.config.reported_version.filter(|reported| reported.is_too_new()) {
+            tracing::warn!(
+                "--reported-version is ignored: kuorum implements Kubernetes up to {}, not 1.{}; upgrade kuorum",
+                Release::LATEST,
+                reported.minor
+            );
+        }
         tracing::info!(%release, "serving Kubernetes");
         self.authorization.set_features(features);
         // Only `release::run` calls this, and only while the value is unset.

@@ -61,7 +61,8 @@ pub struct Config {
     #[arg(long, default_value = "", help_heading = "Serving")]
     pub external_hostname: String,
     /// Kubernetes release that /version reports, such as v1.34.3, or an image with that tag. For kubeadm's upgrades.
-    /// The API that is served stays the same, except that a cluster below 1.36 is raised with it, up to 1.36.
+    /// The API that is served stays the same, except that a cluster below 1.36 is raised with it, up to 1.36. A release
+    /// that is newer than any that kuorum implements is not reported.
     #[arg(long, value_name = "VERSION", help_heading = "Serving")]
     pub reported_version: Option<reported_version::ReportedVersion>,
 

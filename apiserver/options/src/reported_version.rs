@@ -5,6 +5,8 @@
 
 use std::str::FromStr;
 
+use kuorum_schema::features::Release;
+
 /// A release of Kubernetes 1.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ReportedVersion {
@@ -13,6 +15,11 @@ pub struct ReportedVersion {
 }
 
 impl ReportedVersion {
+    /// Whether the release is newer than any that kuorum implements. `/version` never names such a release.
+    pub fn is_too_new(self) -> bool {
+        self.minor > Release::LATEST.minor().into()
+    }
+
     /// Returns the release, with kuorum's version as build metadata.
     pub fn git_version(self) -> String {
         format!("v1.{}.{}+kuorum.{}", self.minor, self.patch, env!("CARGO_PKG_VERSION"))

@@ -53,8 +53,8 @@ pub async fn version(request: Request) -> Result<HandlerResponse, ApiError> {
     let _ = wait_loaded(&request).await;
     let release = request.app.features().release();
     let (minor, git_version) = match request.app.config.reported_version {
-        Some(reported) => (reported.minor, reported.git_version()),
-        None => (release.minor().into(), git_version(release)),
+        Some(reported) if !reported.is_too_new() => (reported.minor, reported.git_version()),
+        _ => (release.minor().into(), git_version(release)),
     };
     let body = json!({
         "major": "1",

@@ -132,6 +132,18 @@ async fn a_cluster_follows_the_upgrades_of_kubeadm_up_to_the_baseline() {
 }
 
 #[tokio::test]
+async fn a_release_that_is_not_implemented_is_not_reported() {
+    let latest = Release::LATEST.minor();
+    for (given, reported) in [(latest - 1, latest - 1), (latest, latest), (latest + 1, latest)] {
+        let reported_version = format!("kube-apiserver:v1.{given}.0").parse().ok();
+        let server = Server::with_config(Config { reported_version, ..without_service_accounts() }).await;
+        let version = server.get("/version").await.is(200).json();
+        assert_eq!(version["minor"], reported.to_string().as_str());
+        assert!(version["gitVersion"].as_str().unwrap().starts_with(&format!("v1.{reported}.")), "{version}");
+    }
+}
+
+#[tokio::test]
 async fn messages_and_deprecations_follow_the_release() {
     for (release, message, is_deprecated) in [(V1_34, "a qualified name", false), (V1_35, "a valid label key", true)] {
         let server = Server::with_config(with_apis(emulating(release), "resource.k8s.io/v1beta1=true")).await;
