@@ -54,7 +54,7 @@ enum Entry {
 /// The factory of a plugin without configuration.
 macro_rules! plain {
     ($plugin:expr) => {
-        |_| Ok(Box::new($plugin))
+        |settings| Ok(without_settings(Box::new($plugin), settings))
     };
 }
 
@@ -63,6 +63,13 @@ macro_rules! configurable {
     ($plugin:ty) => {
         |settings| Ok(Box::new(<$plugin>::new(settings)?))
     };
+}
+
+fn without_settings(plugin: Box<dyn Plugin>, settings: Option<&Value>) -> Box<dyn Plugin> {
+    if settings.is_some() {
+        tracing::warn!(plugin = plugin.name(), "admission plugin takes no configuration; its settings are ignored");
+    }
+    plugin
 }
 
 /// All plugins, in execution order. Upstream: `AllOrderedPlugins`.

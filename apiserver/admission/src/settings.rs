@@ -10,8 +10,9 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 const FLAG: &str = "admission-control-config-file";
-const VERSIONS: [&str; 3] =
-    ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1", "apiserver.config.k8s.io/v1alpha1"];
+const VERSIONS: [&str; 3] = ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1", UNREGISTERED_VERSION];
+/// kube-apiserver has no admission configuration of this version, but release 0.3 has accepted it.
+const UNREGISTERED_VERSION: &str = "apiserver.config.k8s.io/v1alpha1";
 /// Plugins that support the legacy format, in which the whole file is their configuration, and that format's top-level
 /// key.
 const LEGACY_FORMATS: [(&str, &str); 2] =
@@ -58,14 +59,28 @@ impl PluginSettings {
             let cause = format!("{}: is a {} {}", path.display(), parsed.api_version, parsed.kind);
             return Err(invalid(format!("{cause}, not an AdmissionConfiguration of {}", VERSIONS[0])));
         }
+        check_registered(&parsed.api_version, &parsed.kind);
         let mut settings = BTreeMap::new();
         for plugin in parsed.plugins {
             let configuration = match plugin.configuration {
-                Some(configuration) if !configuration.is_null() => configuration,
+                Some(configuration) if !configuration.is_null() => {
+                    if !plugin.path.is_empty() {
+                        tracing::warn!(
+                            plugin = plugin.name,
+                            "admission plugin has a configuration; its path is ignored"
+                        );
+                    }
+                    configuration
+                }
                 _ if plugin.path.is_empty() => continue,
                 _ => {
                     let resolved = path.parent().unwrap_or(Path::new("")).join(&plugin.path);
-                    read(&resolved).map_err(|cause| invalid(format!("{}: {cause}", plugin.name)))?.value
+                    let file = read(&resolved).map_err(|cause| invalid(format!("{}: {cause}", plugin.name)))?;
+                    let (configuration, duplicates) = file.decode::<Value>().map_err(invalid)?;
+                    if !duplicates.is_empty() {
+                        warn_duplicates(&plugin.name, &duplicates);
+                    }
+                    configuration
                 }
             };
             if settings.insert(plugin.name.clone(), configuration).is_some() {
@@ -115,12 +130,37 @@ pub fn decode_lenient<T: DeserializeOwned + Default>(
     versions: &[(&str, &str)],
 ) -> Result<T, String> {
     let Some(settings) = settings else { return Ok(T::default()) };
-    let (decoded, errors) = strip_type_meta(settings, versions)?.decode()?;
-    if !errors.is_empty() {
-        let (kind, parts) = (versions[0].0, errors.join(", "));
-        tracing::warn!(kind, parts, "admission plugin settings have unknown fields; ignoring them");
+    decode_unversioned(strip_type_meta(settings, versions)?.value)
+}
+
+/// Like [`decode_lenient`], for the plugins of [`LEGACY_FORMATS`], which may share a file and need no `apiVersion`.
+pub fn decode_unversioned<T: DeserializeOwned>(settings: Value) -> Result<T, String> {
+    let (decoded, mut unknown) = configuration::File::from(settings).decode()?;
+    for expected in LEGACY_FORMATS.iter().map(|(_, key)| *key).chain(["apiVersion", "kind"]) {
+        unknown.retain(|error| !error.ends_with(&format!("{expected:?}")));
+    }
+    if !unknown.is_empty() {
+        tracing::warn!(fields = unknown.join(", "), "fields of an admission plugin's settings are ignored");
     }
     Ok(decoded)
+}
+
+/// Logs an error in a plugin's settings that release 0.3 has accepted.
+pub fn warn_refused(plugin: &str, error: &str) {
+    tracing::warn!("kube-apiserver would refuse this admission configuration: {plugin}: {error}");
+}
+
+fn warn_duplicates(plugin: &str, duplicates: &[String]) {
+    let is_lenient = ["EventRateLimit", "PodTolerationRestriction"].contains(&plugin)
+        || LEGACY_FORMATS.iter().any(|(legacy, _)| *legacy == plugin);
+    let error = format!("all but the last value are ignored: {}", duplicates.join(", "));
+    if is_lenient { tracing::warn!(plugin, "{error}") } else { warn_refused(plugin, &error) }
+}
+
+fn check_registered(version: &str, kind: &str) {
+    if version == UNREGISTERED_VERSION {
+        warn_refused(kind, &format!("{version} is not registered; use {}", VERSIONS[0]));
+    }
 }
 
 /// Checks `apiVersion` and `kind`, and returns the configuration without them.
@@ -136,6 +176,7 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<config
         let supported: Vec<String> = versions.iter().map(|(version, kind)| format!("{version} {kind}")).collect();
         return Err(format!("is a {:?}, not one of: {}", format!("{version} {kind}"), supported.join(", ")));
     }
+    check_registered(&version, &kind);
     Ok(configuration::File::from(settings))
 }
 

@@ -8,8 +8,7 @@ use std::time::Duration;
 use http::Uri;
 use hyper_util::client::legacy::connect::proxy::Tunnel as Connect;
 use hyper_util::rt::TokioIo;
-use kuorum_schema::Value;
-use kuorum_schema::configuration;
+use kuorum_schema::{Value, configuration, json};
 use rustls::ClientConfig;
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
@@ -18,6 +17,7 @@ use tower::ServiceExt;
 use crate::error::BoxError;
 pub use crate::route::Network;
 use crate::route::Route;
+use crate::shape::Ignored;
 use crate::stream::Stream;
 use crate::tcp::tcp_connector;
 use crate::tls::client_config;
@@ -87,7 +87,55 @@ pub(crate) fn parse(text: &[u8]) -> Result<Vec<(Network, Tunnel)>, String> {
             None => return Err(format!("{name:?} is not one of controlplane, cluster, etcd")),
         }
     }
+    for error in tolerated_errors(file) {
+        tracing::warn!("kube-apiserver would refuse this egress selector configuration: {error}");
+    }
     Ok(tunnels)
+}
+
+/// The fields that [`parse`] reads.
+fn shape() -> Value {
+    let tcp = json!({"url": "", "tlsConfig": {"caBundle": "", "clientCert": "", "clientKey": ""}});
+    let connection = json!({"proxyProtocol": "", "transport": {"tcp": tcp, "uds": {"udsName": ""}}});
+    json!({"apiVersion": "", "kind": "", "egressSelections": [{"name": "", "connection": connection}]})
+}
+
+/// Returns the errors that release 0.3 has accepted. Upstream: `ValidateEgressSelectorConfiguration`.
+fn tolerated_errors(file: configuration::File) -> Vec<String> {
+    let Ok((document, mut errors)) = file.decode::<Value>() else { return Vec::new() };
+    let Ignored { unknown, mistyped } = Ignored::find(&document, &shape());
+    errors.extend(unknown.iter().map(|(path, _)| format!("the unknown field {path} is ignored")));
+    errors.extend(mistyped.iter().map(|path| format!("{path} has the wrong type, and is ignored")));
+    let mut networks = Vec::new();
+    for selection in document["egressSelections"].as_array().into_iter().flatten() {
+        let name = selection["name"].as_str().unwrap_or_default().to_lowercase();
+        if networks.contains(&Network::from_name(&name)) {
+            errors.push(format!("{name} is listed twice"));
+        }
+        networks.push(Network::from_name(&name));
+        errors.extend(connection_error(&selection["connection"]).map(|error| format!("{name}: {error}")));
+    }
+    errors
+}
+
+fn connection_error(connection: &Value) -> Option<&'static str> {
+    let transport = &connection["transport"];
+    let (url, tls) = (transport["tcp"]["url"].as_str(), &transport["tcp"]["tlsConfig"]);
+    let has = |field: &str| tls[field].as_str().is_some_and(|path| !path.is_empty());
+    Some(match url.map(|url| url.split_once("://").unwrap_or_default().0) {
+        _ if connection["proxyProtocol"] == "Direct" && !transport.is_null() => "transport is ignored with Direct",
+        _ if connection["proxyProtocol"] == "HTTPConnect"
+            && !transport["tcp"].is_null()
+            && !transport["uds"].is_null() =>
+        {
+            "tcp and uds cannot both be set"
+        }
+        None if transport["uds"]["udsName"] == "" => "udsName is empty",
+        Some("http") if !tls.is_null() => "tlsConfig is ignored with http://",
+        Some("https") if !has("clientCert") || !has("clientKey") => "https:// needs clientCert and clientKey",
+        None | Some("http" | "https") => return None,
+        Some(_) => "url must start with http:// or https://",
+    })
 }
 
 impl Tunnel {

@@ -63,7 +63,7 @@ impl ExecConfig {
         directory: &std::path::Path,
         cluster: impl FnOnce() -> Value,
     ) -> Result<Self, String> {
-        let (file, _) =
+        let (file, unknown) =
             configuration::File::from(exec.clone()).decode::<RawExecConfig>().map_err(|e| format!("exec: {e}"))?;
         let version = file.api_version.strip_prefix(GROUP).filter(|version| matches!(*version, "v1" | "v1beta1"));
         let Some(version) = version else {
@@ -78,6 +78,12 @@ impl ExecConfig {
             "" => return Err("exec plugin: interactiveMode must be specified".to_owned()),
             "Always" => return Err("exec plugin cannot support interactive mode: there is no terminal".to_owned()),
             other => return Err(format!("exec plugin: invalid interactiveMode {other:?}")),
+        }
+        if !unknown.is_empty() {
+            tracing::warn!(fields = unknown.join(", "), "fields of a kubeconfig's exec section are ignored");
+        }
+        if file.env.iter().any(|variable| variable.name.is_empty()) {
+            tracing::warn!("kube-apiserver would refuse this kubeconfig: a variable in exec.env has no name");
         }
         // A bare name is looked up in `PATH`. Anything else is a path relative to the kubeconfig.
         let is_path = file.command.components().count() > 1;

@@ -1,5 +1,7 @@
 //! Parses the parts of a kubeconfig that a server needs: the cluster and user of the current context.
 
+mod warnings;
+
 use std::path::{Path, PathBuf};
 
 use base64::Engine;
@@ -89,7 +91,9 @@ impl Kubeconfig {
             }),
             None => &Value::Null,
         };
-        Self::from_entries(server, cluster, user, directory)
+        let kubeconfig = Self::from_entries(server, cluster, user, directory)?;
+        warnings::log(&document, cluster, [user], directory);
+        Ok(kubeconfig)
     }
 
     fn from_entries(server: &str, cluster: &Value, user: &Value, directory: &Path) -> Result<Self, String> {
@@ -242,6 +246,8 @@ impl HostCredentials {
                 .by_host
                 .insert(name.to_owned(), Kubeconfig::from_entries(name, &Value::Null, &entry["user"], directory)?);
         }
+        let entries = document["users"].as_array().into_iter().flatten();
+        warnings::log(&document, &Value::Null, entries.map(|entry| &entry["user"]), directory);
         Ok(users)
     }
 

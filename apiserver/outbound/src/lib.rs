@@ -13,6 +13,7 @@ mod response_cache;
 // Certificates and credentials.
 mod exec;
 mod kubeconfig;
+mod shape;
 mod tls;
 mod trust;
 

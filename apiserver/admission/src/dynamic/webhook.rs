@@ -54,6 +54,9 @@ impl Webhooks {
     pub fn new(phase: Phase, source: &'static Source, settings: Option<&Value>) -> Result<Self, String> {
         let Settings { kube_config_file: file, static_manifests_dir } =
             settings::decode_strict(settings, &SETTINGS_VERSIONS)?;
+        if !file.is_empty() && std::path::Path::new(&file).is_relative() {
+            settings::warn_refused(source.plugin, "kubeConfigFile must be an absolute path");
+        }
         let credentials = if file.is_empty() {
             HostCredentials::default()
         } else {

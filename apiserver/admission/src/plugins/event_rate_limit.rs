@@ -59,6 +59,9 @@ impl EventRateLimit {
         if settings.is_some() && limits.is_empty() {
             return Err("limits: Invalid value: must not be empty".to_owned());
         }
+        if settings.is_none() {
+            settings::warn_refused("EventRateLimit", "it has no configuration, and limits nothing");
+        }
         if let Some(index) = limits.iter().position(|limit| limit.qps == 0 || limit.burst == 0) {
             return Err(format!("limits[{index}]: qps and burst must be positive"));
         }

@@ -7,10 +7,10 @@ use kuorum_kinds::pod_template::container_list;
 use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::value::Name;
-use kuorum_schema::{Map, Value, configuration, json};
+use kuorum_schema::{Map, Value, json};
 use serde::Deserialize;
 
-use crate::{AdmissionFuture, Operation, Plugin, Review};
+use crate::{AdmissionFuture, Operation, Plugin, Review, settings};
 
 /// Maximum number of cached responses.
 const CACHE_SIZE: usize = 1024;
@@ -68,8 +68,7 @@ fn normalize_duration(value: i64, unit: Duration, default: Duration, max: Durati
 impl ImagePolicyWebhook {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
         let settings = settings.ok_or("no config specified")?;
-        // Unknown fields are ignored, as in kube-apiserver.
-        let (Configuration { image_policy }, _) = configuration::File::from(settings.clone()).decode()?;
+        let Configuration { image_policy } = settings::decode_unversioned(settings.clone())?;
         let kubeconfig = Kubeconfig::load(Path::new(&image_policy.kube_config_file)).map_err(|e| e.to_string())?;
         let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
         let backoff = Backoff::default();

@@ -5,11 +5,10 @@ use std::collections::BTreeMap;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::Pod;
-use kuorum_schema::configuration;
 use serde::Deserialize;
 
 use crate::lister::{Lister, PartialObject};
-use crate::{AdmissionFuture, Plugin, Review, reject};
+use crate::{AdmissionFuture, Plugin, Review, reject, settings};
 
 /// Node selectors by namespace. The key `clusterDefaultNodeSelector` applies to namespaces without their own selector.
 pub struct PodNodeSelector(BTreeMap<String, String>);
@@ -30,8 +29,7 @@ type Labels = BTreeMap<String, String>;
 impl PodNodeSelector {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
         let Some(settings) = settings else { return Ok(PodNodeSelector(BTreeMap::new())) };
-        // Unknown fields are ignored, as in kube-apiserver.
-        let (settings, _) = configuration::File::from(settings.clone()).decode::<Configuration>()?;
+        let settings: Configuration = settings::decode_unversioned(settings.clone())?;
         Ok(PodNodeSelector(settings.pod_node_selector_plugin_config))
     }
 

@@ -2,7 +2,11 @@
 //! their tolerations to an allow list.
 
 use kuorum_apiserver_core::status::ApiError;
+use kuorum_kinds::field::Errors;
+use kuorum_kinds::path::Path;
 use kuorum_kinds::pod_template::resources::qos_class;
+use kuorum_kinds::pod_template::validate::validate_tolerations;
+use kuorum_schema::api::Items;
 use kuorum_schema::api::core_v1::{Pod, Toleration};
 use kuorum_schema::features::Features;
 use kuorum_schema::{Value, object};
@@ -27,7 +31,13 @@ const VERSIONS: [(&str, &str); 1] = [("podtolerationrestriction.admission.k8s.io
 
 impl PodTolerationRestriction {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
-        settings::decode_lenient(settings, &VERSIONS)
+        let plugin: Self = settings::decode_lenient(settings, &VERSIONS)?;
+        let mut errors = Errors::new();
+        for (field, list) in [("default", &plugin.default), ("whitelist", &plugin.whitelist)] {
+            validate_tolerations(Items::of(&Value::from(list.clone())), false, &Path::new(field), &mut errors);
+        }
+        errors.iter().for_each(|error| settings::warn_refused(plugin.name(), &error.full_message()));
+        Ok(plugin)
     }
 }
 

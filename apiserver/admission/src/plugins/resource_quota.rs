@@ -49,6 +49,12 @@ pub struct ResourceQuota {
 impl ResourceQuota {
     pub fn new(settings: Option<&Value>) -> Result<Self, String> {
         let Configuration { limited_resources } = settings::decode_strict(settings, &VERSIONS)?;
+        if let Some(index) = limited_resources.iter().position(|limited| limited.resource.is_empty()) {
+            settings::warn_refused(
+                "ResourceQuota",
+                &format!("limitedResources[{index}] has no resource, and is ignored"),
+            );
+        }
         Ok(ResourceQuota { limited: limited_resources })
     }
 }

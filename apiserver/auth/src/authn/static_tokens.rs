@@ -52,6 +52,12 @@ impl StaticTokens {
                 tracing::warn!(line, "skipping token file record with an empty token");
                 continue;
             }
+            if rest.len() > 1 {
+                tracing::warn!(
+                    line,
+                    "token file columns after the fourth are ignored; put the groups in double quotes"
+                );
+            }
             let groups = rest.first().map(|groups| groups.split(',').map(str::to_owned).collect());
             let user =
                 User { name: name.clone(), uid: uid.clone(), groups: groups.unwrap_or_default(), ..User::default() };

@@ -7,6 +7,7 @@ use kuorum_request::Attributes;
 use kuorum_request::user::{AUTHENTICATED, User};
 use kuorum_schema::Value;
 use kuorum_schema::Verb;
+use kuorum_schema::configuration;
 use kuorum_schema::text::{EncodingError, decode};
 use serde::Deserialize;
 
@@ -54,6 +55,11 @@ impl PolicySpec {
             return Err(format!("no kind {kind:?} is registered for version {version:?}"));
         }
         let raw_spec = if versioned { policy.get("spec").cloned().unwrap_or_default() } else { policy };
+        if let Ok((_, unknown)) = configuration::File::from(raw_spec.clone()).decode::<PolicySpec>()
+            && !unknown.is_empty()
+        {
+            tracing::warn!(fields = unknown.join(", "), "fields of an ABAC policy are ignored");
+        }
         let mut spec: PolicySpec = match raw_spec {
             Value::Null => PolicySpec::default(),
             raw_spec => kuorum_schema::value::from_value(&raw_spec).map_err(|e| e.to_string())?,
@@ -80,6 +86,9 @@ impl PolicySpec {
             if field.is_empty() {
                 *field = "*".to_owned();
             }
+        }
+        if !matches!(self.api_group.as_str(), "" | "*") {
+            tracing::warn!("the apiGroup of an ABAC policy without an apiVersion is ignored");
         }
         self.api_group = "*".to_owned();
     }

@@ -1,6 +1,7 @@
 //! Parses `PodSecurityConfiguration`: the default policy for namespaces without labels, and the exemptions.
 
 use kuorum_schema::Value;
+use kuorum_schema::names::{is_dns1123_label, is_dns1123_subdomain};
 use serde::Deserialize;
 
 use super::policy::{PREFIX, Policy};
@@ -56,6 +57,13 @@ pub fn parse(settings: Option<&Value>) -> Result<(Policy, Exemptions), String> {
                 return Err(format!("exemptions.{name}[{index}]: Duplicate value: {entry:?}"));
             }
         }
+    }
+    let namespaces = exemptions.namespaces.iter().filter(|name| !is_dns1123_label(name));
+    for name in namespaces.chain(exemptions.runtime_classes.iter().filter(|name| !is_dns1123_subdomain(name))) {
+        settings::warn_refused(
+            "PodSecurity",
+            &format!("the exemption {name:?} is not a valid name, and matches nothing"),
+        );
     }
     Ok((policy, exemptions))
 }
