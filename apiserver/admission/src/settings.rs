@@ -184,6 +184,8 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<config
 mod tests {
     use kuorum_schema::json;
 
+    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+
     use super::*;
 
     fn load(files: &[(&str, &str)]) -> Result<PluginSettings, String> {
@@ -249,5 +251,48 @@ mod tests {
         let lenient = |settings: Value| decode_lenient::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
         assert_eq!(lenient(json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1})), Ok(TestConfiguration { x: 3 }));
         assert!(lenient(json!({"apiVersion": "a/v2", "kind": "K", "x": 3})).is_err());
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("admission.yaml");
+        std::fs::write(directory.path().join("b.yaml"), "b: 1").unwrap();
+        let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration,
+            plugins: [{name: A, configuration: {a: 1}}, {name: B, path: b.yaml}]}";
+        let config = Config { admission_control_config_file: Some(path.clone()), ..Config::default() };
+        assert_fields_have_effects(&shape::<AdmissionConfiguration>(), &[example], |document| {
+            std::fs::write(&path, document.to_string()).unwrap();
+            Some(format!("{:?}", PluginSettings::load(&config).ok()?))
+        });
+    }
+
+    #[test]
+    fn tolerated_errors_and_ignored_settings_get_a_warning() {
+        let quota = json!({"apiVersion": "apiserver.config.k8s.io/v1", "kind": "ResourceQuotaConfiguration", "limitedResources": [{}]});
+        let tolerations = json!({"apiVersion": "podtolerationrestriction.admission.k8s.io/v1alpha1", "kind": "Configuration", "whitelist": [{"operator": "Near"}]});
+        let security = json!({"apiVersion": "pod-security.admission.config.k8s.io/v1", "kind": "PodSecurityConfiguration", "exemptions": {"namespaces": ["kube-*"]}});
+        let webhook = json!({"apiVersion": UNREGISTERED_VERSION, "kind": "WebhookAdmission"});
+        for (plugin, settings, warning) in [
+            ("ResourceQuota", Some(quota), "would refuse"),
+            ("PodTolerationRestriction", Some(tolerations), "would refuse"),
+            ("PodSecurity", Some(security), "would refuse"),
+            ("ValidatingAdmissionWebhook", Some(webhook), "would refuse"),
+            ("EventRateLimit", None, "would refuse"),
+            ("PodNodeSelector", Some(json!({"podNodeSelectorConfig": {}})), "podNodeSelectorConfig"),
+            ("NodeRestriction", Some(json!({})), "takes no configuration"),
+        ] {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            let plugins = json!([{"name": plugin, "configuration": settings.unwrap_or_default()}]);
+            let document = json!({"apiVersion": VERSIONS[0], "kind": "AdmissionConfiguration", "plugins": plugins});
+            std::fs::write(file.path(), document.to_string()).unwrap();
+            let config = Config {
+                admission_control: Some(vec![plugin.to_owned()]),
+                admission_control_config_file: Some(file.path().to_owned()),
+                ..Config::default()
+            };
+            let (chain, log) = logged(|| crate::Chain::from_config(&config));
+            assert!(chain.is_ok() && log.contains(warning), "{plugin}: {log}");
+        }
     }
 }

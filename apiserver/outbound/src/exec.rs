@@ -194,6 +194,8 @@ fn unix_now() -> i64 {
 mod tests {
     use std::path::Path;
 
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
     use super::*;
 
     fn exec(script: &str, extra: Value) -> Result<ExecConfig, String> {
@@ -258,5 +260,18 @@ mod tests {
         }
         let missing = exec("", json!({"command": "/no/such/program"})).unwrap().run().await.err().unwrap();
         assert!(missing.contains("/no/such/program cannot run"), "{missing}");
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let example = "{apiVersion: client.authentication.k8s.io/v1, command: a, args: [b], env: [{name: c, value: d}],
+            interactiveMode: Never, provideClusterInfo: true}";
+        assert_fields_have_effects(&shape::<RawExecConfig>(), &[example], |exec| {
+            let config = ExecConfig::from_kubeconfig(exec, Path::new(""), || json!({})).ok()?;
+            Some(format!(
+                "{:?}",
+                (config.api_version, config.command, config.arguments, config.environment, config.cluster)
+            ))
+        });
     }
 }

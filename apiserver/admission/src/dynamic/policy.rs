@@ -295,3 +295,26 @@ impl<'a, R> Invocation<'a, R> {
             .record(elapsed);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
+    use super::*;
+
+    #[test]
+    fn every_field_has_an_effect() {
+        const SOURCE: Source = Source { plugin: "Test", resources: &[], gate: None };
+        struct NoRules;
+        impl From<&Value> for NoRules {
+            fn from(_: &Value) -> Self {
+                NoRules
+            }
+        }
+        let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: TestConfiguration, staticManifestsDir: /a}";
+        assert_fields_have_effects(&shape::<Settings>(), &[example], |settings| {
+            let plugin = Policies::<NoRules>::new(&SOURCE, Some(settings)).ok()?;
+            Some(format!("{:?}", plugin.index.manifests.is_some()))
+        });
+    }
+}

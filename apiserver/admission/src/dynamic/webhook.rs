@@ -318,3 +318,26 @@ fn admission_review(version: &str, uid: &str, versioned: &VersionedRequest) -> V
     })
     .unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
+    use super::*;
+
+    #[test]
+    fn every_field_has_an_effect() {
+        const SOURCE: Source = Source { plugin: "Test", resources: &[], gate: None };
+        let kubeconfig = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(kubeconfig.path(), "users: [{name: a, user: {token: b}}]").unwrap();
+        let path = kubeconfig.path();
+        let example = format!(
+            "{{apiVersion: apiserver.config.k8s.io/v1, kind: WebhookAdmissionConfiguration,
+              kubeConfigFile: {path:?}, staticManifestsDir: /a}}"
+        );
+        assert_fields_have_effects(&shape::<Settings>(), &[&example], |settings| {
+            let plugin = Webhooks::new(Phase::Validate, &SOURCE, Some(settings)).ok()?;
+            Some(format!("{:?}", (plugin.credentials, plugin.index.manifests.is_some())))
+        });
+    }
+}

@@ -175,6 +175,8 @@ mod tests {
 
     use kuorum_schema::json;
 
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
     use super::*;
 
     fn plugin(limits: Value) -> Result<EventRateLimit, String> {
@@ -228,5 +230,15 @@ mod tests {
     fn source_and_object_key_joins_their_fields() {
         let event = json!({"source": {"component": "c", "host": "h"}, "involvedObject": {"kind": "K", "name": "n", "uid": "u", "namespace": "s", "apiVersion": "v1"}});
         assert_eq!(source_and_object(Event::of(&event)), "chKsnuv1");
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let example = "{apiVersion: eventratelimit.admission.k8s.io/v1alpha1, kind: Configuration,
+            limits: [{type: User, qps: 1, burst: 1, cacheSize: 1}, {type: Server, qps: 1, burst: 1}]}";
+        assert_fields_have_effects(&shape::<Configuration>(), &[example], |settings| {
+            let plugin = EventRateLimit::new(Some(settings)).ok()?;
+            Some(format!("{:?}", plugin.0.iter().map(|enforcer| &enforcer.limit).collect::<Vec<_>>()))
+        });
     }
 }

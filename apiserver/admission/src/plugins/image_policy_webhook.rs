@@ -165,6 +165,8 @@ fn image_review_spec(pod: &Pod, lists: &[Name], namespace: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
     use super::*;
 
     #[test]
@@ -203,5 +205,21 @@ mod tests {
         assert_eq!(error_for(None), "no config specified");
         assert!(error_for(Some(json!({"imagePolicy": {"kubeConfigFile": "/none"}}))).contains("/none"));
         assert!(error_for(Some(json!({}))).contains("imagePolicy"));
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let text = "{current-context: a, contexts: [{name: a, context: {cluster: a}}],
+            clusters: [{name: a, cluster: {server: 'http://127.0.0.1:1'}}]}";
+        let kubeconfig = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(kubeconfig.path(), text).unwrap();
+        let path = kubeconfig.path();
+        let example = format!(
+            "imagePolicy: {{kubeConfigFile: {path:?}, allowTTL: 1, denyTTL: 1, retryBackoff: 1, defaultAllow: true}}"
+        );
+        assert_fields_have_effects(&shape::<Configuration>(), &[&example], |settings| {
+            let plugin = ImagePolicyWebhook::new(Some(settings)).ok()?;
+            Some(format!("{:?}", (plugin.backoff, plugin.allow_ttl, plugin.deny_ttl, plugin.default_allow)))
+        });
     }
 }

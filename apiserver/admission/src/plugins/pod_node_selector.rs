@@ -120,6 +120,8 @@ fn parse(selector: &str) -> Result<Labels, String> {
 mod tests {
     use kuorum_schema::json;
 
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
     use super::*;
 
     #[test]
@@ -148,5 +150,14 @@ mod tests {
         let settings = json!({"podNodeSelectorPluginConfig": {"clusterDefaultNodeSelector": "a=b", "ns": "c=d"}});
         assert_eq!(PodNodeSelector::new(Some(&settings)).unwrap().0["ns"], "c=d");
         assert!(PodNodeSelector::new(Some(&json!({"podNodeSelectorPluginConfig": 1}))).is_err());
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let example = "podNodeSelectorPluginConfig: {clusterDefaultNodeSelector: a=b}";
+        assert_fields_have_effects(&shape::<Configuration>(), &[example], |settings| {
+            let plugin = PodNodeSelector::new(Some(settings)).ok()?;
+            Some(format!("{:?}", plugin.0))
+        });
     }
 }

@@ -131,6 +131,8 @@ fn are_allowed(tolerations: &[Value], allowed: &[Value]) -> bool {
 mod tests {
     use kuorum_schema::json;
 
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
     use super::*;
 
     #[test]
@@ -166,5 +168,15 @@ mod tests {
         for (tolerations, allowed, expected) in cases {
             assert_eq!(are_allowed(&tolerations, &allowed), expected, "{tolerations:?} {allowed:?}");
         }
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let example = "{apiVersion: podtolerationrestriction.admission.k8s.io/v1alpha1, kind: Configuration,
+            default: [{key: a}], whitelist: [{key: a}]}";
+        assert_fields_have_effects(&shape::<PodTolerationRestriction>(), &[example], |settings| {
+            let plugin = PodTolerationRestriction::new(Some(settings)).ok()?;
+            Some(format!("{:?}", (plugin.default, plugin.whitelist)))
+        });
     }
 }

@@ -2,6 +2,8 @@
 
 use kuorum_request::{Attributes, User};
 
+use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
 use super::*;
 
 fn parse(text: &str) -> Result<Policy, PolicyError> {
@@ -181,4 +183,27 @@ fn accepts_crlf_utf16_and_null_fields() {
     for text in [text.as_bytes(), &utf16] {
         assert_eq!(level(&Policy::parse(text).unwrap(), &path("/healthz")), Level::Metadata);
     }
+}
+
+#[test]
+fn every_field_has_an_effect() {
+    let example = "
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [Panic]
+omitManagedFields: true
+rules:
+- {level: None, users: [a], userGroups: [b], verbs: [get], nonResourceURLs: [/a], omitStages: [RequestReceived]}
+- level: Request
+  namespaces: [a]
+  resources: [{group: apps, resources: [deployments], resourceNames: [a]}]
+  omitStages: [ResponseStarted]
+  omitManagedFields: false";
+    let mut shape = shape::<PolicyFile>();
+    // These describe the file, and are no settings. As in kube-apiserver, the kind may be left out.
+    shape.as_object_mut().unwrap().retain(|name, _| !["kind", "metadata"].contains(&name.as_str()));
+    let other_stage = example.replace("Panic", "ResponseComplete");
+    assert_fields_have_effects(&shape, &[example, &other_stage], |document| {
+        Some(format!("{:?}", Policy::parse(document.to_string().as_bytes()).ok()?))
+    });
 }

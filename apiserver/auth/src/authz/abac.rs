@@ -164,6 +164,8 @@ impl Authorizer for Abac {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+
     use super::*;
 
     const FILE: &str = r#"
@@ -229,5 +231,16 @@ mod tests {
             assert_eq!(Abac::parse(text).unwrap_err().0, line, "{text}");
         }
         assert!(Abac::load(Path::new("/nonexistent")).is_err());
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let spec = "{user: a, group: b, readonly: true, apiGroup: c, resource: d, namespace: e, nonResourcePath: /f}";
+        let describe = |policy: &Value| Some(format!("{:?}", PolicySpec::parse_line(&policy.to_string()).ok()?));
+        assert_fields_have_effects(&shape::<PolicySpec>(), &[spec], describe);
+        assert_fields_have_effects(&shape::<PolicySpec>(), &[spec], |spec| {
+            describe(&kuorum_schema::json!({"apiVersion": API_VERSION, "kind": "Policy", "spec": spec}))
+        });
+        assert!(logged(|| PolicySpec::parse_line(r#"{"user": "a", "readOnly": true}"#)).1.contains("readOnly"));
     }
 }

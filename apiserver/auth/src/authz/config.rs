@@ -369,6 +369,8 @@ fn one_of(
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+
     use super::*;
 
     const FILE: &str = "
@@ -460,5 +462,29 @@ authorizers:
         assert!(build(&[Mode::Rbac, Mode::AlwaysAllow]).authorize(&attributes).await.is_allowed());
         assert!(build(&[]).authorize(&Attributes { user: &User::loopback(), ..attributes }).await.is_allowed());
         assert!(chain(&[Mode::Abac("/nonexistent".into())], &shared).is_err());
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let cached = FILE
+            .replace("cacheUnauthorizedRequests: false", "cacheAuthorizedRequests: true\n    unauthorizedTTL: 1m")
+            .replace("subjectAccessReviewVersion: v1", "subjectAccessReviewVersion: v1beta1")
+            .replace("Deny", "NoOpinion");
+        assert_fields_have_effects(&shape::<AuthorizationConfiguration>(), &[FILE, &cached], |document| {
+            Some(format!("{:?}", parse(document.to_string().as_bytes(), None).ok()?))
+        });
+    }
+
+    #[test]
+    fn errors_that_let_nobody_in_get_a_warning() {
+        let (without_conditions, _) = FILE.split_once("    matchConditions:").unwrap();
+        let version = "matchConditionSubjectAccessReviewVersion";
+        for (text, field) in [
+            (FILE.replace("name: node", "name: nodes"), "authorizers[1].name"),
+            (without_conditions.replace(&format!("{version}: v1"), &format!("{version}: v9")), version),
+        ] {
+            let (parsed, log) = logged(|| parse(text.as_bytes(), None));
+            assert!(parsed.is_ok() && log.contains("kube-apiserver would refuse") && log.contains(field), "{log}");
+        }
     }
 }

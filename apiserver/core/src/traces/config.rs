@@ -91,6 +91,8 @@ impl Collector {
 
 #[cfg(test)]
 mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
     use super::*;
 
     fn parse(fields: &str) -> Result<TracingConfig, String> {
@@ -127,5 +129,13 @@ mod tests {
             assert!(parse(fields).unwrap_err().contains(error), "{fields}");
         }
         assert!(TracingConfig::parse(b"kind: Other", DEFAULT_ENDPOINT).unwrap_err().contains("is not a"));
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: TracingConfiguration, endpoint: 'a:1', samplingRatePerMillion: 1}";
+        assert_fields_have_effects(&shape::<TracingConfiguration>(), &[example], |document| {
+            Some(format!("{:?}", TracingConfig::parse(document.to_string().as_bytes(), DEFAULT_ENDPOINT).ok()?))
+        });
     }
 }

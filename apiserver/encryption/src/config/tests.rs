@@ -1,5 +1,7 @@
 //! Tests of EncryptionConfiguration parsing and validation.
 
+use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
 use super::*;
 
 fn parse(rules: &str) -> Result<Config, ConfigError> {
@@ -140,4 +142,28 @@ fn legacy_kind_and_file_encodings_are_accepted() {
             "{version} {kind}"
         );
     }
+}
+
+#[test]
+fn every_field_has_an_effect() {
+    let example = |secret: &str| {
+        let keys = format!("{{keys: [{{name: a, secret: {}=}}]}}", secret.repeat(43));
+        format!(
+            "{{apiVersion: apiserver.config.k8s.io/v1, kind: EncryptionConfiguration, resources: [{{resources: [secrets],
+              providers: [{{aesgcm: {keys}}}, {{aescbc: {keys}}}, {{secretbox: {keys}}}, {{identity: {{}}}},
+                {{kms: {{apiVersion: v2, name: a, endpoint: 'unix:///a', timeout: 1s, cachesize: null}}}}]}}]}}"
+        )
+    };
+    let mut shape = shape::<ConfigFile>();
+    // KMS v2 has no cache, so a file cannot have this field.
+    assert!(Config::parse(example("A").replace("null", "1").as_bytes()).is_err());
+    shape.pointer_mut("/resources/0/providers/0/kms").unwrap().as_object_mut().unwrap().remove("cachesize");
+    assert_fields_have_effects(&shape, &[&example("A"), &example("E")], |document| {
+        let config = Config::parse(document.to_string().as_bytes()).ok()?;
+        let keys = config.rules.iter().flat_map(|rule| &rule.providers).flat_map(|provider| match provider {
+            ProviderConfig::Keys { keys, .. } => keys.as_slice(),
+            _ => &[],
+        });
+        Some(format!("{config:?} {:?}", keys.map(|key| key.nonce_key.fingerprint()).collect::<Vec<_>>()))
+    });
 }

@@ -7,6 +7,8 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::{Request, Response, Status, Streaming};
 
+use kuorum_schema_testing::{assert_fields_have_effects, logged};
+
 use super::*;
 use crate::konnectivity::wire::packet::Kind;
 use crate::konnectivity::wire::proxy_service_server::{ProxyService, ProxyServiceServer};
@@ -86,4 +88,47 @@ fn unsupported_configurations_are_rejected() {
     assert!(tunnels("etcd", grpc.clone()).is_err());
     assert!(tunnels("nodes", grpc).is_err());
     assert!(tunnels("cluster", json!({"proxyProtocol": "GRPC"})).is_err());
+}
+
+#[test]
+fn every_field_has_an_effect() {
+    let (dir, issued) = (tempfile::tempdir().unwrap(), rcgen::generate_simple_self_signed(Vec::new()).unwrap());
+    let (cert, key) = (dir.path().join("crt"), dir.path().join("key"));
+    std::fs::write(&cert, issued.cert.pem()).unwrap();
+    std::fs::write(&key, issued.signing_key.serialize_pem()).unwrap();
+    let example = format!(
+        "apiVersion: apiserver.k8s.io/v1beta1
+kind: EgressSelectorConfiguration
+egressSelections:
+- {{name: cluster, connection: {{proxyProtocol: GRPC, transport: {{uds: {{udsName: /a}}}}}}}}
+- name: controlplane
+  connection:
+    proxyProtocol: HTTPConnect
+    transport: {{tcp: {{url: 'https://a', tlsConfig: {{caBundle: {cert:?}, clientCert: {cert:?}, clientKey: {key:?}}}}}}}"
+    );
+    let describe = |(network, tunnel): (Network, Tunnel)| match tunnel {
+        Tunnel::Connect(url, tls) => format!("{network:?} {url} {tls:?}"),
+        Tunnel::ConnectOverSocket(socket) => format!("{network:?} CONNECT {socket}"),
+        Tunnel::Konnectivity(socket) => format!("{network:?} gRPC {socket}"),
+    };
+    assert_fields_have_effects(&shape(), &[&example], |document| {
+        Some(parse(document.to_string().as_bytes()).ok()?.into_iter().map(describe).collect())
+    });
+}
+
+#[test]
+fn errors_that_only_kube_apiserver_refuses_get_a_warning() {
+    for (protocol, transport, warning) in [
+        ("Direct", json!({}), "transport is ignored"),
+        ("GRPC", json!({"uds": {"udsName": ""}}), "udsName is empty"),
+        ("GRPC", json!({"uds": {"udsName": "/a", "udsname": "/b"}}), "uds.udsname"),
+        ("HTTPConnect", json!({"uds": {"udsName": "/a"}, "tcp": {}}), "cannot both be set"),
+        ("HTTPConnect", json!({"tcp": {"url": "http://a", "tlsConfig": {}}}), "tlsConfig is ignored"),
+        ("HTTPConnect", json!({"tcp": {"url": "https://a"}}), "needs clientCert"),
+        ("HTTPConnect", json!({"tcp": {"url": "a:1"}}), "must start with"),
+    ] {
+        let (parsed, log) = logged(|| tunnels("cluster", json!({"proxyProtocol": protocol, "transport": transport})));
+        assert!(parsed.is_ok() && log.contains("kube-apiserver would refuse") && log.contains(warning), "{log}");
+    }
+    assert_eq!(logged(|| tunnels("cluster", json!({"proxyProtocol": "Direct"}))).1, "");
 }

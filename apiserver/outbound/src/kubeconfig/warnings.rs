@@ -88,3 +88,63 @@ fn user_errors(user: &Value, directory: &Path) -> [Option<&'static str>; 5] {
             .then_some("as-uid, as-groups and as-user-extra need as"),
     ]
 }
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, logged};
+
+    use super::*;
+    use crate::kubeconfig::{Kubeconfig, Token, exec_cluster_info};
+
+    fn text(cluster: &str, user: &str) -> String {
+        format!(
+            "apiVersion: v1
+kind: Config
+current-context: a
+contexts: [{{name: a, context: {{cluster: b, user: c}}}}]
+clusters: [{{name: b, cluster: {{server: 'https://a', {cluster}}}}}]
+users: [{{name: c, user: {{{user}}}}}]"
+        )
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let examples = [
+            text("certificate-authority: a, tls-server-name: a", "client-certificate: a, client-key: a, token: a"),
+            text(
+                "certificate-authority-data: YQ==",
+                "client-certificate-data: YQ==, client-key-data: YQ==, tokenFile: /",
+            ),
+            text("insecure-skip-tls-verify: true, proxy-url: 'http://a'", "username: a, password: a"),
+            text("disable-compression: true", "as: a, as-uid: a, as-groups: [a], as-user-extra: {a: [b]}"),
+            text(
+                "extensions: [{name: client.authentication.k8s.io/exec, extension: a}]",
+                "exec: {apiVersion: client.authentication.k8s.io/v1beta1, command: a}",
+            ),
+        ];
+        assert_fields_have_effects(&shape(), &examples.each_ref().map(String::as_str), |document| {
+            let config = Kubeconfig::parse(document.to_string().as_bytes(), Path::new("")).ok()?;
+            let token = if let Some(Token::Text(token)) = &config.token { token.as_str() } else { "" };
+            Some(format!("{config:?} {token} {}", exec_cluster_info(&document["clusters"][0]["cluster"], None)))
+        });
+    }
+
+    #[test]
+    fn ignored_fields_and_tolerated_errors_are_logged() {
+        let log =
+            |cluster, user| logged(|| Kubeconfig::parse(text(cluster, user).as_bytes(), Path::new("")).unwrap()).1;
+        for (cluster, user, warning) in [
+            ("certificate-authorty: a", "", "clusters[0].cluster.certificate-authorty of a kubeconfig is ignored"),
+            ("insecure-skip-tls-verify: 'true'", "", "has the wrong type"),
+            ("certificate-authority: a, insecure-skip-tls-verify: true", "", "the certificate authority is ignored"),
+            ("", "token: secret, username: a", "ignored beside a token"),
+            ("", "tokenFile: /nonexistent", "does not exist"),
+            ("", "as-groups: [a]", "need as"),
+            ("", "Token: secret", "users[0].user.Token"),
+        ] {
+            let log = log(cluster, user);
+            assert!(log.contains(warning) && !log.contains("secret"), "{warning}: {log}");
+        }
+        assert_eq!(log("certificate-authority: a", "token: a, extensions: []"), "");
+    }
+}

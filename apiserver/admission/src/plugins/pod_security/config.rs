@@ -72,6 +72,8 @@ pub fn parse(settings: Option<&Value>) -> Result<(Policy, Exemptions), String> {
 mod tests {
     use kuorum_schema::json;
 
+    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+
     use super::*;
 
     fn parse_v1(mut settings: Value) -> Result<(Policy, Exemptions), String> {
@@ -114,5 +116,15 @@ mod tests {
             let reason = parse_v1(settings).unwrap_err();
             assert!(reason.contains(part), "{reason}");
         }
+    }
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let example = "{apiVersion: pod-security.admission.config.k8s.io/v1, kind: PodSecurityConfiguration,
+            defaults: {enforce: baseline}, exemptions: {usernames: [a], runtimeClasses: [a], namespaces: [a]}}";
+        assert_fields_have_effects(&shape::<PodSecurityConfiguration>(), &[example], |settings| {
+            let plugin = parse(Some(settings)).ok()?;
+            Some(format!("{:?}", plugin))
+        });
     }
 }

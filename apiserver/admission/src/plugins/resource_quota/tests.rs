@@ -1,5 +1,6 @@
 //! Tests of quota usage calculation.
 
+use kuorum_schema_testing::{assert_fields_have_effects, shape};
 use std::sync::LazyLock;
 
 use kuorum_kinds::descriptor::ResourceDescriptor;
@@ -364,4 +365,13 @@ fn limited_resources_need_a_quota() {
     let mut covering = quota(json!({"pods": "5"}), json!({"pods": "0"}));
     covering.scopes = vec![scoped("PriorityClass", "In", &["cluster-services"])];
     assert!(charge(pods(), &pod, None, &[covering], &limited).is_ok());
+}
+
+#[test]
+fn every_field_has_an_effect() {
+    let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: ResourceQuotaConfiguration, limitedResources: [
+        {apiGroup: a, resource: b, matchContains: [c], matchScopes: [{scopeName: PriorityClass, operator: In, values: [d]}]}]}";
+    assert_fields_have_effects(&shape::<super::Configuration>(), &[example], |settings| {
+        Some(format!("{:?}", super::ResourceQuota::new(Some(settings)).ok()?.limited))
+    });
 }

@@ -392,3 +392,60 @@ fn validate_extra_key(key: &str, field: &str, errors: &mut Errors) {
 fn compiled(program: Result<Program, CelError>, source: &str, field: &str, errors: &mut Errors) -> Option<Program> {
     program.map_err(|e| errors.invalid(field, source, e)).ok()
 }
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+
+    use super::*;
+
+    const HEAD: &str = "apiVersion: apiserver.config.k8s.io/v1\nkind: AuthenticationConfiguration";
+
+    #[test]
+    fn every_field_has_an_effect() {
+        let ca = rcgen::generate_simple_self_signed(Vec::new()).unwrap().cert.pem();
+        let claims = format!(
+            "{HEAD}
+anonymous: {{enabled: true, conditions: [{{path: /livez}}]}}
+jwt:
+- issuer:
+    url: https://a.example
+    discoveryURL: https://b.example
+    certificateAuthority: {ca:?}
+    audiences: [a, b]
+    audienceMatchPolicy: MatchAny
+    egressSelectorType: cluster
+  claimValidationRules: [{{claim: a, requiredValue: b}}, {{expression: claims.a == claims.b, message: m}}]
+  claimMappings:
+    username: {{claim: a, prefix: p}}
+    groups: {{claim: a, prefix: p}}
+    uid: {{claim: a}}
+    extra: [{{key: a.example/b, valueExpression: claims.a}}]
+  userValidationRules: [{{expression: 'user.uid != string(1)', message: m}}, {{expression: 1 < 2}}]"
+        );
+        let expressions = format!(
+            "{HEAD}
+anonymous: {{enabled: true}}
+jwt:
+- issuer: {{url: 'https://a.example', audiences: [a]}}
+  claimMappings: {{username: {{expression: claims.a}}, groups: {{expression: claims.a}}, uid: {{expression: claims.a}}}}"
+        );
+        assert_fields_have_effects(&shape::<Configuration>(), &[&claims, &expressions], |document| {
+            Some(format!("{:?}", AuthenticationConfiguration::parse(document.to_string().as_bytes(), &[]).ok()?))
+        });
+    }
+
+    #[test]
+    fn errors_that_let_nobody_in_get_a_warning() {
+        for (url, mappings, warning) in [
+            ("https://a", "uid: {claim: a, prefix: p}", "uid.prefix"),
+            ("https://a", "extra: [{key: '-a..b/c', valueExpression: claims.a}]", "extra[0].key"),
+            ("https://a/%zz", "", "issuer.url"),
+        ] {
+            let mappings = format!("claimMappings: {{username: {{expression: claims.a}}, {mappings}}}");
+            let text = format!("{HEAD}\njwt: [{{issuer: {{url: '{url}', audiences: [a]}}, {mappings}}}]");
+            let (parsed, log) = logged(|| AuthenticationConfiguration::parse(text.as_bytes(), &[]));
+            assert!(parsed.is_ok() && log.contains("kube-apiserver would refuse") && log.contains(warning), "{log}");
+        }
+    }
+}
