@@ -111,6 +111,10 @@ COVERAGE := $(CARGO_TARGET_DIR)/coverage
 differential: build setup-differential ## Compare with REFERENCE, a kube-apiserver or its URL, on generated requests; docs/testing.md
 	$(DIFFERENTIAL) $(ARGS)
 
+.PHONY: differential-settings
+differential-settings: build setup-differential ## Compare with REFERENCE on generated flags, files and reloads; docs/testing.md
+	python3 -B -m tests.differential.settings --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
+
 # Differences do not fail this target.
 .PHONY: coverage
 coverage: setup-build setup-coverage ## List the rules of validation that no generated request reaches; docs/testing.md

@@ -31,7 +31,7 @@ def parse_arguments() -> argparse.Namespace:
     add("--etcd", default="etcd", help="the program to start for kube-apiserver")
     add("--token", default="", help="for URLs, the bearer token of a member of system:masters")
     add("--gates", nargs="+", choices=["default", "on", "off"], default=["default"], help="settings of feature gates")
-    add("--suites", nargs="+", metavar="NAME[=COUNT]", help=f"by default, all of {', '.join(SUITES)}")
+    add("--suites", nargs="+", metavar="NAME[=COUNT]", help=f"all, which is the default, or {', '.join(SUITES)}")
     add("--seeds", nargs="+", type=int, default=[1], help="each selects other requests")
     add("--count", type=int, default=1000, help="requests for each suite, seed and setting of the gates (1000)")
     add("--cases", nargs="+", type=int, default=[], help="run only the cases with these numbers")
@@ -42,8 +42,12 @@ def parse_arguments() -> argparse.Namespace:
     args = parser.parse_args()
     running = is_url(args.reference) or is_url(args.candidate)
     available = [name for name in SUITES if not (running and name == OLD)]
-    chosen = (suite.partition("=") for suite in args.suites or available)
-    args.suites = {name: int(count or args.count) for name, _, count in chosen}
+    chosen = (suite.partition("=") for suite in args.suites or ["all"])
+    args.suites = {
+        suite: int(count or args.count)
+        for name, _, count in chosen
+        for suite in (available if name == "all" else [name])
+    }
     if args.suites.keys() - available:
         parser.error(f"the suites for these servers are {', '.join(available)}")
     if running and not args.token:

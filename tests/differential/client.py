@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property
+from pathlib import Path
 
 from .documents import Json, compact
 
@@ -72,11 +73,17 @@ class Response:
 
 
 class Server:
-    def __init__(self, url: str, token: str) -> None:
+    def __init__(self, url: str, token: str, certificate: Path | None = None) -> None:
+        """`certificate` is the path of a client certificate and its key, without `.crt` and `.key`."""
         self.url, self.token = url, token
         self._tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self._tls.check_hostname, self._tls.verify_mode = False, ssl.CERT_NONE
+        if certificate:
+            self._tls.load_cert_chain(f"{certificate}.crt", f"{certificate}.key")
         self._connection = self._connect(TIMEOUT_SECONDS)
+
+    def close(self) -> None:
+        self._connection.close()
 
     def send(self, request: Request) -> Response:
         try:
@@ -111,7 +118,7 @@ class Server:
         body = request.body
         data = body if body is None or isinstance(body, bytes) else compact(body).encode()
         defaults = {
-            "Authorization": "Bearer " + self.token,
+            **({"Authorization": "Bearer " + self.token} if self.token else {}),
             "User-Agent": "differential",
             "Content-Type": request.content_type,
             "Content-Length": str(len(data or b"")),

@@ -37,18 +37,18 @@ class Launcher(ExitStack):
         super().__init__()
         self.gate_setting = gate_setting
         self.directory = Path(self.enter_context(tempfile.TemporaryDirectory(dir=_roomy_memory())))
-        self.etcd_url = f"http://127.0.0.1:{_free_port()}"
+        self.etcd_url = f"http://127.0.0.1:{free_port()}"
         self.token, tokens = secrets.token_hex(), self.directory / "tokens"
         tokens.write_text(f"{self.token},admin,admin,system:masters\n")
         self.flags = [*COMMON_FLAGS, f"--token-auth-file={tokens}"]
 
     def start_reference(self, kube_apiserver: str, etcd: str) -> Server:
-        self._start_etcd(etcd)
+        self.start_etcd(etcd)
         key = str(self.directory / "service-accounts.key")
-        _run("openssl", "genrsa", "-out", key, "2048")
+        run("openssl", "genrsa", "-out", key, "2048")
         return self._serve(
             kube_apiserver,
-            *gates.flags(_release(_run(kube_apiserver, "--version")), self.gate_setting),
+            *gates.flags(release_of(run(kube_apiserver, "--version")), self.gate_setting),
             f"--etcd-servers={self.etcd_url}",
             f"--cert-dir={self.directory / 'certificates'}",
             f"--service-account-key-file={key}",
@@ -59,20 +59,20 @@ class Launcher(ExitStack):
 
     def import_etcd(self, kuorum: str) -> None:
         """Gives the candidate, which has not started yet, a copy of the reference's data."""
-        _run(kuorum, "ctl", "snapshot", "restore", self.etcd_url, f"--data-dir={self.directory}/kuorum/store")
+        run(kuorum, "ctl", "snapshot", "restore", self.etcd_url, f"--data-dir={self.directory}/kuorum/store")
 
     def start_candidate(self, kuorum: str, reference: Server) -> Server:
         """Starts kuorum, which emulates the reference's release."""
         version = reference.get("/version")
         if not version.ok:
             raise SetupError(f"{reference.url} responds {version.code} {version.raw!r}")
-        release = _release(version.json["gitVersion"])
+        release = release_of(version.json["gitVersion"])
         flags = [f"--data-dir={self.directory}/kuorum", f"--emulated-version={release}", "--controllers=-*"]
         # An instrumented binary writes its counters only if it exits normally.
         return self._serve(kuorum, "dev", *flags, *gates.flags(release, self.gate_setting), stop=SIGTERM)
 
-    def _start_etcd(self, etcd: str) -> None:
-        peer_url, file = f"http://127.0.0.1:{_free_port()}", self.directory / "etcd.json"
+    def start_etcd(self, etcd: str) -> None:
+        peer_url, file = f"http://127.0.0.1:{free_port()}", self.directory / "etcd.json"
         settings = {
             "name": "default",
             "data-dir": str(self.directory / "etcd"),
@@ -87,7 +87,7 @@ class Launcher(ExitStack):
         self._spawn(etcd, "--config-file", str(file))
 
     def _serve(self, program: str, *arguments: str, stop: int = SIGKILL) -> Server:
-        port = _free_port()
+        port = free_port()
         process = self._spawn(program, *arguments, f"--secure-port={port}", *self.flags, stop=stop)
         server = Server(f"https://127.0.0.1:{port}", self.token)
 
@@ -117,16 +117,16 @@ def _roomy_memory() -> Path | None:
     return MEMORY if MEMORY.is_dir() and shutil.disk_usage(MEMORY).free > 2 << 30 else None
 
 
-def _release(version: str) -> str:
+def release_of(version: str) -> str:
     return str(re.findall(r"v(\d+\.\d+)", version)[0])
 
 
-def _free_port() -> int:
+def free_port() -> int:
     with socket.create_server(("127.0.0.1", 0)) as listener:
         return int(listener.getsockname()[1])
 
 
-def _run(*command: str) -> str:
+def run(*command: str) -> str:
     result = subprocess.run(command, capture_output=True, text=True, check=False)
     if result.returncode:
         raise SetupError(f"{' '.join(command)} failed:\n{result.stderr}")

@@ -53,6 +53,9 @@ def options(rng: Random, history: History, latest: str) -> Json:
         chosen |= some_fields(rng, {"resourceVersion": [latest, "0"], "allowWatchBookmarks": ["true"]}, 0.5)
         if rng.random() < 0.4:
             chosen |= {"sendInitialEvents": rng.choice(["true", "false"]), "resourceVersionMatch": "NotOlderThan"}
+    # With an old etcd, kube-apiserver also rejects a streaming list: initial events together with bookmarks.
+    if latest and chosen.get("sendInitialEvents", "true" if chosen["resourceVersion"] == "0" else "") == "true":
+        chosen.pop("allowWatchBookmarks", None)
     return chosen | some_fields(rng, ODD_OPTIONS, 0.05)
 
 

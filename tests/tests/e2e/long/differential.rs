@@ -1,4 +1,4 @@
-//! Sends generated requests to kuorum and to conda-forge's kube-apiserver (`tests/differential`).
+//! Gives generated requests and settings to kuorum and to conda-forge's kube-apiserver (`tests/differential`).
 
 use std::process::Command;
 
@@ -7,6 +7,17 @@ use kuorum_tests::{etcd, isolated, paths, script};
 
 #[test]
 fn generated_requests_get_the_responses_of_kube_apiserver() -> Result<()> {
+    // The seed fixes the requests. Repetitions rule out the races and the random orders within the reference.
+    let counts = ["all=100", "objects=2000", "users=200", "old=50"];
+    compare("tests.differential", &[&["--seeds=1", "--confirm=5", "--suites"][..], &counts].concat())
+}
+
+#[test]
+fn generated_settings_have_the_effects_that_they_have_in_kube_apiserver() -> Result<()> {
+    compare("tests.differential.settings", &["--seed=1", "--count=30"])
+}
+
+fn compare(module: &str, arguments: &[&str]) -> Result<()> {
     let reference = paths::tools().join("kubernetes/bin/kube-apiserver");
     if !reference.exists() {
         println!("SKIPPED: no kube-apiserver; `deploy/scripts/setup test` installs it with micromamba");
@@ -16,11 +27,9 @@ fn generated_requests_get_the_responses_of_kube_apiserver() -> Result<()> {
         return Ok(());
     }
     isolated::run(|| {
-        let mut command = python_module("tests.differential");
+        let mut command = python_module(module);
         command.arg(reference).arg(paths::kuorum()).arg("--etcd").arg(etcd::program("etcd"));
-        // The seed fixes the requests. Repetitions rule out the races and the random orders within the reference.
-        command.args(["--seeds=1", "--confirm=5", "--suites", "objects=2000", "lists=100", "users=200"]);
-        script::run("differential", &mut command).map(drop)
+        script::run(module, command.args(arguments)).map(drop)
     })
 }
 

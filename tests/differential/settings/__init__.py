@@ -1,0 +1,1 @@
+"""Gives both servers the same generated command lines, configuration files and reloads."""

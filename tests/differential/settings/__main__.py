@@ -1,0 +1,99 @@
+"""Gives kube-apiserver and kuorum the same generated settings, and reports where they disagree.
+
+The exit status is 1 if a difference is not listed in intended.toml. See docs/testing.md.
+"""
+
+import argparse
+import json
+import sys
+from collections import Counter
+from dataclasses import asdict
+from itertools import count
+from pathlib import Path
+from random import Random
+
+from ..client import SetupError
+from ..launch import Launcher, release_of, run
+from .cases import Case, generate
+from .compare import differences, reason
+from .fixtures import Fixtures
+from .servers import Outcome, Program
+
+AGREE, UNLISTED, FAILED = "agree", "differ, and are not listed", "could not be run"
+
+
+class Reference:
+    """kube-apiserver takes most of a run's time, so its outcomes can be kept in a file."""
+
+    def __init__(self, program: Program, version: str, cache: Path | None) -> None:
+        self.program, self.version, self.cache = program, version, cache
+        self.known = json.loads(cache.read_text()) if cache and cache.exists() else {}
+
+    def outcomes(self, case: Case) -> list[Outcome]:
+        key = f"{self.version} {case!r}"
+        if key not in self.known:
+            self.known[key] = [asdict(outcome) for outcome in self.program.run(case, [])]
+            if self.cache:
+                self.cache.write_text(json.dumps(self.known))
+        return [Outcome(**outcome) for outcome in self.known[key]]
+
+
+def parse_arguments() -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python3 -m tests.differential.settings", description=__doc__)
+    add = parser.add_argument
+    add("reference", help="the program kube-apiserver")
+    add("candidate", help="the program kuorum")
+    add("--etcd", default="etcd", help="the program to start for kube-apiserver")
+    add("--seed", type=int, default=1, help="selects other settings (1)")
+    add("--count", type=int, default=300, help="configurations to compare, which are starts and reloads (300)")
+    add("--cases", nargs="+", type=int, default=[], help="run only the cases with these numbers")
+    add("--cache", type=Path, help="keep kube-apiserver's outcomes in this file, and reuse those in it")
+    return parser.parse_args()
+
+
+def compare(name: str, case: Case, reference: Reference, candidate: Program, results: Counter[str]) -> None:
+    try:
+        expected = reference.outcomes(case)
+        found = list(differences(case, expected, list(candidate.run(case, expected))))
+    except SetupError as error:
+        results[FAILED] += 1
+        print(f"\n## `{name}` {FAILED}\n\n{case.describe(0)}\n{error}", flush=True)
+        return
+    for step, difference in enumerate(found):
+        if not difference:
+            event = "reload" if step else "start"
+            results[f"{AGREE}: both {'accept' if expected[step].accepted else 'refuse'} the {event}"] += 1
+        elif listed := reason(difference):
+            results[f"are listed: {listed}"] += 1
+        else:
+            results[UNLISTED] += 1
+            print(f"\n## `{name}`, step {step}\n\n```text\n{case.describe(step)}\n\n{difference}\n```", flush=True)
+
+
+def main() -> int:
+    args, results = parse_arguments(), Counter[str]()
+    with Launcher("default") as launcher, Fixtures(launcher.directory) as fixtures:
+        launcher.start_etcd(args.etcd)
+        version, directory = run(args.reference, "--version").strip(), launcher.directory
+        flags = [f"--etcd-servers={launcher.etcd_url}", f"--cert-dir={directory}/certificates", "-v=2"]
+        reference = Reference(Program([args.reference, *flags], fixtures), version, args.cache)
+        flags = [f"--data-dir={directory}/kuorum", f"--emulated-version={release_of(version)}", "--controllers=-*"]
+        candidate = Program([args.candidate, "dev", *flags, "--log-level=info"], fixtures)
+        seen: list[Case] = []
+        for number in args.cases or count():
+            case = generate(Random(f"{args.seed}/{number}"))
+            if case in seen:
+                continue
+            seen.append(case)
+            compare(f"--seed {args.seed} --cases {number}", case, reference, candidate, results)
+            if not args.cases and results.total() >= args.count:
+                break
+    print(f"\nOf {results.total()} configurations:\n")
+    print("\n".join(f"- {number} {result}" for result, number in sorted(results.items())))
+    # Two servers that never start would agree about everything.
+    has_started = args.cases or results[f"{AGREE}: both accept the start"]
+    return 0 if has_started and not results[UNLISTED] and not results[FAILED] else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,124 @@
+"""Runs a case on one server, and records what becomes of its start and of each reload."""
+
+import os
+import re
+import subprocess
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from ..client import Server, SetupError
+from ..documents import Json, compact
+from ..launch import START_SECONDS, free_port
+from . import access, files
+from .cases import Case
+from .fixtures import ADMIN_TOKEN, Fixtures
+
+COMMON_FLAGS = [
+    "--bind-address=127.0.0.1",
+    "--advertise-address=127.0.0.1",
+    "--endpoint-reconciler-type=none",
+    "--token-auth-file=$DIR/tokens",
+    "--disable-admission-plugins=ServiceAccount",
+    "--allow-privileged",
+    "--service-account-issuer=https://kubernetes.default.svc",
+    "--service-account-key-file=$DIR/signing.key",
+    "--service-account-signing-key-file=$DIR/signing.key",
+]
+# The lines in which the two servers log the result of a reload.
+RELOADED = r"reloaded (authentication|authz) config|Loaded a new CA Bundle|(configuration|client CA) reloaded"
+NOT_RELOADED = r'failed to \w+ authentication config|"reloading authorization config"|failed to reload'
+WARNING = r"kube-apiserver would refuse.*"
+# kuorum reports a reload before it has fetched the keys of the new issuers.
+SETTLE_SECONDS = 3
+
+
+@dataclass
+class Outcome:
+    """Of a start or a reload."""
+
+    accepted: bool
+    message: str = ""  # The error, or the warning that kube-apiserver would refuse the settings.
+    access: dict[str, str] = field(default_factory=dict)
+
+
+@dataclass
+class Program:
+    """A server whose store stays from one case to the next, which saves the time to create the built-in objects."""
+
+    command: list[str]
+    fixtures: Fixtures
+
+    def run(self, case: Case, expected: list[Outcome]) -> Iterator[Outcome]:
+        """Yields no more outcomes than are `expected`, if any are."""
+        port, path = free_port(), self.fixtures.directory / "server.log"
+        environment = {"GOGC": "400", "RUST_MIN_STACK": str(16 << 20), **os.environ}
+        command = [*self.command, f"--secure-port={port}", *self._prepare(case)]
+        with path.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, env=environment) as process:
+            try:
+                yield from self._observe(case, expected, process, f"https://127.0.0.1:{port}", path)
+            finally:
+                process.kill()
+
+    def _observe(
+        self, case: Case, expected: list[Outcome], process: subprocess.Popen[bytes], url: str, log: Path
+    ) -> Iterator[Outcome]:
+        with closing(Server(url, ADMIN_TOKEN)) as server:
+            _wait("the start", log, lambda: process.poll() is not None or server.get("/readyz").ok)
+        if process.poll() is not None:
+            yield Outcome(False, self._last(r"(?m)(?:err=|^Error: |^error: |^kuorum: |^panic: ).*", log.read_text()))
+            return
+        yield Outcome(True, self._last(WARNING, log.read_text()), self._access(url, expected[:1]))
+        for step, (flag, content) in enumerate(case.reloads[: len(expected) - 1 if expected else None], start=1):
+            logged = self._reload(flag, content, log)
+            error = self._last(f"(?:{NOT_RELOADED}).*", logged)
+            yield Outcome(not error, error or self._last(WARNING, logged), self._access(url, expected[step:][:1]))
+
+    def _prepare(self, case: Case) -> list[str]:
+        """Writes the files, and returns the flags."""
+        for name in ["working", "broken"]:
+            self._write(name, files.kubeconfig(name))
+        flags = [*COMMON_FLAGS, *case.flags]
+        flags += [f"--{flag}={self._write(flag, content)}" for flag, content in case.files.items()]
+        # The two servers have different defaults for these.
+        if not any(flag.startswith(("--authorization-mode", "--authorization-config")) for flag in flags):
+            flags.append("--authorization-mode=Node,RBAC")
+        if not any(flag.startswith("--service-cluster-ip-range") for flag in flags):
+            flags.append("--service-cluster-ip-range=10.0.0.0/16")
+        return [self.fixtures.expand(flag) for flag in flags]
+
+    def _write(self, name: str, content: Json) -> Path:
+        path, new = self.fixtures.directory / name, self.fixtures.directory / "new"
+        is_bundle = isinstance(content, str)
+        new.write_text(self.fixtures.read(f"{content}.crt") if is_bundle else self.fixtures.expand(compact(content)))
+        return new.replace(path)
+
+    def _reload(self, flag: str, content: Json, log: Path) -> str:
+        """Returns what the server has logged about the new content."""
+        start = len(log.read_text())
+        self._write(flag, content)
+        _wait(f"the reload of --{flag}", log, lambda: re.search(f"{RELOADED}|{NOT_RELOADED}", log.read_text()[start:]))
+        return log.read_text()[start:]
+
+    def _access(self, url: str, expected: list[Outcome]) -> dict[str, str]:
+        deadline = time.monotonic() + SETTLE_SECONDS
+        while True:
+            observed = access.observe(url, self.fixtures)
+            awaited = (item for outcome in expected for item in outcome.access.items() if "ID token" in item[0])
+            if all(item in observed.items() for item in awaited) or time.monotonic() > deadline:
+                return observed
+            time.sleep(0.3)
+
+    def _last(self, pattern: str, log: str) -> str:
+        lines = [match[0] for match in re.finditer(pattern, log)]
+        return self.fixtures.mask(lines[-1]) if lines else ""
+
+
+def _wait(what: str, log: Path, condition: Callable[[], object]) -> None:
+    deadline = time.monotonic() + START_SECONDS
+    while not condition():
+        if time.monotonic() > deadline:
+            raise SetupError(f"timed out waiting for {what}:\n{log.read_text()[-1500:]}")
+        time.sleep(0.1)
