@@ -39,6 +39,23 @@ impl PodTolerationRestriction {
         errors.iter().for_each(|error| settings::warn_refused(plugin.name(), &error.full_message()));
         Ok(plugin)
     }
+
+    fn check_allowed(&self, review: &Review<'_>, pod: &Pod) -> Result<(), ApiError> {
+        let tolerations = pod.spec().tolerations().as_slice();
+        if tolerations.is_empty() {
+            return Ok(());
+        }
+        let (allowed, scope) = match namespace_tolerations(review, WHITELIST_ANNOTATION)? {
+            Some(from_namespace) => (from_namespace, "namespace"),
+            None => (self.whitelist.clone(), "cluster"),
+        };
+        if are_allowed(tolerations, &allowed) {
+            return Ok(());
+        }
+        Err(ApiError::plain_500(format!(
+            "pod tolerations (possibly merged with namespace default tolerations) conflict with its {scope} whitelist"
+        )))
+    }
 }
 
 /// Returns the tolerations in an annotation of the request's namespace, or `None` if the annotation is absent.
@@ -79,7 +96,8 @@ impl Plugin for PodTolerationRestriction {
             }
         }
         add_tolerations(pod, added, review.request.app.features());
-        None
+        // As in kube-apiserver, the pod is rejected before later plugins and webhooks see it.
+        self.check_allowed(review, pod).err().map(reject)
     }
 
     fn validate<'a>(
@@ -91,19 +109,7 @@ impl Plugin for PodTolerationRestriction {
         if !review.is_operation_on(&[Operation::Create, Operation::Update], "", "Pod") {
             return None;
         }
-        let tolerations = Pod::of(object?).spec().tolerations().as_slice();
-        let (allowed, scope) = match namespace_tolerations(review, WHITELIST_ANNOTATION) {
-            Ok(Some(from_namespace)) => (from_namespace, "namespace"),
-            Ok(None) => (self.whitelist.clone(), "cluster"),
-            Err(error) => return Some(reject(error)),
-        };
-        if are_allowed(tolerations, &allowed) {
-            return None;
-        }
-        let reason = format!(
-            "pod tolerations (possibly merged with namespace default tolerations) conflict with its {scope} whitelist"
-        );
-        Some(reject(ApiError::plain_500(reason)))
+        self.check_allowed(review, Pod::of(object?)).err().map(reject)
     }
 }
 
