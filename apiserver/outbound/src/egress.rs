@@ -73,8 +73,12 @@ pub(crate) fn parse(text: &[u8]) -> Result<Vec<(Network, Tunnel)>, String> {
     ) {
         return Err("is not an EgressSelectorConfiguration of apiserver.k8s.io/v1beta1".to_owned());
     }
+    let selections = &file.value["egressSelections"];
+    if !selections.is_null() && !selections.is_array() {
+        return Err("egressSelections is not a list".to_owned());
+    }
     let mut tunnels = Vec::new();
-    for selection in file.value["egressSelections"].as_array().ok_or("egressSelections is missing")? {
+    for selection in selections.as_array().into_iter().flatten() {
         let name = selection["name"].as_str().unwrap_or_default().to_lowercase();
         let tunnel = Tunnel::from_config(&selection["connection"]).map_err(|cause| format!("{name}: {cause}"))?;
         match Network::from_name(&name) {

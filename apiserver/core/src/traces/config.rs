@@ -53,7 +53,8 @@ impl TracingConfig {
     fn parse(text: &[u8], default_endpoint: &str) -> Result<Self, String> {
         let file: TracingConfiguration =
             configuration::File::parse(text).map_err(|error| error.to_string())?.decode_strictly()?;
-        if !VERSIONS.contains(&file.api_version.as_str()) || file.kind != "TracingConfiguration" {
+        if !VERSIONS.contains(&file.api_version.as_str()) || !matches!(file.kind.as_str(), "" | "TracingConfiguration")
+        {
             return Err(format!("is not a TracingConfiguration of {}", VERSIONS[0]));
         }
         if !(0..=MILLION).contains(&file.sampling_rate_per_million) {
@@ -134,7 +135,11 @@ mod tests {
     #[test]
     fn every_field_has_an_effect() {
         let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: TracingConfiguration, endpoint: 'a:1', samplingRatePerMillion: 1}";
-        assert_fields_have_effects(&shape::<TracingConfiguration>(), &[example], |document| {
+        let mut shape = shape::<TracingConfiguration>();
+        // The kind is no setting, and may be left out.
+        shape.as_object_mut().unwrap().remove("kind");
+        assert!(TracingConfig::parse(example.replace("TracingConfiguration", "").as_bytes(), "").is_ok());
+        assert_fields_have_effects(&shape, &[example], |document| {
             Some(format!("{:?}", TracingConfig::parse(document.to_string().as_bytes(), DEFAULT_ENDPOINT).ok()?))
         });
     }
