@@ -1,26 +1,28 @@
 //! Additional authorization checks that admission plugins make for the requesting user.
 
-use kuorum_apiserver_core::auth::authorizer::{Attributes, Decision};
 use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::permission;
+use kuorum_request::{Attributes, Undecided};
 
-/// Authorizes `attributes`. The error is the authorizer's reason, which may be empty.
-pub async fn authorize(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<(), String> {
-    match request.app.authorization.authorize(attributes).await {
-        Decision::Allow(_) => Ok(()),
-        Decision::Deny(denial) | Decision::NoOpinion(denial) => Err(denial.error.unwrap_or(denial.reason)),
-    }
+/// Returns the authorizer's reason, which may be empty, if `attributes` are not allowed.
+pub async fn denial(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<Option<String>, Undecided> {
+    Ok(permission::denial(request.base, attributes).await?.map(|denial| denial.error.unwrap_or(denial.reason)))
 }
 
 /// Whether the user has `verb` on a certificate signer, or on all signers of its domain (`example.com/*`). Upstream:
 /// `IsAuthorizedForSignerName`.
-pub async fn is_authorized_for_signer(request: &ResourceRequest<'_>, verb: &str, signer: &str) -> bool {
+pub async fn is_authorized_for_signer(
+    request: &ResourceRequest<'_>,
+    verb: &str,
+    signer: &str,
+) -> Result<bool, Undecided> {
     for name in signer_names(signer) {
         let signers = Attributes::for_resource(request.user, verb, "certificates.k8s.io", "signers");
-        if authorize(request, &Attributes { version: "*", name: &name, ..signers }).await.is_ok() {
-            return true;
+        if request.base.authorize(&Attributes { version: "*", name: &name, ..signers }).await?.is_allowed() {
+            return Ok(true);
         }
     }
-    false
+    Ok(false)
 }
 
 /// Returns the resource names that grant access to a signer.

@@ -16,6 +16,7 @@ pub mod webhook_tokens;
 use std::sync::Arc;
 
 use kuorum_request::user::User;
+use kuorum_request::{GuardError, Undecided};
 
 /// The result of a successful authentication.
 #[derive(Clone, Debug)]
@@ -50,14 +51,20 @@ pub enum AuthnError {
     /// The credentials are invalid. The message appears in a TokenReview, but never in the client's 401.
     #[error("{0}")]
     Invalid(String),
-    /// The credentials cannot be checked right now.
-    #[error("{0}")]
-    Unavailable(String),
+    #[error(transparent)]
+    Undecided(#[from] Undecided),
 }
 
 impl AuthnError {
     pub fn invalid(reason: impl Into<String>) -> Self {
         AuthnError::Invalid(reason.into())
+    }
+}
+
+/// As in kube-apiserver, a token is invalid while its webhook or issuer fails.
+impl From<GuardError> for AuthnError {
+    fn from(error: GuardError) -> Self {
+        error.into_failure().map_or_else(AuthnError::Undecided, AuthnError::Invalid)
     }
 }
 

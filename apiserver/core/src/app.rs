@@ -266,7 +266,7 @@ impl App {
     /// Returns the cache of a kind. Fails with 429 for a deferred resource that is not loaded yet.
     pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
         let resource = self.registered(kind)?;
-        if self.store.is_deferred(&resource) { Err(self.not_loaded(Priority::System)) } else { Ok(resource) }
+        if self.store.is_deferred(&resource) { Err(self.not_loaded(Priority::System).into()) } else { Ok(resource) }
     }
 
     /// Like [`App::resource`], but waits for a resource that is not loaded yet.

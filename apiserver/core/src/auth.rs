@@ -10,8 +10,6 @@ pub mod client_cas;
 mod client_expiry;
 mod configuration;
 pub mod credentials;
-pub mod impersonation;
-pub mod permission;
 pub mod setup;
 mod verification;
 mod watched_file;
@@ -185,7 +183,7 @@ impl Authenticator {
         self.front_proxy.as_ref().map(|p| &p.names)
     }
 
-    /// Authenticates a request. Fails with 401, or with 503 if an authenticator is temporarily unavailable.
+    /// Authenticates a request. Fails with 401, or with a retryable error if an authenticator could not be asked.
     pub async fn authenticate(
         &self,
         peer: &Peer,
@@ -206,7 +204,7 @@ impl Authenticator {
         match &identity {
             Ok(Some(identity)) if !identity.user.is_anonymous() => peer.authenticated.notify_one(),
             // A credential that cannot be checked right now may still be valid.
-            Err(error) if error.code().is_server_error() => {}
+            Err(error) if error.undecided().is_some() => {}
             _ => peer.unauthenticated.notify_one(),
         }
         identity?.ok_or_else(ApiError::unauthorized)
@@ -251,10 +249,10 @@ impl Authenticator {
         let bearer = credentials.bearer_token();
         for token in [bearer.as_deref(), websocket] {
             let Some(token) = token else { continue };
-            match self.tokens.authenticate(token).await {
+            match self.tokens.authenticate(token, peer.address.ip()).await {
                 Ok(user) => return Ok(Some(user)),
                 Err(AuthnError::Invalid(reason)) => reject(&reason),
-                Err(AuthnError::Unavailable(reason)) => return Err(ApiError::unavailable(reason, 1)),
+                Err(AuthnError::Undecided(undecided)) => return Err(undecided.into()),
             }
         }
         if has_invalid_credentials {

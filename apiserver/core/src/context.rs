@@ -11,12 +11,14 @@ use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use kuorum_kinds::kind::Kind;
+use kuorum_request::Undecided;
 use kuorum_schema::Value;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use tokio::time::Instant;
 
 use crate::app::App;
+use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::credentials::Credentials;
 use crate::auth::{Peer, User};
 use crate::body::Body;
@@ -142,6 +144,13 @@ pub struct Request {
 impl Request {
     pub fn priority(&self) -> Priority {
         Priority::of(&self.user, self.info())
+    }
+
+    /// Runs the authorizers for this request, or for a further permission that it needs or asks about.
+    pub async fn authorize(&self, attributes: &Attributes<'_>) -> Result<Decision, Undecided> {
+        let is_reliable = self.app.can_authorize(attributes.user);
+        let decision = self.app.authorization.authorize(attributes).await?;
+        if is_reliable || decision.is_allowed() { Ok(decision) } else { Err(self.app.not_loaded(self.priority())) }
     }
 }
 

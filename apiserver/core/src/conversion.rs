@@ -11,6 +11,7 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
+use kuorum_request::GuardError;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
@@ -101,12 +102,14 @@ pub async fn reconvert(request: &ResourceRequest<'_>, object: &Object) -> Result
         return Ok(());
     }
     let converted = Box::pin(convert_and_cache(request.base, request.kind, &[object], request.deadline)).await;
-    let converted = converted.map_err(|mut error| {
-        // kube-apiserver starts an update from its cache of the served version, so its error names that version.
-        if matches!(request.info.verb, Verb::Update | Verb::Patch) {
-            error.from = format!("{}, Kind={}", request.kind.api_version, request.kind.descriptor.kind);
-        }
-        error
+    let converted = converted.map_err(|error| {
+        error.map(|mut error| {
+            // kube-apiserver starts an update from its cache of the served version, so its error names that version.
+            if matches!(request.info.verb, Verb::Update | Verb::Patch) {
+                error.from = format!("{}, Kind={}", request.kind.api_version, request.kind.descriptor.kind);
+            }
+            error
+        })
     })?;
     hold(request, converted);
     Ok(())
@@ -121,7 +124,7 @@ async fn convert_and_cache(
     kind: &Arc<Kind>,
     objects: &[&Object],
     deadline: Instant,
-) -> Result<Vec<Variant>, review::ConversionError> {
+) -> Result<Vec<Variant>, GuardError<review::ConversionError>> {
     let mut stored: Vec<Value> = objects.iter().map(|object| prune_and_default(kind, object.value())).collect();
     // The webhook receives objects as stored, without `resourceVersion`.
     let versions: Vec<_> =
@@ -181,11 +184,11 @@ pub async fn with_conversions<T>(
         let call = review::convert(request.base, &needed.to, vec![needed.object.clone()], request.deadline);
         match Box::pin(call).await {
             Ok(mut converted) => conversions.lock().done.push((needed, converted.pop().unwrap_or_default())),
-            Err(error) if required => return Err(error.into()),
-            Err(review::ConversionError { from, message }) => {
+            Err(GuardError::Failed(review::ConversionError { from, message })) if !required => {
                 tracing::warn!(from, cause = message, "conversion webhook failed; updating managed fields without it");
                 conversions.lock().has_failed = true;
             }
+            Err(error) => return Err(error.into()),
         }
     }
     Err(ApiError::internal("field management needs too many webhook conversions for this object"))

@@ -27,6 +27,7 @@ pub mod overload;
 pub mod app;
 pub mod context;
 pub mod loopback;
+pub mod permission;
 
 // Reading, storing and rendering objects
 pub mod backends;

@@ -278,7 +278,7 @@ pub async fn wait_loaded(request: &Request) -> Result<(), ApiError> {
         let next_check = deadline.min(tokio::time::Instant::now() + std::time::Duration::from_secs(1));
         let timed_out = tokio::time::timeout_at(next_check, app.wait_loaded()).await.is_err();
         if timed_out && (next_check == deadline || !app.store.available()) {
-            return Err(app.not_loaded(request.priority()));
+            return Err(app.not_loaded(request.priority()).into());
         }
     }
     app.wait_deferred_briefly().await;

@@ -7,6 +7,7 @@ use std::fmt;
 
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
+use kuorum_request::{GuardError, Undecided};
 use serde::{Deserialize, Serialize};
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
@@ -328,6 +329,24 @@ impl ApiError {
         &self.0
     }
 
+    /// Returns the reason if this is an error that the client should retry. A guard that meets one has not decided.
+    pub fn undecided(&self) -> Option<Undecided> {
+        match self.code() {
+            StatusCode::TOO_MANY_REQUESTS => Some(Undecided::Busy {
+                reason: self.to_string(),
+                retry_after_seconds: self.retry_after_seconds().unwrap_or(1),
+            }),
+            StatusCode::SERVICE_UNAVAILABLE => Some(Undecided::Unavailable(self.to_string())),
+            StatusCode::GATEWAY_TIMEOUT => Some(Undecided::Deadline),
+            _ => None,
+        }
+    }
+
+    /// Wraps an error in another, unless the client should retry it.
+    pub fn map_final(self, wrap: impl FnOnce(ApiError) -> ApiError) -> ApiError {
+        if self.undecided().is_some() { self } else { wrap(self) }
+    }
+
     /// Seconds for the `Retry-After` header.
     pub fn retry_after_seconds(&self) -> Option<u32> {
         self.0.details.as_ref().map(|d| d.retry_after_seconds).filter(|s| *s > 0)
@@ -341,6 +360,22 @@ impl fmt::Display for ApiError {
 }
 
 impl std::error::Error for ApiError {}
+
+impl From<Undecided> for ApiError {
+    fn from(undecided: Undecided) -> Self {
+        match undecided {
+            Undecided::Busy { reason, retry_after_seconds } => ApiError::too_many_requests(reason, retry_after_seconds),
+            Undecided::Unavailable(reason) => ApiError::unavailable(reason, 1),
+            Undecided::Deadline => ApiError::deadline_exceeded(),
+        }
+    }
+}
+
+impl From<ApiError> for GuardError {
+    fn from(error: ApiError) -> Self {
+        error.undecided().map_or_else(|| GuardError::Failed(error.to_string()), GuardError::Undecided)
+    }
+}
 
 /// Returns the error's field path. Go prints an empty path as `[]`.
 fn field_path(error: &FieldError) -> &str {

@@ -12,11 +12,12 @@ use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use kuorum_certificates::Roots;
+use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::text::to_utf8_bytes;
 use kuorum_schema::url::clean_path;
 use rustls_pki_types::ServerName;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::exec::{self, Plugin};
@@ -27,6 +28,7 @@ use crate::backoff::Backoff;
 use crate::connector::Proxies;
 use crate::document;
 use crate::error::CallError;
+use crate::queue::CallQueue;
 use crate::redirect::{self, Redirects, redirect_target};
 use crate::route::{Network, Route};
 use crate::transport::{Body, Transport};
@@ -34,11 +36,8 @@ use crate::transport::{Body, Transport};
 /// Larger responses are rejected. No review or key set exceeds this size.
 const RESPONSE_BYTES_MAX: usize = 3 * 1024 * 1024;
 
-/// The maximum number of in-flight calls per client. Further calls wait.
-const CALLS_MAX: usize = 128;
-/// The maximum number of in-flight and waiting calls. Further calls fail immediately, which bounds the memory that an
-/// unresponsive server can consume.
-const PENDING_MAX: usize = 1024;
+/// The owner of the calls that the process makes for itself. No user has this name.
+const OWN_CALLS: &str = "";
 const REDIRECTS_MAX: usize = 10;
 /// The maximum number of retries of a call, for `Retry-After` and the backoff together. kube-apiserver nests the two,
 /// and sends up to 55 requests to a server that asks for fewer.
@@ -53,6 +52,7 @@ pub struct Endpoint {
     pub host: Option<HeaderValue>,
     /// Further headers, such as `traceparent`.
     pub headers: HeaderMap,
+    /// It starts when the call is sent, after any wait for its turn.
     pub timeout: Duration,
     pub response_bytes_max: usize,
 }
@@ -63,31 +63,11 @@ impl Endpoint {
     }
 }
 
-struct Limits {
-    pending: Semaphore,
-    calls: Semaphore,
-}
-
-impl Default for Limits {
-    fn default() -> Self {
-        Limits { pending: Semaphore::new(PENDING_MAX), calls: Semaphore::new(CALLS_MAX) }
-    }
-}
-
-impl Limits {
-    /// Reserves one of the `PENDING_MAX` slots, or fails immediately if none is free.
-    fn acquire_pending(&self) -> Result<SemaphorePermit<'_>, CallError> {
-        let too_many =
-            |_| CallError::Transport(format!("{PENDING_MAX} earlier calls are still waiting for this server"));
-        self.pending.try_acquire().map_err(too_many)
-    }
-}
-
 /// An HTTP client for one server. It pools connections and is cheap to clone.
 #[derive(Clone)]
 pub struct Client {
     transport: Arc<Transport>,
-    limits: Arc<Limits>,
+    queue: Arc<CallQueue>,
     pub(crate) base: Uri,
     credentials: Credentials,
     /// Sent with each request.
@@ -147,7 +127,7 @@ impl Client {
         }
         let transport = Transport::new(source, server_name, proxies, route)?;
         let base = parse_base_url(&kubeconfig.url())?;
-        Ok(Client { transport: Arc::new(transport), limits: Arc::default(), base, credentials, headers })
+        Ok(Client { transport: Arc::new(transport), queue: Arc::default(), base, credentials, headers })
     }
 
     /// Creates a client for `server` (`https://host:port/path`). Its certificate is verified against `roots`, or not at
@@ -162,7 +142,7 @@ impl Client {
         let base = parse_base_url(server)?;
         Ok(Client {
             transport: Arc::new(transport),
-            limits: Arc::default(),
+            queue: Arc::default(),
             base,
             credentials: Credentials::None,
             headers: HeaderMap::new(),
@@ -170,26 +150,57 @@ impl Client {
     }
 
     /// POSTs a TokenReview, SubjectAccessReview or ImageReview to the server's URL and returns the `status` of the
-    /// response. `timeout` applies to each attempt of `backoff`.
-    pub async fn review(&self, review: &Value, timeout: Duration, backoff: Backoff) -> Result<Value, CallError> {
+    /// response. `timeout` applies to each attempt of `backoff`. For `owner`, see [`Client::post_for`].
+    pub async fn review(
+        &self,
+        owner: &str,
+        review: &Value,
+        timeout: Duration,
+        backoff: Backoff,
+    ) -> Result<Value, GuardError<CallError>> {
         let endpoint = Endpoint::new(self.base.clone(), timeout);
-        let response = self.post_with_retries(&endpoint, review.to_string().into(), backoff).await?;
-        document::review_status(review, document::parse_review(&response)?)
+        let response = self.post_in_task(owner, endpoint, review.to_string().into(), backoff).await?;
+        Ok(document::review_status(review, document::parse_review(&response)?)?)
     }
 
     /// POSTs JSON and returns the object in the response. The call is retried only if the server asks for that.
     pub async fn post(&self, endpoint: &Endpoint, body: Bytes) -> Result<Value, CallError> {
-        document::parse_review(&self.post_with_retries(endpoint, body, Backoff::NONE).await?)
+        document::parse_review(&self.post_with_retries(OWN_CALLS, endpoint, body, Backoff::NONE).await?)
+    }
+
+    /// Like [`Client::post`], for a client's request. The call counts against the share of `owner`: the user's name, or
+    /// before authentication the client's address.
+    pub async fn post_for(&self, owner: &str, endpoint: Endpoint, body: Bytes) -> Result<Value, GuardError<CallError>> {
+        Ok(document::parse_review(&self.post_in_task(owner, endpoint, body, Backoff::NONE).await?)?)
+    }
+
+    /// The request of a user who takes much CPU time is polled late. In a task of its own, the call does not time out
+    /// for that reason.
+    async fn post_in_task(
+        &self,
+        owner: &str,
+        endpoint: Endpoint,
+        body: Bytes,
+        backoff: Backoff,
+    ) -> Result<Response<Bytes>, GuardError<CallError>> {
+        let (client, owner, mut task) = (self.clone(), owner.to_owned(), JoinSet::new());
+        task.spawn(async move { client.post_with_retries(&owner, &endpoint, body, backoff).await });
+        match task.join_next().await {
+            Some(Ok(result)) => Ok(result?),
+            _ => Err(Undecided::Unavailable("the call of a webhook was canceled".to_owned()).into()),
+        }
     }
 
     /// Retries after the delay in `Retry-After`, within the endpoint's timeout, and after other transient errors as
-    /// `backoff` allows. The call counts as pending during a delay.
+    /// `backoff` allows. The call keeps its slot during a delay.
     async fn post_with_retries(
         &self,
+        owner: &str,
         endpoint: &Endpoint,
         body: Bytes,
         backoff: Backoff,
     ) -> Result<Response<Bytes>, CallError> {
+        let _slot = self.queue.acquire(owner).await?;
         let timed_out = |_| CallError::Timeout(endpoint.timeout);
         let attempt = |deadline| timeout_at(deadline, self.post_once(endpoint, body.clone(), Redirects::SameServer));
         let (mut deadline, mut delays) = (Instant::now() + endpoint.timeout, backoff.delays());
@@ -199,12 +210,10 @@ impl Client {
                 result => return result,
             };
             if let Some(delay) = error.retry_delay() {
-                let _pending = self.limits.acquire_pending()?;
                 timeout_at(deadline, sleep(delay)).await.map_err(timed_out)?;
             } else {
                 let Some(delay) = delays.next() else { return Err(error) };
                 tracing::debug!(%error, "webhook call failed, retrying");
-                let _pending = self.limits.acquire_pending()?;
                 sleep(delay).await;
                 deadline = Instant::now() + endpoint.timeout;
             }
@@ -217,6 +226,7 @@ impl Client {
         // Some servers echo what they receive.
         let response_bytes_max = RESPONSE_BYTES_MAX + body.len();
         let endpoint = Endpoint { response_bytes_max, ..Endpoint::new(self.base.clone(), timeout) };
+        let _slot = self.queue.acquire(OWN_CALLS).await?;
         self.post_once(&endpoint, body, Redirects::KeepingBody).await.map(drop)
     }
 
@@ -232,21 +242,27 @@ impl Client {
 
     /// GETs the server's URL.
     pub async fn get(&self, timeout: Duration) -> Result<Bytes, CallError> {
-        self.get_with_redirects(self.base.clone(), HeaderMap::new(), timeout).await
+        self.get_with_redirects(OWN_CALLS, self.base.clone(), HeaderMap::new(), timeout).await
     }
 
     /// GETs any HTTPS URL, using the client's CAs but not its credentials.
-    pub async fn get_url(&self, url: &str, bearer: Option<&str>, timeout: Duration) -> Result<Bytes, CallError> {
+    pub async fn get_url(
+        &self,
+        owner: &str,
+        url: &str,
+        bearer: Option<&str>,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
         let mut headers = HeaderMap::new();
         if let Some(token) = bearer {
             headers.insert(AUTHORIZATION, sensitive_header(format!("Bearer {token}")).map_err(transport_error)?);
         }
-        self.without_credentials().get_with_redirects(https_url(url)?, headers, timeout).await
+        self.without_credentials().get_with_redirects(owner, https_url(url)?, headers, timeout).await
     }
 
     /// Like [`Client::get_url`], for a JSON object. The names of its members are returned in lower case.
     pub async fn get_object(&self, url: &str, timeout: Duration) -> Result<Value, CallError> {
-        document::parse_case_insensitive(&self.get_url(url, None, timeout).await?)
+        document::parse_case_insensitive(&self.get_url(OWN_CALLS, url, None, timeout).await?)
     }
 
     fn without_credentials(&self) -> Client {
@@ -254,7 +270,14 @@ impl Client {
     }
 
     /// GETs a document, following redirects to HTTPS URLs. Credentials are not sent to other hosts.
-    async fn get_with_redirects(&self, url: Uri, headers: HeaderMap, timeout: Duration) -> Result<Bytes, CallError> {
+    async fn get_with_redirects(
+        &self,
+        owner: &str,
+        url: Uri,
+        headers: HeaderMap,
+        timeout: Duration,
+    ) -> Result<Bytes, CallError> {
+        let _slot = self.queue.acquire(owner).await?;
         let endpoint = Endpoint::new(url, timeout);
         let response = self.call_with_redirects(Method::GET, endpoint, headers, Bytes::new(), Redirects::AnyServer);
         error_for_status(response.await?).map(Response::into_body)
@@ -272,7 +295,7 @@ impl Client {
         let mut anonymous: Option<Client> = None;
         for _ in 0..=REDIRECTS_MAX {
             let client = anonymous.as_ref().unwrap_or(self);
-            let response = client.call(method.clone(), &endpoint, headers.clone(), body.clone()).await?;
+            let response = client.exchange(method.clone(), &endpoint, headers.clone(), body.clone()).await?;
             let keeps_body = redirect::keeps_body(response.status());
             let location = redirect_target(&response).filter(|_| keeps_body || redirects != Redirects::KeepingBody);
             let Some(location) = location else { return Ok(response) };
@@ -297,6 +320,18 @@ impl Client {
         &self,
         method: Method,
         endpoint: &Endpoint,
+        headers: HeaderMap,
+        body: Bytes,
+    ) -> Result<Response<Bytes>, CallError> {
+        let _slot = self.queue.acquire(OWN_CALLS).await?;
+        self.exchange(method, endpoint, headers, body).await
+    }
+
+    /// Like [`Client::call`], for a caller that has a slot in the queue.
+    async fn exchange(
+        &self,
+        method: Method,
+        endpoint: &Endpoint,
         mut headers: HeaderMap,
         body: Bytes,
     ) -> Result<Response<Bytes>, CallError> {
@@ -312,9 +347,7 @@ impl Client {
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("kuorum/", env!("CARGO_PKG_VERSION"))));
         let mut request = Request::new(Full::new(body).map_err(Into::into).boxed_unsync());
         (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, endpoint.url.clone(), headers);
-        let _pending = self.limits.acquire_pending()?;
         let exchange = async {
-            let _permit = self.limits.calls.acquire().await;
             let (parts, body) = self.stream(request).await?.into_parts();
             let body = Limited::new(body, endpoint.response_bytes_max).collect().await.map_err(|error| {
                 match error.is::<http_body_util::LengthLimitError>() {

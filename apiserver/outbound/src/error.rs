@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{StatusCode, Uri};
+use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use rustls::CertificateError;
 
@@ -14,11 +15,16 @@ pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The maximum length of server-supplied text in an error message.
 const QUOTED_BYTES_MAX: usize = 2048;
+/// `ENFILE` and `EMFILE`, for which `ErrorKind` has no variant.
+const NO_FILES: [i32; 2] = [23, 24];
 
 /// An error from an outbound call.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// The request could not be sent, or the response was incomplete.
+    /// This process had no capacity for the call, which says nothing about the server.
+    #[error("{0}")]
+    NotSent(&'static str),
+    /// The server could not be reached, or the response was incomplete.
     #[error("{0}")]
     Transport(String),
     #[error("read: connection reset by peer")]
@@ -41,7 +47,9 @@ impl CallError {
             CallError::Status { code, retry_after, .. } => {
                 retry_after.is_some() || matches!(code.as_u16(), 429 | 500 | 502..=504)
             }
-            CallError::Transport(_) | CallError::Timeout(_) | CallError::BadResponse(_) => false,
+            CallError::NotSent(_) | CallError::Transport(_) | CallError::Timeout(_) | CallError::BadResponse(_) => {
+                false
+            }
         }
     }
 
@@ -71,6 +79,9 @@ impl CallError {
         let address = to.authority().map_or("", |authority| authority.as_str());
         let mut innermost = error;
         for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
+            if cause.downcast_ref().and_then(io::Error::raw_os_error).is_some_and(|code| NO_FILES.contains(&code)) {
+                return CallError::NotSent("too many open files");
+            }
             let closed = cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message);
             let text = match cause.downcast_ref().map(io::Error::kind) {
                 Some(ErrorKind::ConnectionReset) => return CallError::Reset,
@@ -103,6 +114,18 @@ impl CallError {
             None => status_text(code, quoted.trim()),
         };
         CallError::Status { code, text, retry_after }
+    }
+}
+
+impl From<CallError> for GuardError<CallError> {
+    fn from(error: CallError) -> Self {
+        match error {
+            CallError::NotSent(cause) => {
+                let reason = format!("too many requests: a webhook or identity provider could not be called: {cause}");
+                Undecided::Busy { reason, retry_after_seconds: 1 }.into()
+            }
+            error => GuardError::Failed(error),
+        }
     }
 }
 

@@ -28,6 +28,7 @@ pub mod unix;
 // Proxies, pools and calls.
 mod client;
 mod connector;
+mod queue;
 mod transport;
 
 #[cfg(test)]

@@ -260,7 +260,29 @@ async fn pending_calls_to_a_silent_server_are_bounded() {
     let client = Client::new(&format!("http://{}/", silent.local_addr().unwrap()), None).unwrap();
     let calls = (0..1025).map(|_| Box::pin(client.get(Duration::from_secs(600))));
     let (result, position, _) = futures_util::future::select_all(calls).await;
-    assert_eq!((position, result.unwrap_err().to_string().contains("still waiting")), (1024, true));
+    assert!(matches!((position, result), (1024, Err(CallError::NotSent(_)))));
+}
+
+#[tokio::test]
+async fn the_timeout_starts_when_the_call_is_sent() {
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let client = Client::new(&format!("http://{}/", silent.local_addr().unwrap()), None).unwrap();
+    let (long, short) = (Duration::from_secs(10), Duration::from_secs(1));
+    tokio::time::pause();
+    let started = tokio::time::Instant::now();
+    let ahead = futures_util::future::join_all((0..128).map(|_| client.get(long)));
+    let queued = async {
+        tokio::time::sleep(short).await;
+        client.get(short).await
+    };
+    assert!(matches!(tokio::join!(ahead, queued).1, Err(CallError::Timeout(_))));
+    assert!(started.elapsed() >= long + short);
+}
+
+#[test]
+fn a_lack_of_file_descriptors_is_no_failure_of_the_server() {
+    let error = CallError::from_connection_error(&std::io::Error::from_raw_os_error(24), &http::Uri::default());
+    assert!(kuorum_request::GuardError::<CallError>::from(error).into_failure().is_err());
 }
 
 #[tokio::test]

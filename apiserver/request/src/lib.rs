@@ -3,8 +3,10 @@
 mod attributes;
 pub mod identity_lease;
 pub mod selector;
+mod undecided;
 pub mod user;
 
 pub use attributes::Attributes;
 pub use selector::{Operator, Requirement, Selector};
+pub use undecided::{GuardError, Undecided};
 pub use user::User;

@@ -3,9 +3,9 @@
 use std::sync::atomic::Ordering;
 
 use kuorum_apiserver_core::app::health;
-use kuorum_apiserver_core::auth::permission;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::permission;
 use kuorum_schema::Verb;
 
 use super::{Stage, StageResult};
@@ -16,12 +16,7 @@ impl<N: Stage<Request>> Stage<Request> for Authorization<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         if !is_early_probe(request) {
             let span = request.span.child("Authorization");
-            let is_reliable = request.app.can_authorize(&request.user);
-            let permitted =
-                permission::authorize_request(&request.app.authorization, &request.user, request.info()).await;
-            // Clients do not retry a 403.
-            let permitted = permitted
-                .map_err(|denied| if is_reliable { denied } else { request.app.not_loaded(request.priority()) });
+            let permitted = permission::authorize_request(request).await;
             permitted.inspect_err(|_| {
                 span.fail();
                 request.forbid_sniffing();

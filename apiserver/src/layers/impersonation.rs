@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_core::audit;
-use kuorum_apiserver_core::auth::impersonation::{LastModes, impersonate};
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
+use kuorum_apiserver_core::permission::impersonation::{LastModes, impersonate};
 use kuorum_apiserver_core::status::ApiError;
 
 use super::{Stage, StageResult};
@@ -21,16 +21,7 @@ impl<N> Impersonation<N> {
     }
 
     async fn impersonated_request(&self, request: &Request) -> Result<Option<Request>, ApiError> {
-        let (app, requested) = (&request.app, request.credentials.impersonation());
-        let permitted = impersonate(
-            &app.authorization,
-            app.features(),
-            &self.last_modes,
-            &request.user,
-            &requested,
-            request.info(),
-        )
-        .await;
+        let permitted = impersonate(request, &self.last_modes).await;
         let Some(impersonated) = permitted.inspect_err(|_| request.forbid_sniffing())? else { return Ok(None) };
         audit::record_impersonation(&impersonated.user, impersonated.constraint);
         Ok(Some(Request { user: Arc::new(impersonated.user), ..request.clone() }))

@@ -12,10 +12,10 @@ mod tunnel;
 use std::sync::Arc;
 
 use kuorum_apiserver_admission::{Chain, Operation, Review};
-use kuorum_apiserver_core::auth::permission;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{Request, ResourceRequest, Response};
 use kuorum_apiserver_core::objects::{ObjectStorage, fence, omit_empty};
+use kuorum_apiserver_core::permission;
 use kuorum_apiserver_core::request::query::{Query, parse_uint};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::kind::Kind;
@@ -47,7 +47,7 @@ pub async fn respond(
     }
     if info.verb != Verb::Create && request.app.features().enabled(Gate::AuthorizePodWebsocketUpgradeCreatePermission) {
         // A GET can open a WebSocket with the same effect as a POST, so it also requires the `create` permission.
-        permission::authorize_in_handler(&request.app.authorization, request.user, info, Verb::Create.as_str()).await?;
+        permission::authorize_in_handler(request.base, Verb::Create.as_str()).await?;
     }
     streams::open(request, &options).await
 }

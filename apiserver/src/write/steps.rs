@@ -3,7 +3,6 @@
 use std::borrow::Cow;
 
 use kuorum_apiserver_admission::{Operation, Review};
-use kuorum_apiserver_core::auth::permission;
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::custom;
@@ -14,6 +13,7 @@ use kuorum_apiserver_core::objects::identity::{
 use kuorum_apiserver_core::objects::managed_fields::FieldManager;
 use kuorum_apiserver_core::objects::transaction::Transaction;
 use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, set_resource_version};
+use kuorum_apiserver_core::permission;
 use kuorum_apiserver_core::request::query::parse_uint;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
@@ -195,7 +195,7 @@ impl<'a> Draft<'a> {
         if self.old.is_some() || self.write.intent == WriteIntent::Create {
             return Ok(());
         }
-        permission::authorize_verb(&request.app.authorization, request.user, request.info, Verb::Create.as_str()).await
+        permission::authorize_verb(request.base, Verb::Create.as_str()).await
     }
 
     /// Runs the validating plugins, policies and webhooks.

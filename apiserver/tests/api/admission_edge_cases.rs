@@ -148,7 +148,7 @@ async fn undecryptable_quota_limit_range_or_budget_fails_closed() {
 async fn parameters_that_cannot_be_decrypted_are_not_missing() {
     let server = Server::start().await;
     let policy = json!({"metadata": {"name": "p"}, "spec": {
-        "paramKind": {"apiVersion": "v1", "kind": "Secret"},
+        "paramKind": {"apiVersion": "v1", "kind": "Secret"}, "failurePolicy": "Ignore",
         "matchConstraints": {"resourceRules": [rule("CREATE", "configmaps")]}, "validations": [{"expression": "false"}],
     }});
     server.post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.is(201);
@@ -158,7 +158,7 @@ async fn parameters_that_cannot_be_decrypted_are_not_missing() {
     server.post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding).await.is(201);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     store_unreadable(&server, "core/secrets/default/lost").await;
-    assert!(server.post(CONFIG_MAPS, &config_map("b")).await.is(422).message().contains("failed to configure binding"));
+    assert!(server.post(CONFIG_MAPS, &config_map("b")).await.is(503).message().contains("lost"));
 }
 
 #[tokio::test]

@@ -60,7 +60,11 @@ async fn no_request_is_denied_during_a_reload() {
             for user in &users {
                 let get =
                     Attributes { namespace: "default", name: "z", ..Attributes::for_resource(user, "get", "", "pods") };
-                assert!(app.authorization.authorize(&get).now_or_never().unwrap().is_allowed(), "{}", user.name);
+                assert!(
+                    app.authorization.authorize(&get).now_or_never().unwrap().unwrap().is_allowed(),
+                    "{}",
+                    user.name
+                );
             }
         }
     });
@@ -88,6 +92,6 @@ async fn node_loses_access_to_a_claim_that_its_pod_no_longer_references() {
             .is(200);
         // A consistent read waits until the observers have been notified of the change.
         server.get(PODS).await.is(200);
-        assert_eq!(server.app.authorization.authorize(&get).await.is_allowed(), allowed);
+        assert_eq!(server.app.authorization.authorize(&get).await.unwrap().is_allowed(), allowed);
     }
 }

@@ -4,7 +4,7 @@ use kuorum_apiserver_core::auth::{User, authorizer};
 use kuorum_auth::authn::service_account::group_names;
 use kuorum_cel::authorizer::{AuthorizationCheck, Decision};
 use kuorum_cel::{Activation, Program};
-use kuorum_request::{Attributes, Selector};
+use kuorum_request::{Attributes, GuardError, Selector, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::MatchCondition;
@@ -56,12 +56,12 @@ impl<'a> Inputs<'a> {
     }
 
     /// Returns the value or the error of each expression. Fails as a whole if the cost budget is exceeded.
-    pub async fn evaluate(&self, expressions: &[Expression]) -> Result<Vec<Result<Value, String>>, String> {
+    pub async fn evaluate(&self, expressions: &[Expression]) -> Result<Vec<Result<Value, String>>, GuardError> {
         self.evaluate_with_budget(COST_BUDGET, expressions).await
     }
 
     /// Whether all match conditions are true. A false condition takes precedence over errors in the others.
-    pub async fn match_conditions(&self, conditions: &[Expression]) -> Result<bool, String> {
+    pub async fn match_conditions(&self, conditions: &[Expression]) -> Result<bool, GuardError> {
         let results = Inputs { namespace: &Value::Null, ..*self }
             .evaluate_with_budget(MATCH_CONDITIONS_COST_BUDGET, conditions)
             .await?;
@@ -69,14 +69,14 @@ impl<'a> Inputs<'a> {
             return Ok(false);
         }
         let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
-        if errors.is_empty() { Ok(true) } else { Err(aggregate(&errors)) }
+        if errors.is_empty() { Ok(true) } else { Err(aggregate(&errors).into()) }
     }
 
     async fn evaluate_with_budget(
         &self,
         budget: u64,
         expressions: &[Expression],
-    ) -> Result<Vec<Result<Value, String>>, String> {
+    ) -> Result<Vec<Result<Value, String>>, GuardError> {
         if expressions.is_empty() {
             return Ok(Vec::new());
         }
@@ -96,18 +96,18 @@ impl<'a> Inputs<'a> {
                 let activation = Activation::new(&inputs, self.variables, &decisions, budget);
                 let results = expressions.iter().map(|expression| expression.evaluate(&activation)).collect();
                 if activation.is_over_budget() {
-                    return Err(COST_BUDGET_EXCEEDED.to_owned());
+                    return Err(COST_BUDGET_EXCEEDED.to_owned().into());
                 }
                 let Some(check) = activation.pending_check() else { return Ok(results) };
                 check
             };
-            let decision = authorize(self.review, &check).await;
+            let decision = authorize(self.review, &check).await?;
             decisions.push((check, decision));
         }
     }
 }
 
-async fn authorize(review: &Review<'_>, check: &AuthorizationCheck) -> Decision {
+async fn authorize(review: &Review<'_>, check: &AuthorizationCheck) -> Result<Decision, Undecided> {
     let account = check.service_account.as_ref().map(|(namespace, name)| {
         User::new(&format!("system:serviceaccount:{namespace}:{name}"), &group_names(namespace))
     });
@@ -130,10 +130,10 @@ async fn authorize(review: &Review<'_>, check: &AuthorizationCheck) -> Decision 
             )
         },
     };
-    match review.request.app.authorization.authorize(&attributes).await {
+    Ok(match review.request.base.authorize(&attributes).await? {
         authorizer::Decision::Allow(reason) => Decision { allowed: true, reason: reason.to_string(), error: None },
         authorizer::Decision::Deny(denial) | authorizer::Decision::NoOpinion(denial) => {
             Decision { allowed: false, reason: denial.reason, error: denial.error }
         }
-    }
+    })
 }

@@ -92,7 +92,8 @@ async fn mutate(
     object: &mut Value,
     old: Option<&Value>,
 ) -> Result<(), ApiError> {
-    let EvaluationPlan { mut invocations, denials } = EvaluationPlan::build(&matched, review, Some(object), old).await;
+    let EvaluationPlan { mut invocations, denials } =
+        EvaluationPlan::build(&matched, review, Some(object), old).await?;
     for invocation in invocations.iter_mut().filter(|invocation| !invocation.has_custom_params) {
         drop_type_meta(&mut invocation.params);
     }
@@ -134,7 +135,10 @@ impl<'a> MutationPass<'a> {
     async fn matches(&mut self, review: &Review<'_>, invocation: &Invocation<'a, Mutations>) -> Result<bool, ApiError> {
         let versioned = self.versions.get(review, invocation.version, Some(self.object), self.old).await?;
         let satisfied = invocation.inputs(review, &versioned).match_conditions(&invocation.policy.conditions).await;
-        Ok(satisfied.map_err(|reason| self.record_failure(invocation, reason)).unwrap_or(false))
+        satisfied.or_else(|error| {
+            self.record_failure(invocation, error.into_failure()?);
+            Ok(false)
+        })
     }
 
     /// Applies the policy's mutations and returns whether the object changed.
@@ -144,8 +148,12 @@ impl<'a> MutationPass<'a> {
             let started = Instant::now();
             let versioned = self.versions.get(review, invocation.version, Some(self.object), self.old).await?;
             let evaluated = invocation.inputs(review, &versioned).evaluate(std::slice::from_ref(expression)).await;
-            let patched =
-                evaluated.and_then(|mut results| patcher(&versioned, results.pop().transpose()?.unwrap_or_default()));
+            let patched = match evaluated {
+                Ok(mut results) => {
+                    results.pop().transpose().and_then(|patch| patcher(&versioned, patch.unwrap_or_default()))
+                }
+                Err(error) => Err(error.into_failure()?),
+            };
             invocation.record_metrics("mutating", patched.as_ref().err().map(String::as_str), None, started.elapsed());
             let Ok(patched) = patched.map_err(|reason| self.record_failure(invocation, reason)) else { continue };
             let (mutated, unknown) = versioned.decode(patched)?;

@@ -7,8 +7,9 @@ use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::{LabelView, ObjectStorage};
 use kuorum_apiserver_core::request::info::group_version;
 use kuorum_apiserver_core::{conversion, custom};
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_kinds::kind::Kind;
+use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
 use kuorum_schema::changes::Change;
@@ -27,14 +28,14 @@ pub struct ParamRef {
 }
 
 /// Resolves a policy's `paramKind`.
-pub async fn param_kind(request: &ResourceRequest<'_>, reference: &ParamKind) -> Result<Arc<Kind>, String> {
+pub async fn param_kind(request: &ResourceRequest<'_>, reference: &ParamKind) -> Result<Arc<Kind>, GuardError> {
     let (group, version) = group_version(reference.api_version()).unwrap_or_default();
     let find = || request.app.kinds.load().registry.kind(group, version, reference.kind()).cloned();
     if let Some(kind) = find() {
         return Ok(kind);
     }
-    custom::try_catch_up(request.app, request.deadline).await;
-    find().ok_or_else(|| format!("failed to find resource referenced by paramKind: '{}'", format_gvk(reference)))
+    custom::catch_up(request.app, request.deadline).await?;
+    find().ok_or_else(|| format!("failed to find resource referenced by paramKind: '{}'", format_gvk(reference)).into())
 }
 
 impl ParamRef {
@@ -48,23 +49,22 @@ impl ParamRef {
     }
 
     /// Returns the parameter objects. The policy is evaluated once for each of them.
-    pub async fn collect(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, String> {
+    pub async fn collect(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, GuardError> {
         let request = ResourceRequest { kind, ..*review.request };
-        // With `failurePolicy: Ignore`, an error would skip the policy while the front-end is loading.
-        let resource = request.app.resource_when_loaded(kind).await.map_err(|reason| reason.to_string())?;
-        let objects = ObjectStorage::new(&request).map_err(|reason| reason.to_string())?;
+        let resource = request.app.resource_when_loaded(kind).await?;
+        let objects = ObjectStorage::new(&request)?;
         let mut params = self.find_in_cache(review, &resource)?;
         let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
         if params.is_empty() && (self.required || is_named()) {
-            objects.fence().await.map_err(|reason| reason.to_string())?;
+            objects.fence().await?;
             params = self.find_in_cache(review, &resource)?;
             if params.is_empty() && self.required {
-                return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned());
+                return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned().into());
             }
         }
-        conversion::ensure_converted(&request, &params).await.map_err(|reason| reason.to_string())?;
+        conversion::ensure_converted(&request, &params).await?;
         let as_param = |object: &Arc<Object>| {
-            let mut param = objects.as_serialized(object).map_err(|reason| reason.to_string())?;
+            let mut param = objects.as_serialized(object)?;
             // kube-apiserver's informers for built-in kinds drop these.
             if !kind.is_unstructured() {
                 take_managed_fields(&mut param);
@@ -74,25 +74,30 @@ impl ParamRef {
         params.iter().map(as_param).collect()
     }
 
-    fn find_in_cache(&self, review: &Review<'_>, resource: &Resource) -> Result<Vec<Arc<Object>>, String> {
+    fn find_in_cache(&self, review: &Review<'_>, resource: &Resource) -> Result<Vec<Arc<Object>>, GuardError> {
         let namespace = match (resource.spec().namespaced, self.namespace.as_str()) {
             (true, "") if review.namespace.is_empty() => {
-                return Err(
-                    "cannot use namespaced paramRef in policy binding that matches cluster-scoped resources".to_owned()
-                );
+                return Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
+                    .to_owned()
+                    .into());
             }
             (true, "") => review.namespace,
             (true, named) | (false, named @ "") => named,
             (false, _) => {
-                return Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`".to_owned());
+                return Err("paramRef.namespace must not be provided for a cluster-scoped `paramKind`"
+                    .to_owned()
+                    .into());
             }
         };
+        // A parameter that this front-end cannot decrypt is no failure of the policy.
+        let unreadable = |error: StoreError| Undecided::Unavailable(error.to_string());
         if !self.name.is_empty() {
-            resource.check_readable(namespace, &self.name).map_err(|error| error.to_string())?;
+            resource.check_readable(namespace, &self.name).map_err(unreadable)?;
             return Ok(resource.get(namespace, &self.name).into_iter().collect());
         }
-        resource.check_all_readable(namespace).map_err(|error| error.to_string())?;
-        let (selector, mut cursor) = (self.selector.as_ref()?, resource.snapshot().cursor(namespace, ""));
+        resource.check_all_readable(namespace).map_err(unreadable)?;
+        let (selector, mut cursor) =
+            (self.selector.as_ref().map_err(String::clone)?, resource.snapshot().cursor(namespace, ""));
         Ok(std::iter::from_fn(|| cursor.next_object().cloned())
             .filter(|object| selector.matches(&LabelView(object.labels())))
             .collect())

@@ -10,6 +10,7 @@ use kuorum_cel::Program;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
+use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
@@ -186,14 +187,14 @@ impl<'a, R> EvaluationPlan<'a, R> {
         review: &Review<'_>,
         object: Option<&Value>,
         old: Option<&Value>,
-    ) -> Self {
+    ) -> Result<Self, Undecided> {
         let mut plan = EvaluationPlan { invocations: Vec::new(), denials: Vec::new() };
         for (bound, version) in matched {
-            if let Err(reason) = plan.add(bound, version, review, object, old).await {
-                plan.deny(&bound.policy, None, format!("failed to configure policy: {reason}"));
+            if let Err(error) = plan.add(bound, version, review, object, old).await {
+                plan.deny(&bound.policy, None, format!("failed to configure policy: {}", error.into_failure()?));
             }
         }
-        plan
+        Ok(plan)
     }
 
     async fn add(
@@ -203,9 +204,9 @@ impl<'a, R> EvaluationPlan<'a, R> {
         review: &Review<'_>,
         object: Option<&Value>,
         old: Option<&Value>,
-    ) -> Result<(), String> {
+    ) -> Result<(), GuardError> {
         let policy = &*bound.policy;
-        if !policy.criteria.matches_selectors(review, object, old).await.map_err(|reason| reason.to_string())? {
+        if !policy.criteria.matches_selectors(review, object, old).await? {
             return Ok(());
         }
         let kind = match &policy.param_kind {
@@ -216,7 +217,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
         let namespace = if policy.reads_namespace { namespace_object(review).await? } else { Value::Null };
         for binding in bound.bindings.iter().filter(|binding| binding.criteria.matching_version(review).is_some()) {
             let params = match (binding.criteria.matches_selectors(review, object, old).await, &binding.params, &kind) {
-                (Err(reason), ..) => Err(reason.to_string()),
+                (Err(error), ..) => Err(error.into()),
                 (Ok(false), ..) => continue,
                 (Ok(true), Some(params), Some(kind)) => params.collect(review, kind).await,
                 (Ok(true), ..) => Ok(vec![Value::Null]),
@@ -231,7 +232,10 @@ impl<'a, R> EvaluationPlan<'a, R> {
             };
             match params {
                 Ok(params) => self.invocations.extend(params.into_iter().map(invocation)),
-                Err(reason) => self.deny(policy, Some(&binding.name), format!("failed to configure binding: {reason}")),
+                Err(error) => {
+                    let message = format!("failed to configure binding: {}", error.into_failure()?);
+                    self.deny(policy, Some(&binding.name), message);
+                }
             }
         }
         Ok(())
@@ -244,8 +248,8 @@ impl<'a, R> EvaluationPlan<'a, R> {
     }
 }
 
-async fn namespace_object(review: &Review<'_>) -> Result<Value, String> {
-    let Some(namespace) = get_namespace(review).await.map_err(|reason| reason.to_string())? else {
+async fn namespace_object(review: &Review<'_>) -> Result<Value, GuardError> {
+    let Some(namespace) = get_namespace(review).await? else {
         return Ok(Value::Null);
     };
     let mut namespace = namespace.value();

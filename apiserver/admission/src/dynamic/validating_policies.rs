@@ -8,6 +8,7 @@ use http::StatusCode;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Resource;
+use kuorum_request::GuardError;
 use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
 use kuorum_schema::changes::Change;
 use kuorum_schema::{Value, json};
@@ -128,7 +129,7 @@ async fn validate(
     object: Option<&Value>,
     old: Option<&Value>,
 ) -> Result<(), ApiError> {
-    let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await;
+    let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await?;
     let mut results =
         PolicyResults { review, denials, audited: Vec::new(), annotations: BTreeMap::new(), started: Instant::now() };
     let mut versions = VersionedRequests::default();
@@ -136,10 +137,12 @@ async fn validate(
         results.started = Instant::now();
         let evaluated = match versions.get(review, invocation.version, object, old).await {
             Ok(versioned) => results.evaluate(invocation, &invocation.inputs(review, &versioned)).await,
-            Err(error) => Err(format!("failed to convert object version: {error}")),
+            Err(error) => {
+                Err(GuardError::<String>::from(error).map(|cause| format!("failed to convert object version: {cause}")))
+            }
         };
         if let Err(error) = evaluated {
-            results.handle_error(invocation, 0, &error);
+            results.handle_error(invocation, 0, &error.into_failure()?);
         }
     }
     results.annotations.into_iter().for_each(|(key, values)| review.annotate(key, values.join(", ")));
@@ -162,7 +165,11 @@ struct PolicyResults<'a> {
 }
 
 impl<'a> PolicyResults<'a> {
-    async fn evaluate(&mut self, invocation: &Invocation<'a, Validations>, inputs: &Inputs<'_>) -> Result<(), String> {
+    async fn evaluate(
+        &mut self,
+        invocation: &Invocation<'a, Validations>,
+        inputs: &Inputs<'_>,
+    ) -> Result<(), GuardError> {
         let policy = invocation.policy;
         if !inputs.match_conditions(&policy.conditions).await? {
             return Ok(());

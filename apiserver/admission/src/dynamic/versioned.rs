@@ -47,8 +47,11 @@ impl VersionedRequests {
         if let Some(cached) = self.0.iter().find(|cached| Arc::ptr_eq(&cached.version, version)) {
             return Ok(cached.clone());
         }
-        let versioned =
-            Arc::new(VersionedRequest::new(review, version, object, old).await.map_err(ApiError::internal)?);
+        let versioned = Arc::new(
+            VersionedRequest::new(review, version, object, old)
+                .await
+                .map_err(|error| error.map_final(ApiError::internal))?,
+        );
         self.0.push(versioned.clone());
         Ok(versioned)
     }

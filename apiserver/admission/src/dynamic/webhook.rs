@@ -12,6 +12,7 @@ use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
+use kuorum_request::GuardError;
 use kuorum_schema::Value;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
@@ -161,7 +162,7 @@ impl Hook {
         let (counter, error) = match satisfied {
             Ok(true) => return Ok(Some(versioned)),
             Ok(false) => ("apiserver_admission_match_condition_exclusions_total", None),
-            Err(cause) => ("apiserver_admission_match_condition_evaluation_errors_total", Some(cause)),
+            Err(error) => ("apiserver_admission_match_condition_evaluation_errors_total", Some(error.into_failure()?)),
         };
         metrics::counter!(counter, &labels).increment(1);
         let Some(cause) = error.filter(|_| !self.fails_open) else { return Ok(None) };
@@ -179,8 +180,13 @@ impl Hook {
                 let code = outcome.as_ref().map_or_else(|denial| denial.code().as_u16(), |_| 200);
                 (outcome, code, "no_error")
             }
-            Err(WebhookCallError { message: cause, code }) => {
+            Err(GuardError::Failed(WebhookCallError { message: cause, code })) => {
                 (self.apply_failure_policy(&cause), code, "calling_webhook_error")
+            }
+            Err(GuardError::Undecided(undecided)) => {
+                let error = ApiError::from(undecided);
+                let code = error.code().as_u16();
+                (Err(error), code, "apiserver_internal_error")
             }
         };
         let (code, rejected) = (code.min(600).to_string(), ("rejected", outcome.is_err().to_string()));
@@ -218,7 +224,7 @@ impl Hook {
         &self,
         review: &Review<'_>,
         versioned: &VersionedRequest,
-    ) -> Result<Result<WebhookOutcome, ApiError>, WebhookCallError> {
+    ) -> Result<Result<WebhookOutcome, ApiError>, GuardError<WebhookCallError>> {
         let unknown =
             "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
         let version = self.review_version.ok_or_else(|| unknown.to_owned())?;
@@ -231,10 +237,12 @@ impl Hook {
             Phase::Validate => "Call validating webhook",
         });
         span.set_text("webhook", &self.name);
-        let body = server.post(request.app, admission_review(version, &uid, versioned), timeout, &span).await;
-        let body = body.map_err(|failure| WebhookCallError {
-            message: format!("failed to call webhook: {}", failure.message),
-            ..failure
+        let body = server.post(request.base, admission_review(version, &uid, versioned), timeout, &span).await;
+        let body = body.map_err(|error| {
+            error.map(|failure| WebhookCallError {
+                message: format!("failed to call webhook: {}", failure.message),
+                ..failure
+            })
         })?;
         let response = WebhookResponse::parse(&body).map_err(|cause| format!("failed to call webhook: {cause}"))?;
         let invalid = |cause: String| format!("received invalid webhook response: {cause}");

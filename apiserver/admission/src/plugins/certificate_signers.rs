@@ -54,7 +54,7 @@ impl Plugin for SignerCheck {
             return None;
         }
         Some(Box::pin(async move {
-            if permission::is_authorized_for_signer(review.request, self.verb, signer).await {
+            if permission::is_authorized_for_signer(review.request, self.verb, signer).await? {
                 return Ok(());
             }
             let reason = format!("user not permitted to {} requests with signerName {signer:?}", self.verb);

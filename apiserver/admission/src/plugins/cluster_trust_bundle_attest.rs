@@ -28,7 +28,7 @@ impl Plugin for ClusterTrustBundleAttest {
             return None;
         }
         Some(Box::pin(async move {
-            if permission::is_authorized_for_signer(review.request, "attest", signer).await {
+            if permission::is_authorized_for_signer(review.request, "attest", signer).await? {
                 return Ok(());
             }
             Err(review.forbidden(format!("user not permitted to attest for signerName {signer:?}")))

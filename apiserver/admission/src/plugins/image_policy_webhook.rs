@@ -3,8 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::pod_template::container_list;
-use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
+use kuorum_outbound::{Backoff, CallError, Client, Kubeconfig, ResponseCache};
+use kuorum_request::GuardError;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Map, Value, json};
@@ -88,22 +90,22 @@ impl ImagePolicyWebhook {
         })
     }
 
-    async fn admit_images(&self, review: &Review<'_>, spec: Value) -> Result<(), String> {
+    async fn admit_images(&self, review: &Review<'_>, spec: Value) -> Result<(), ApiError> {
         let cache_key = spec.to_string();
         let status = match self.cache.get(&cache_key) {
             Some(status) => status,
-            None => match self.call_webhook(spec).await {
+            None => match self.call_webhook(review, spec).await {
                 Ok(status) => {
                     let ttl = if status["allowed"] == true { self.allow_ttl } else { self.deny_ttl };
                     self.cache.put(cache_key, status.clone(), ttl);
                     status
                 }
-                Err(error) if self.default_allow => {
-                    tracing::warn!(error, "image policy webhook failed; admitting the pod because defaultAllow is set");
+                Err(GuardError::Failed(error)) if self.default_allow => {
+                    tracing::warn!(%error, "image policy webhook failed; admitting the pod because defaultAllow is set");
                     review.annotate(format!("{AUDIT_PREFIX}failed-open"), "true");
                     return Ok(());
                 }
-                Err(error) => return Err(error),
+                Err(error) => return Err(review.forbidden(error.into_failure()?)),
             },
         };
         for (key, value) in status["auditAnnotations"].as_object().into_iter().flatten() {
@@ -111,17 +113,19 @@ impl ImagePolicyWebhook {
         }
         match (status["allowed"] == true, status["reason"].as_str().unwrap_or_default()) {
             (true, _) => Ok(()),
-            (false, "") => Err("one or more images rejected by webhook backend".to_owned()),
-            (false, reason) => Err(format!("image policy webhook backend denied one or more images: {reason}")),
+            (false, "") => Err(review.forbidden("one or more images rejected by webhook backend")),
+            (false, reason) => {
+                Err(review.forbidden(format!("image policy webhook backend denied one or more images: {reason}")))
+            }
         }
     }
 
-    async fn call_webhook(&self, spec: Value) -> Result<Value, String> {
+    async fn call_webhook(&self, review: &Review<'_>, spec: Value) -> Result<Value, GuardError<CallError>> {
         let image_review = json!({
             "apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview",
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"allowed": false},
         });
-        self.client.review(&image_review, TIMEOUT, self.backoff).await.map_err(|error| error.to_string())
+        self.client.review(&review.user.name, &image_review, TIMEOUT, self.backoff).await
     }
 }
 
@@ -146,7 +150,7 @@ impl Plugin for ImagePolicyWebhook {
             _ => return None,
         };
         let spec = image_review_spec(Pod::of(object?), lists, review.namespace);
-        Some(Box::pin(async move { self.admit_images(review, spec).await.map_err(|reason| review.forbidden(reason)) }))
+        Some(Box::pin(self.admit_images(review, spec)))
     }
 }
 

@@ -248,9 +248,7 @@ fn admit_token_request<'a>(
     });
     match unreferenced {
         Ok(None) => None,
-        Ok(Some(audience)) => Some(Box::pin(async move {
-            audiences::authorize_audience(review, audience).await.map_err(|reason| review.forbidden(reason))
-        })),
+        Ok(Some(audience)) => Some(Box::pin(audiences::authorize_audience(review, audience))),
         Err(error) => Some(reject(error)),
     }
 }

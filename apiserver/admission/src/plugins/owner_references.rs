@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use kuorum_apiserver_core::request::info::group_version;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::equality;
 use kuorum_kinds::metadata::object_meta;
@@ -37,9 +38,7 @@ impl Plugin for OwnerReferencesPermissionEnforcement {
         if !changes_owner_references(object, old) {
             return None;
         }
-        Some(Box::pin(async move {
-            authorize_change(review, object, old).await.map_err(|reason| review.forbidden_for(object, reason))
-        }))
+        Some(Box::pin(authorize_change(review, object, old)))
     }
 }
 
@@ -48,13 +47,14 @@ fn changes_owner_references(new: &Value, old: Option<&Value>) -> bool {
     new.len() != old.len() || new.iter().zip(old).any(|(new, old)| !equality::equal(new, old))
 }
 
-async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), String> {
-    let user = review.request.user;
+async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), ApiError> {
+    let (user, forbid) = (review.request.user, |reason: String| Err(review.forbidden_for(new, reason)));
     // A create is exempt: its owner references can only cause the deletion of the user's own object.
-    if review.operation == Operation::Update {
-        permission::authorize(review.request, &Attributes { verb: Verb::Delete.as_str(), ..**review })
-            .await
-            .map_err(|reason| format!("cannot set an ownerRef on a resource you can't delete: {reason}, <nil>"))?;
+    let delete = Attributes { verb: Verb::Delete.as_str(), ..**review };
+    if review.operation == Operation::Update
+        && let Some(reason) = permission::denial(review.request, &delete).await?
+    {
+        return forbid(format!("cannot set an ownerRef on a resource you can't delete: {reason}, <nil>"));
     }
     let blocking = newly_blocking(new, old);
     // A user who may set finalizers on everything may also name an owner whose kind is not served yet.
@@ -64,7 +64,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
         name: "*",
         ..Attributes::for_resource(user, Verb::Update.as_str(), "*", "*")
     };
-    if blocking.is_empty() || permission::authorize(review.request, &any_finalizers).await.is_ok() {
+    if blocking.is_empty() || review.request.base.authorize(&any_finalizers).await?.is_allowed() {
         return Ok(());
     }
     for owner in blocking {
@@ -72,7 +72,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
         let served = review.request.app.kinds.load_full();
         let (group, version) = group_version(api_version).unwrap_or_default();
         let Some(kind) = served.registry.kind(group, version, kind) else {
-            return Err(format!(
+            return forbid(format!(
                 "cannot set blockOwnerDeletion in this case because cannot find RESTMapping for APIVersion {api_version} Kind {kind}: no matches for kind {kind:?} in version {api_version:?}"
             ));
         };
@@ -84,11 +84,11 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
             name: owner.name(),
             ..Attributes::for_resource(user, Verb::Update.as_str(), group, kind.descriptor.plural)
         };
-        permission::authorize(review.request, &finalizers).await.map_err(|reason| {
-            format!(
+        if let Some(reason) = permission::denial(review.request, &finalizers).await? {
+            return forbid(format!(
                 "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on: {reason}, <nil>"
-            )
-        })?;
+            ));
+        }
     }
     Ok(())
 }

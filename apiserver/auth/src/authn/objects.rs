@@ -4,10 +4,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuorum_cache::{Object, Resource, Store};
+use kuorum_request::Undecided;
 use serde::Deserialize;
 use tokio::time::Instant;
-
-use super::AuthnError;
 
 /// How long authentication may wait for the store.
 const FENCE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -65,26 +64,26 @@ impl Objects {
     }
 
     /// Like [`Objects::get`], but also finds an object whose resource is still being loaded.
-    pub async fn read(&self, kind: Kind, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, AuthnError> {
+    pub async fn read(&self, kind: Kind, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Undecided> {
         self.ready().await?;
         let Some(resource) = self.resource(kind) else { return Ok(None) };
         let object = resource.read(namespace, name, Instant::now() + FENCE_TIMEOUT).await;
-        object.map_err(|e| AuthnError::Unavailable(e.to_string()))
+        object.map_err(|e| Undecided::Unavailable(e.to_string()))
     }
 
     /// Waits until the cache contains every write acknowledged so far by any front-end.
-    pub async fn fence(&self) -> Result<(), AuthnError> {
+    pub async fn fence(&self) -> Result<(), Undecided> {
         let deadline = Instant::now() + FENCE_TIMEOUT;
-        self.store.fence(deadline).await.map(drop).map_err(|e| AuthnError::Unavailable(e.to_string()))
+        self.store.fence(deadline).await.map(drop).map_err(|e| Undecided::Unavailable(e.to_string()))
     }
 
     /// Waits for the initial load of the cache. Before that, a miss proves nothing.
-    pub async fn ready(&self) -> Result<(), AuthnError> {
+    pub async fn ready(&self) -> Result<(), Undecided> {
         if self.store.ready() {
             return Ok(());
         }
         let loaded = tokio::time::timeout(FENCE_TIMEOUT, self.store.wait_ready()).await;
-        loaded.map_err(|_| AuthnError::Unavailable("the store's objects are not loaded yet".to_owned()))
+        loaded.map_err(|_| Undecided::Unavailable("the store's objects are not loaded yet".to_owned()))
     }
 }
 

@@ -13,6 +13,7 @@ mod tests;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use kuorum_request::GuardError;
 use kuorum_request::user::User;
 use kuorum_schema::{Map, Value};
 use serde::Deserialize;
@@ -68,14 +69,12 @@ impl Oidc {
             return Ok(None);
         }
         let invalid = |reason: String| AuthnError::invalid(format!("oidc: {reason}"));
-        if !self.provider.is_initialized() {
-            return Err(invalid("authenticator not initialized".to_owned()));
-        }
+        self.provider.check_initialized().map_err(|error| error.map(|e| format!("oidc: {e}")))?;
         let verified = self.verify(&self.provider, &jwt, now).await;
         let (mut claims, expires) = verified.map_err(|e| invalid(format!("verify token: {e}")))?;
         self.resolve_distributed_claims(&mut claims, now)
             .await
-            .map_err(|e| invalid(format!("could not expand distributed claims: {e}")))?;
+            .map_err(|error| error.map(|e| format!("oidc: could not expand distributed claims: {e}")))?;
         let user = self.map_user(claims).map_err(invalid)?;
         Ok(Some(Authenticated { expires: Some(expires), ..Authenticated::new(user.authenticated()) }))
     }
@@ -111,13 +110,13 @@ impl Oidc {
     }
 
     /// Resolves a distributed groups claim (OpenID Connect Core, section 5.6.2).
-    async fn resolve_distributed_claims(&self, claims: &mut Map, now: i64) -> Result<(), String> {
+    async fn resolve_distributed_claims(&self, claims: &mut Map, now: i64) -> Result<(), GuardError> {
         let Some(claim) = self.spec.mappings.groups_claim() else { return Ok(()) };
         if claims.contains_key(claim) {
             return Ok(());
         }
         let Some(names) = claims.get("_claim_names") else { return Ok(()) };
-        let sources = claims.get("_claim_sources").ok_or("oidc: no claim sources")?;
+        let sources = claims.get("_claim_sources").ok_or("oidc: no claim sources".to_owned())?;
         let names = Option::<HashMap<&str, &str>>::deserialize(names);
         let names = names.map_err(|e| format!("oidc: error parsing distributed claim names: {e}"))?;
         let Some(source) = names.and_then(|mut names| names.remove(claim)) else { return Ok(()) };
@@ -128,9 +127,9 @@ impl Oidc {
         let Some(url) = endpoint["endpoint"].as_str().filter(|u| !u.is_empty()) else { return Ok(()) };
         let access = endpoint["access_token"].as_str().filter(|t| !t.is_empty());
         let token = self.provider.fetch_claim(url, access).await;
-        let token = token.map_err(|e| format!("while getting distributed claim {claim:?}: {e}"))?;
-        let jwt = Jwt::parse(&token).ok_or("malformed distributed claim token")?;
-        let issuer = jwt.unverified_issuer().ok_or("distributed claim token has no issuer")?;
+        let token = token.map_err(|error| error.map(|e| format!("while getting distributed claim {claim:?}: {e}")))?;
+        let jwt = Jwt::parse(&token).ok_or("malformed distributed claim token".to_owned())?;
+        let issuer = jwt.unverified_issuer().ok_or("distributed claim token has no issuer".to_owned())?;
         let other;
         let provider = if issuer == self.provider.issuer() {
             &self.provider

@@ -175,7 +175,7 @@ impl Verifier {
         }
         self.objects.ready().await?;
         self.objects.fence().await?;
-        self.objects.read(kind, namespace, name).await
+        Ok(self.objects.read(kind, namespace, name).await?)
     }
 }
 

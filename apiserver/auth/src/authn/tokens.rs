@@ -1,8 +1,10 @@
 //! The chain of bearer token authenticators, in kube-apiserver's order.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use kuorum_request::Undecided;
 use kuorum_schema::messages::aggregate;
 
 use super::bootstrap::BootstrapAuthenticator;
@@ -33,7 +35,7 @@ pub struct TokenChain {
 
 impl TokenChain {
     /// Authenticates a request's token, which must be valid for the API audiences.
-    pub async fn authenticate(&self, token: &str) -> Result<Arc<Authenticated>, AuthnError> {
+    pub async fn authenticate(&self, token: &str, client: IpAddr) -> Result<Arc<Authenticated>, AuthnError> {
         if let Some(authenticated) = self.static_tokens.get(token) {
             return Ok(authenticated.clone());
         }
@@ -41,21 +43,24 @@ impl TokenChain {
             return Ok(authenticated);
         }
         // Boxed so that the rarely used slow path does not enlarge every request's future.
-        let (authenticated, dependencies) = Box::pin(self.run_authenticators(token, &self.audiences)).await?;
+        let (authenticated, dependencies) =
+            Box::pin(self.run_authenticators(token, &self.audiences, &client.to_string())).await?;
         let authenticated = Arc::new(authenticated);
         self.cache.put(token, authenticated.clone(), dependencies);
         Ok(authenticated)
     }
 
-    /// Authenticates a token for a TokenReview. The result lists the `requested` audiences for which it is valid.
-    pub async fn review(&self, token: &str, requested: &[String]) -> Result<Authenticated, AuthnError> {
-        self.run_authenticators(token, requested).await.map(|(authenticated, _)| authenticated)
+    /// Authenticates a token for the TokenReview of `reviewer`. The result lists the `requested` audiences for which it is valid.
+    pub async fn review(&self, token: &str, requested: &[String], reviewer: &str) -> Result<Authenticated, AuthnError> {
+        self.run_authenticators(token, requested, reviewer).await.map(|(authenticated, _)| authenticated)
     }
 
+    /// Calls to the webhook count against the share of `owner`.
     async fn run_authenticators(
         &self,
         token: &str,
         requested: &[String],
+        owner: &str,
     ) -> Result<(Authenticated, ObjectDependencies), AuthnError> {
         let now = unix_now();
         // Most authenticators are audience-agnostic: their tokens are valid only for the API audiences.
@@ -79,7 +84,8 @@ impl TokenChain {
             return Ok((Authenticated { audiences: api_audiences, ..authenticated }, ObjectDependencies::default()));
         }
         if let Some(webhook) = &self.webhook
-            && let Some(authenticated) = errors.record(webhook.authenticate(token, requested, &self.audiences).await)
+            && let Some(authenticated) =
+                errors.record(webhook.authenticate(token, requested, &self.audiences, owner).await)
         {
             return Ok((authenticated, ObjectDependencies::default()));
         }
@@ -108,14 +114,14 @@ impl TokenChain {
 #[derive(Default)]
 struct Errors {
     texts: Vec<String>,
-    unavailable: Option<String>,
+    undecided: Option<Undecided>,
 }
 
 impl Errors {
     fn add(&mut self, error: AuthnError) {
         match error {
             AuthnError::Invalid(text) => self.texts.push(text),
-            AuthnError::Unavailable(text) => self.unavailable = Some(text),
+            AuthnError::Undecided(undecided) => self.undecided = Some(undecided),
         }
     }
 
@@ -127,8 +133,8 @@ impl Errors {
     }
 
     fn into_error(self) -> AuthnError {
-        match self.unavailable {
-            Some(text) => AuthnError::Unavailable(text),
+        match self.undecided {
+            Some(undecided) => undecided.into(),
             None => AuthnError::Invalid(aggregate(&[vec![INVALID.to_owned()], self.texts].concat())),
         }
     }

@@ -62,12 +62,18 @@ impl WebhookTokens {
 
     /// Authenticates a token for one of the `requested` audiences. `api_audiences` applies if the webhook returns no
     /// audiences.
-    pub async fn authenticate(&self, token: &str, requested: &[String], api_audiences: &[String]) -> AuthnResult {
+    pub async fn authenticate(
+        &self,
+        token: &str,
+        requested: &[String],
+        api_audiences: &[String],
+        owner: &str,
+    ) -> AuthnResult {
         let key = (token.to_owned(), requested.to_vec());
         let response = match self.cache.get(&key) {
             Some(response) => response,
             None => {
-                let response = self.call_webhook(token, requested, api_audiences).await?;
+                let response = self.call_webhook(token, requested, api_audiences, owner).await?;
                 // Errors are not cached, because they say nothing about the token's validity.
                 if !matches!(response, ReviewResult::Unauthenticated(Some(_))) {
                     self.cache.put(key, response.clone(), self.ttl);
@@ -87,6 +93,7 @@ impl WebhookTokens {
         token: &str,
         requested: &[String],
         api_audiences: &[String],
+        owner: &str,
     ) -> Result<ReviewResult, AuthnError> {
         let mut spec = json!({"token": token});
         if !requested.is_empty() {
@@ -96,9 +103,11 @@ impl WebhookTokens {
             "kind": "TokenReview", "apiVersion": format!("authentication.k8s.io/{}", self.version),
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"user": {}},
         });
-        let status = self.client.review(&review, TIMEOUT, self.backoff).await.map_err(|error| {
-            tracing::error!(%error, "authentication webhook failed; rejecting the token");
-            AuthnError::invalid(error.to_string())
+        let status = self.client.review(owner, &review, TIMEOUT, self.backoff).await.map_err(|error| {
+            error.map(|error| {
+                tracing::error!(%error, "authentication webhook failed; rejecting the token");
+                error.to_string()
+            })
         })?;
         Ok(parse_status(TokenReviewStatus::of(&status), requested, api_audiences))
     }
@@ -154,7 +163,7 @@ mod tests {
         let user = json!({"username": "bob", "uid": "7", "groups": ["g"], "extra": {"k": ["v"]}});
         server.responses.set("/review", 201, json!({"status": {"authenticated": true, "user": user}}));
         for _ in 0..3 {
-            let authenticated = hook.authenticate("t", &api(), &api()).await.unwrap().unwrap();
+            let authenticated = hook.authenticate("t", &api(), &api(), "client").await.unwrap().unwrap();
             assert_eq!((authenticated.user.name.as_str(), authenticated.user.uid.as_str()), ("bob", "7"));
             assert_eq!(authenticated.user.groups, ["g", "system:authenticated"]);
             assert_eq!(authenticated.user.extra["k"], ["v"]);
@@ -171,7 +180,7 @@ mod tests {
         let (hook, server) = hook_of(TestServer::start_minimal(MockResponses::default()).await, Duration::ZERO);
         let review = json!({"kind": null, "status": {"authenticated": true, "user": {"username": "bob", "uid": null}}});
         server.responses.set_text("/review", 201, format!("\u{feff}{review}"));
-        assert_eq!(hook.authenticate("t", &api(), &api()).await.unwrap().unwrap().user.name, "bob");
+        assert_eq!(hook.authenticate("t", &api(), &api(), "client").await.unwrap().unwrap().user.name, "bob");
         assert_eq!(server.responses.requests()[0].body["spec"]["token"], "t");
     }
 
@@ -194,7 +203,8 @@ mod tests {
             (json!({}), Ok(false)),
         ] {
             server.responses.set("/review", 200, json!({"status": status}));
-            let got = hook.authenticate("t", &api(), &api()).await.map(|f| f.is_some()).map_err(|e| e.to_string());
+            let got =
+                hook.authenticate("t", &api(), &api(), "client").await.map(|f| f.is_some()).map_err(|e| e.to_string());
             let got = got.as_ref().copied().map_err(|e| if e.starts_with(malformed) { malformed } else { e.as_str() });
             assert_eq!(got, expected, "{status}");
         }
@@ -204,10 +214,10 @@ mod tests {
     async fn only_transient_errors_are_retried() {
         let (hook, server) = hook(Duration::ZERO).await;
         server.responses.set("/review", 500, json!({"message": "down"}));
-        assert_eq!(hook.authenticate("t", &api(), &api()).await.unwrap_err().to_string(), "down");
+        assert_eq!(hook.authenticate("t", &api(), &api(), "client").await.unwrap_err().to_string(), "down");
         assert_eq!(server.responses.requests().len(), 5);
         server.responses.set("/review", 403, json!({"message": "no"}));
-        assert_eq!(hook.authenticate("t", &api(), &api()).await.unwrap_err().to_string(), "no");
+        assert_eq!(hook.authenticate("t", &api(), &api(), "client").await.unwrap_err().to_string(), "no");
         assert_eq!(server.responses.requests().len(), 6);
     }
 

@@ -1,7 +1,7 @@
 //! Runs authorizers in order until one allows or denies the request. Upstream: the `union` authorizer.
 
-use kuorum_request::Attributes;
 use kuorum_request::user::User;
+use kuorum_request::{Attributes, Undecided};
 
 use super::decision::{Authorizer, Decision, Denial, RuleList};
 
@@ -13,16 +13,17 @@ impl Chain {
         Chain(authorizers)
     }
 
-    /// Returns the first decision other than no opinion. Only asynchronous authorizers are awaited.
-    pub async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
+    /// Returns the first decision other than no opinion. An authorizer that could not be asked ends the chain, because
+    /// it might deny what a later one allows.
+    pub async fn authorize(&self, attributes: &Attributes<'_>) -> Result<Decision, Undecided> {
         let mut collected = Denial::default();
         for authorizer in &self.0 {
-            match authorizer.authorize(attributes).decision().await {
+            match authorizer.authorize(attributes).decision().await? {
                 Decision::NoOpinion(denial) => merge(&mut collected, denial),
-                decided => return decided,
+                decided => return Ok(decided),
             }
         }
-        Decision::NoOpinion(collected)
+        Ok(Decision::NoOpinion(collected))
     }
 
     /// Returns a user's rules in a namespace from all authorizers.
@@ -63,13 +64,13 @@ mod tests {
     impl Authorizer for FixedAuthorizer {
         fn authorize<'a>(&'a self, _: &'a Attributes<'a>) -> MaybeDecision<'a> {
             let decision = self.0.clone();
-            MaybeDecision::Pending(Box::pin(async move { decision }))
+            MaybeDecision::Pending(Box::pin(async move { Ok(decision) }))
         }
         fn rules(&self, _: &User, _: &str, _: &mut RuleList) {}
     }
 
     async fn decide(chain: &Chain, user: &User) -> Decision {
-        chain.authorize(&Attributes::for_resource(user, "get", "", "pods")).await
+        chain.authorize(&Attributes::for_resource(user, "get", "", "pods")).await.unwrap()
     }
 
     #[tokio::test]

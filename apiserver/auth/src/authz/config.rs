@@ -458,9 +458,11 @@ authorizers:
         let user = User::default();
         let attributes = Attributes::for_resource(&user, "get", "", "pods");
         let build = |modes: &[Mode]| chain(modes, &shared).unwrap();
-        assert!(!build(&[Mode::Node, Mode::Rbac]).authorize(&attributes).await.is_allowed());
-        assert!(build(&[Mode::Rbac, Mode::AlwaysAllow]).authorize(&attributes).await.is_allowed());
-        assert!(build(&[]).authorize(&Attributes { user: &User::loopback(), ..attributes }).await.is_allowed());
+        assert!(!build(&[Mode::Node, Mode::Rbac]).authorize(&attributes).await.unwrap().is_allowed());
+        assert!(build(&[Mode::Rbac, Mode::AlwaysAllow]).authorize(&attributes).await.unwrap().is_allowed());
+        assert!(
+            build(&[]).authorize(&Attributes { user: &User::loopback(), ..attributes }).await.unwrap().is_allowed()
+        );
         assert!(chain(&[Mode::Abac("/nonexistent".into())], &shared).is_err());
     }
 

@@ -5,8 +5,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use kuorum_request::Attributes;
 use kuorum_request::user::User;
+use kuorum_request::{Attributes, Undecided};
 
 use super::rbac::Grant;
 use super::rbac::rule::PolicyRule;
@@ -73,7 +73,7 @@ impl fmt::Display for Reason {
 }
 
 /// An asynchronous decision.
-pub type DecisionFuture<'a> = Pin<Box<dyn Future<Output = Decision> + Send + 'a>>;
+pub type DecisionFuture<'a> = Pin<Box<dyn Future<Output = Result<Decision, Undecided>> + Send + 'a>>;
 
 /// A decision that is ready or pending. Synchronous authorizers return it ready and avoid boxing a future.
 pub enum MaybeDecision<'a> {
@@ -82,9 +82,9 @@ pub enum MaybeDecision<'a> {
 }
 
 impl MaybeDecision<'_> {
-    pub async fn decision(self) -> Decision {
+    pub async fn decision(self) -> Result<Decision, Undecided> {
         match self {
-            MaybeDecision::Ready(decision) => decision,
+            MaybeDecision::Ready(decision) => Ok(decision),
             MaybeDecision::Pending(future) => future.await,
         }
     }

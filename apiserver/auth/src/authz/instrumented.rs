@@ -37,7 +37,9 @@ impl Authorizer for InstrumentedAuthorizer {
     fn authorize<'a>(&'a self, attributes: &'a Attributes<'a>) -> MaybeDecision<'a> {
         match self.authorizer.authorize(attributes) {
             MaybeDecision::Ready(decision) => MaybeDecision::Ready(self.count(decision)),
-            MaybeDecision::Pending(future) => MaybeDecision::Pending(Box::pin(async move { self.count(future.await) })),
+            MaybeDecision::Pending(future) => {
+                MaybeDecision::Pending(Box::pin(async move { Ok(self.count(future.await?)) }))
+            }
         }
     }
 

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kuorum_cel::identity::{CelError, Program, Variable};
 use kuorum_outbound::{Backoff, Client, ResponseCache};
 use kuorum_request::user::User;
-use kuorum_request::{Attributes, Requirement, Selector};
+use kuorum_request::{Attributes, Requirement, Selector, Undecided};
 use kuorum_schema::api::authorization_v1::{SubjectAccessReviewSpec, SubjectAccessReviewStatus};
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
 use kuorum_schema::value::ToValue;
@@ -78,16 +78,16 @@ impl Webhook {
         Program::condition(expression, Variable::Request)
     }
 
-    async fn decide(&self, attributes: &Attributes<'_>) -> Decision {
+    async fn decide(&self, attributes: &Attributes<'_>) -> Result<Decision, Undecided> {
         let spec = review_spec(attributes);
         match self.matches(&spec) {
             Ok(true) => {}
-            Ok(false) => return Decision::none(),
-            Err(error) => return self.apply_failure_policy(error.to_string()),
+            Ok(false) => return Ok(Decision::none()),
+            Err(error) => return Ok(self.apply_failure_policy(error.to_string())),
         }
         let key = is_cacheable(attributes).then(|| spec.to_string());
         if let Some(cached) = key.as_deref().and_then(|key| self.cache.get(key)) {
-            return cached;
+            return Ok(cached);
         }
         let review = json!({
             "apiVersion": format!("authorization.k8s.io/{}", self.settings.version),
@@ -97,22 +97,24 @@ impl Webhook {
             "status": {"allowed": false},
         });
         let evaluation = Evaluation::start(&self.name);
-        let result = self.client.review(&review, self.settings.timeout, self.settings.backoff).await;
-        evaluation.finish(result.as_ref().err(), self.settings.failure_policy == FailurePolicy::NoOpinion);
-        let status = match result {
+        let Settings { timeout, backoff, failure_policy, .. } = self.settings;
+        let status = match self.client.review(&attributes.user.name, &review, timeout, backoff).await {
             Ok(status) => status,
             Err(error) => {
+                let error = error.into_failure()?;
+                evaluation.finish(Some(&error), failure_policy == FailurePolicy::NoOpinion);
                 tracing::warn!(%error, "authorization webhook failed; applying its failure policy");
-                return self.apply_failure_policy(error.to_string());
+                return Ok(self.apply_failure_policy(error.to_string()));
             }
         };
+        evaluation.finish(None, false);
         let decision = parse_status(SubjectAccessReviewStatus::of(&status));
         if let Some(key) = key {
             let settings = &self.settings;
             let ttl = if decision.is_allowed() { settings.authorized_ttl } else { settings.unauthorized_ttl };
             self.cache.put(key, decision.clone(), ttl);
         }
-        decision
+        Ok(decision)
     }
 
     /// Whether all match conditions are true. A false condition takes precedence over errors in the others.

@@ -1,13 +1,13 @@
 //! The order in which a front-end loads its caches, and its responses until it has. Upstream: KEP-4568.
 
 use kuorum_auth::authz::node::NODES;
+use kuorum_request::Undecided;
 use tokio::time::{Duration, Instant};
 
 use super::App;
 use crate::auth::User;
 use crate::overload::priority::Priority;
 use crate::overload::shedding::RETRY_AFTER_SECONDS_MAX;
-use crate::status::ApiError;
 
 const PODS: &str = "/registry/core/pods/";
 /// The resources that hold most of a large cluster's data, in the order of loading. Heartbeats and leader election need
@@ -62,16 +62,16 @@ impl App {
 
     /// Returns the error for a request that needs objects which are not loaded. It is a 429, because client-go resumes a
     /// watch after that, and lists again after any other.
-    pub fn not_loaded(&self, priority: Priority) -> ApiError {
+    pub fn not_loaded(&self, priority: Priority) -> Undecided {
         if self.features.initialized() && !self.store.ready() {
             // The front-end has left service, and its clients must list again anyway.
-            return ApiError::unavailable(NOT_LOADED, 1);
+            return Undecided::Unavailable(NOT_LOADED.to_owned());
         }
         let backoff = match priority {
             Priority::Critical => 1,
             _ => (RETRY_AFTER_GROWTH * self.started.elapsed().as_secs_f64()).exp() as u32,
         };
         let seconds = self.shedding.retry_after_seconds(priority).max(backoff.min(RETRY_AFTER_SECONDS_MAX));
-        ApiError::too_many_requests(format!("storage is (re)initializing: {NOT_LOADED}"), seconds)
+        Undecided::Busy { reason: format!("storage is (re)initializing: {NOT_LOADED}"), retry_after_seconds: seconds }
     }
 }

@@ -11,6 +11,7 @@ use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
 use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
+use kuorum_request::Undecided;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequest;
 use kuorum_schema::api::resource_v1::ResourceSlice;
@@ -91,7 +92,8 @@ impl Authorization {
         Ok(())
     }
 
-    pub async fn authorize(&self, attributes: &Attributes<'_>) -> Decision {
+    /// Runs the authorizers. Requests use `Request::authorize`, which knows when a denial is unreliable.
+    pub async fn authorize(&self, attributes: &Attributes<'_>) -> Result<Decision, Undecided> {
         self.chain.load().authorize(attributes).await
     }
 

@@ -116,7 +116,7 @@ pub async fn send(
         .drain
         .run_until_cancelled(sent)
         .await
-        .unwrap_or_else(|| Err(CallError::Transport("this front-end is shutting down".to_owned())))
+        .unwrap_or_else(|| Err(CallError::NotSent("this front-end is shutting down")))
 }
 
 /// Relays a backend's response. A long-running stream ends when the front-end drains; any other body fails at the
@@ -158,8 +158,9 @@ pub async fn request_upgrade(
     let backend_response = tokio::time::timeout_at(request.deadline, send(request, client, outgoing)).await;
     let backend_response = backend_response
         .map_err(|_| ApiError::timeout("error dialing backend: context deadline exceeded"))?
-        .map_err(|error| match error.to_string() {
-            error if error == "EOF" => ApiError::plain_500("unexpected EOF"),
+        .map_err(|error| match error {
+            CallError::NotSent(cause) => ApiError::unavailable(cause, 1),
+            error if error.to_string() == "EOF" => ApiError::plain_500("unexpected EOF"),
             error => ApiError::plain_500(format!("error dialing backend: {error}")),
         })?;
     match backend_response.status().as_u16() {

@@ -7,12 +7,13 @@ use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
+use kuorum_request::GuardError;
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::WebhookClientConfig;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 
 use super::service::ServiceRef;
-use crate::app::App;
+use crate::context::Request;
 use crate::request::info::group_version;
 use crate::traces::Span;
 
@@ -69,17 +70,21 @@ impl Webhook {
     /// Posts a review, passing the timeout as a query parameter. The webhook continues the trace from `span`.
     pub async fn post(
         &self,
-        app: &App,
+        request: &Request,
         review: Vec<u8>,
         timeout: Duration,
         span: &Span,
-    ) -> Result<Value, WebhookCallError> {
+    ) -> Result<Value, GuardError<WebhookCallError>> {
         let host = self.url.authority().map_or("", |authority| authority.as_str());
         let url_for =
             |address: &str| format!("https://{address}{}?timeout={}s", self.url.path(), timeout.as_secs_f64().ceil());
         let exchange = async {
-            let address =
-                self.service.as_ref().map(|service| service.resolve(app)).transpose().map_err(CallError::Transport)?;
+            let address = self
+                .service
+                .as_ref()
+                .map(|service| service.resolve(&request.app))
+                .transpose()
+                .map_err(CallError::Transport)?;
             let url = url_for(address.as_deref().unwrap_or(host))
                 .parse()
                 .map_err(|message| CallError::Transport(format!("{message}")))?;
@@ -87,12 +92,13 @@ impl Webhook {
             let host = address.and_then(|_| host.parse().ok());
             let mut endpoint = Endpoint { host, response_bytes_max, ..Endpoint::new(url, timeout) };
             span.inject(&mut endpoint.headers);
-            self.client.post(&endpoint, review.into()).await
+            self.client.post_for(&request.user.name, endpoint, review.into()).await
         };
-        exchange.await.inspect_err(|_| span.fail()).map_err(|error| match error {
+        let describe = |error| match error {
             CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
             error => error.format_with_request("Post", &url_for(host)).into(),
-        })
+        };
+        exchange.await.inspect_err(|_| span.fail()).map_err(|error| error.map(describe))
     }
 }
 

@@ -7,6 +7,7 @@ use kuorum_kinds::field::Errors;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{validate_annotations, validate_labels};
 use kuorum_kinds::path::Path;
+use kuorum_request::GuardError;
 use kuorum_schema::api::apiextensions_v1::WebhookConversion;
 use kuorum_schema::api::meta_v1::{ObjectMeta, PartialObjectMetadata, Status};
 use kuorum_schema::{Value, json};
@@ -54,9 +55,14 @@ pub struct ConversionError {
     pub message: String,
 }
 
-impl From<ConversionError> for ApiError {
-    fn from(ConversionError { from, message }: ConversionError) -> Self {
-        ApiError::plain_500(format!("conversion webhook for {from} {message}"))
+impl From<GuardError<ConversionError>> for ApiError {
+    fn from(error: GuardError<ConversionError>) -> Self {
+        match error.into_failure() {
+            Ok(ConversionError { from, message }) => {
+                ApiError::plain_500(format!("conversion webhook for {from} {message}"))
+            }
+            Err(undecided) => undecided.into(),
+        }
     }
 }
 
@@ -66,7 +72,7 @@ pub async fn convert(
     to: &Arc<Kind>,
     objects: Vec<Value>,
     deadline: Instant,
-) -> Result<Vec<Value>, ConversionError> {
+) -> Result<Vec<Value>, GuardError<ConversionError>> {
     let Some(first) = objects.first() else { return Ok(objects) };
     request.release_seats();
     let started = Instant::now();
@@ -76,7 +82,7 @@ pub async fn convert(
     {
         Ok(converted) => validate_all(to, &objects, converted)
             .map_err(|message| ("conversion_webhook_invalid_converted_object_failure", message)),
-        Err(message) => Err(("conversion_webhook_call_failure", format!("failed: {message}"))),
+        Err(error) => Err(("conversion_webhook_call_failure", format!("failed: {}", error.into_failure()?))),
     };
     let (result, failure) = conversion.as_ref().map_or_else(|(failure, _)| ("failure", *failure), |_| ("success", ""));
     let labels = [("result", result), ("failure_type", failure)];
@@ -90,7 +96,7 @@ pub async fn convert(
         "succeeded" => conversion.is_ok().to_string(),
     )
     .record(started.elapsed());
-    conversion.map_err(|(_, message)| ConversionError { from: format_gvk(first), message })
+    conversion.map_err(|(_, message)| GuardError::Failed(ConversionError { from: format_gvk(first), message }))
 }
 
 impl ConversionWebhook {
@@ -100,7 +106,7 @@ impl ConversionWebhook {
         to: &Kind,
         objects: &[Value],
         timeout: Duration,
-    ) -> Result<Vec<Value>, String> {
+    ) -> Result<Vec<Value>, GuardError> {
         let uid = uuid::Uuid::new_v4().to_string();
         let review = json!({
             "apiVersion": format!("apiextensions.k8s.io/{}", self.review_version),
@@ -110,14 +116,19 @@ impl ConversionWebhook {
         let span = request.span.call("Call conversion webhook");
         span.set_text("resource", to.descriptor.plural);
         span.set_number("objects", objects.len() as u64);
-        let call = self.server.as_ref()?.post(&request.app, review.to_string().into(), timeout, &span);
-        let response_review = call.await.map_err(|error| error.message)?;
-        let strict = self.review_version == "v1";
-        if strict && format_gvk(&response_review) != format_gvk(&review) {
+        let call =
+            self.server.as_ref().map_err(String::clone)?.post(request, review.to_string().into(), timeout, &span);
+        let response_review = call.await.map_err(|error| error.map(|failure| failure.message))?;
+        Ok(self.converted_objects(&review, &response_review)?)
+    }
+
+    fn converted_objects(&self, review: &Value, response_review: &Value) -> Result<Vec<Value>, String> {
+        let (strict, uid) = (self.review_version == "v1", review["request"]["uid"].as_str().unwrap_or_default());
+        if strict && format_gvk(response_review) != format_gvk(review) {
             return Err(format!(
                 "expected webhook response of {}, got {}",
-                format_gvk(&review),
-                format_gvk(&response_review)
+                format_gvk(review),
+                format_gvk(response_review)
             ));
         }
         // The catalog has no ConversionReview.

@@ -1,10 +1,10 @@
 //! Unsafe deletion of an object that is corrupt or encrypted with a lost key. Finalizers are ignored, and watchers do
 //! not receive the object's content.
 
-use kuorum_apiserver_core::auth::permission;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::ObjectStorage;
 use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
+use kuorum_apiserver_core::permission;
 use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Txn;
@@ -19,16 +19,11 @@ const VERB: &str = "unsafe-delete-ignore-read-errors";
 pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Response, ApiError> {
     let (descriptor, name) = (&request.kind.descriptor, request.info.name());
     request.annotations.add("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");
-    permission::authorize_verb(&request.app.authorization, request.user, request.info, VERB).await.map_err(
-        |denial| {
-            ApiError::forbidden(
-                descriptor.group,
-                descriptor.plural,
-                name,
-                format!("not permitted to do {VERB:?}, reason: {denial}"),
-            )
-        },
-    )?;
+    let forbidden = |denial| {
+        let reason = format!("not permitted to do {VERB:?}, reason: {denial}");
+        ApiError::forbidden(descriptor.group, descriptor.plural, name, reason)
+    };
+    permission::authorize_verb(request.base, VERB).await.map_err(|error| error.map_final(forbidden))?;
     let objects = ObjectStorage::new(request)?;
     objects.fence().await?;
     let Some(unreadable) = request.app.resource(request.kind)?.unreadable(objects.namespace(), name) else {

@@ -65,9 +65,6 @@ fn subject(spec: &SubjectAccessReviewSpec) -> User {
 
 /// Runs the authorizers and builds the review's status.
 async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccessReviewSpec) -> Result<Value, ApiError> {
-    if !request.app.can_authorize(user) {
-        return Err(request.app.not_loaded(request.base.priority()));
-    }
     let resource = spec.resource_attributes();
     let non_resource = spec.non_resource_attributes();
     let mut errors = Vec::new();
@@ -90,7 +87,7 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccess
             ..Attributes::for_resource(user, verb, resource.group(), resource.resource())
         }
     };
-    let (mut status, reason) = match request.app.authorization.authorize(&attributes).await {
+    let (mut status, reason) = match request.base.authorize(&attributes).await? {
         Decision::Allow(reason) => (object!(SubjectAccessReviewStatus { ALLOWED: true }), reason.to_string()),
         Decision::Deny(denial) => {
             errors.splice(..0, denial.error);

@@ -26,14 +26,14 @@ pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Val
     status.authenticated_mut().remove();
     // For a blank token, upstream reports the anonymous user as authenticated. Callers take that for a valid token.
     let Some(token) = as_bearer_token(token) else { return Ok(value) };
-    match request.app.authenticator.tokens.review(token, &requested).await {
+    match request.app.authenticator.tokens.review(token, &requested, &request.user.name).await {
         Ok(identity) => {
             status.authenticated_mut().set(true);
             status.user_mut().set(user_info(&identity.user));
             status.audiences_mut().set(identity.audiences);
         }
         Err(AuthnError::Invalid(message)) => status.error_mut().set(message),
-        Err(AuthnError::Unavailable(message)) => return Err(ApiError::unavailable(message, 1)),
+        Err(AuthnError::Undecided(undecided)) => return Err(undecided.into()),
     }
     Ok(value)
 }

@@ -5,8 +5,9 @@
 use std::collections::{BTreeSet, HashMap};
 
 use kuorum_apiserver_core::auth::User;
-use kuorum_apiserver_core::auth::authorizer::{Attributes, Decision};
+use kuorum_apiserver_core::auth::authorizer::Attributes;
 use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::permission;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::authn::service_account::{NODE_NAME, split_username};
 use kuorum_auth::authz::message::forbidden;
@@ -30,7 +31,7 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
         .any(|field| !equality::equal_field(status, old, *field))
     {
         let binding = Attributes { subresource: "binding", namespace: "", name: "", ..attributes };
-        if let Err(message) = authorize(request, &binding).await {
+        if let Some(message) = denial(request, &binding).await? {
             let (verb, changed) = (attributes.verb, "status.allocation or status.reservedFor");
             let detail = format!(
                 r#"changing {changed} requires resource="resourceclaims/binding", verb="{verb}" permission: {message}"#
@@ -42,7 +43,7 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
     if status.allocation().is_object() {
         let verbs = driver_verbs(&attributes, status.allocation());
         for driver in changed_drivers(status, old) {
-            errors.extend(check_driver(request, &attributes, &verbs, driver).await);
+            errors.extend(check_driver(request, &attributes, &verbs, driver).await?);
         }
     }
     if errors.is_empty() {
@@ -57,29 +58,26 @@ async fn check_driver(
     attributes: &Attributes<'_>,
     verbs: &[String],
     driver: &str,
-) -> Option<FieldError> {
+) -> Result<Option<FieldError>, ApiError> {
     let mut first_error = None;
     for verb in verbs {
-        let message =
-            authorize(request, &Attributes { verb, subresource: "driver", name: driver, ..*attributes }).await.err()?;
+        let attributes = Attributes { verb, subresource: "driver", name: driver, ..*attributes };
+        let Some(message) = denial(request, &attributes).await? else { return Ok(None) };
         first_error.get_or_insert(message);
     }
     let (verbs, message) = (verbs.join(" "), first_error.unwrap_or_default());
     let detail = format!(
         r#"changing status.devices requires resource="resourceclaims/driver", verb="[{verbs}]" permission: {message}"#
     );
-    Some(FieldError::forbidden("status.devices", &detail))
+    Ok(Some(FieldError::forbidden("status.devices", &detail)))
 }
 
-/// Authorizes a request. The error is the message of the 403 that it would get.
-async fn authorize(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<(), String> {
-    match request.app.authorization.authorize(attributes).await {
-        Decision::Allow(_) => Ok(()),
-        Decision::Deny(denial) | Decision::NoOpinion(denial) => {
-            let message = forbidden(attributes, &denial.error.unwrap_or(denial.reason));
-            Err(ApiError::forbidden(attributes.group, attributes.resource, attributes.name, message).to_string())
-        }
-    }
+/// Returns the message of the 403 that a request would get, if it is not allowed.
+async fn denial(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<Option<String>, ApiError> {
+    Ok(permission::denial(request.base, attributes).await?.map(|denial| {
+        let message = forbidden(attributes, &denial.error.unwrap_or(denial.reason));
+        ApiError::forbidden(attributes.group, attributes.resource, attributes.name, message).to_string()
+    }))
 }
 
 fn driver_verbs(attributes: &Attributes<'_>, allocation: &AllocationResult) -> Vec<String> {

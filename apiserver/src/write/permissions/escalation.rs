@@ -22,7 +22,7 @@ pub async fn check_role(request: &ResourceRequest<'_>, role: &Value, old: Option
         namespace: info.namespace,
         ..Attributes::for_resource(request.user, "escalate", info.group, info.resource)
     };
-    if request.app.authorization.authorize(&escalate).await.is_allowed() {
+    if request.base.authorize(&escalate).await?.is_allowed() {
         return Ok(());
     }
     if old.is_some_and(|old| changes_only_gc_fields(role, old)) {
@@ -32,10 +32,11 @@ pub async fn check_role(request: &ResourceRequest<'_>, role: &Value, old: Option
     confirm_no_escalation(request, role, &requested).await?;
     // An aggregation rule can pull in any future rule, so adding or removing one requires full permissions.
     let aggregates = |role: &Value| !ClusterRole::of(role).aggregation_rule().cluster_role_selectors().is_empty();
-    if (aggregates(role) || old.is_some_and(aggregates))
-        && confirm_no_escalation(request, role, &escalation::full_authority()).await.is_err()
-    {
-        return Err(forbidden(request, role, "must have cluster-admin privileges to use the aggregationRule"));
+    if aggregates(role) || old.is_some_and(aggregates) {
+        let lacks_privileges =
+            |_| forbidden(request, role, "must have cluster-admin privileges to use the aggregationRule");
+        let confirmed = confirm_no_escalation(request, role, &escalation::full_authority()).await;
+        confirmed.map_err(|error| error.map_final(lacks_privileges))?;
     }
     Ok(())
 }
@@ -62,7 +63,7 @@ pub async fn check_binding(
         name,
         ..Attributes::for_resource(request.user, "bind", reference.api_group(), resource)
     };
-    if request.app.authorization.authorize(&bind).await.is_allowed() {
+    if request.base.authorize(&bind).await?.is_allowed() {
         return Ok(());
     }
     if kind == "Role" && namespace.is_empty() {

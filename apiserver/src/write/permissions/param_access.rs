@@ -23,7 +23,7 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
     }
     let user = &request.user.name;
     let error = if let Some(kind) = ValidatingAdmissionPolicySpec::of(spec).param_kind().present() {
-        if may_read(request, Verb::Get, kind, "*", "*").await {
+        if may_read(request, Verb::Get, kind, "*", "*").await? {
             return Ok(());
         }
         let (name, version) = (kind.kind(), kind.api_version());
@@ -36,7 +36,7 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
         let (namespace, name) = (reference.namespace(), reference.name());
         // A selector reveals objects whose names the user does not know.
         let verb = if name.is_empty() { Verb::List } else { Verb::Get };
-        if may_read(request, verb, ParamKind::of(&kind), namespace, name).await {
+        if may_read(request, verb, ParamKind::of(&kind), namespace, name).await? {
             return Ok(());
         }
         let detail =
@@ -63,7 +63,13 @@ async fn param_kind_of_policy(request: &ResourceRequest<'_>, name: &str) -> Resu
 }
 
 /// Checks read access. An unknown group, version or resource is checked as `*`.
-async fn may_read(request: &ResourceRequest<'_>, verb: Verb, kind: &ParamKind, namespace: &str, name: &str) -> bool {
+async fn may_read(
+    request: &ResourceRequest<'_>,
+    verb: Verb,
+    kind: &ParamKind,
+    namespace: &str,
+    name: &str,
+) -> Result<bool, ApiError> {
     let (group, version) = kind[ParamKind::API_VERSION].as_str().and_then(group_version).unwrap_or(("*", "*"));
     let resource =
         request.app.kinds.load().registry.kind(group, version, kind.kind()).map_or("*", |kind| kind.descriptor.plural);
@@ -73,5 +79,5 @@ async fn may_read(request: &ResourceRequest<'_>, verb: Verb, kind: &ParamKind, n
         name,
         ..Attributes::for_resource(request.user, verb.as_str(), group, resource)
     };
-    request.app.authorization.authorize(&attributes).await.is_allowed()
+    Ok(request.base.authorize(&attributes).await?.is_allowed())
 }

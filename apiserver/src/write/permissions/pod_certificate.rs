@@ -12,7 +12,7 @@ use kuorum_schema::api::certificates_v1::PodCertificateRequest;
 pub async fn check(request: &ResourceRequest<'_>, new: &Value, old: &Value) -> Result<(), ApiError> {
     let (new, old) = (PodCertificateRequest::of(new), PodCertificateRequest::of(old));
     let signer = old.spec().signer_name();
-    if equality::equal(new.status(), old.status()) || is_authorized_for_signer(request, "sign", signer).await {
+    if equality::equal(new.status(), old.status()) || is_authorized_for_signer(request, "sign", signer).await? {
         return Ok(());
     }
     let detail = format!(r#"User {:?} is not permitted to "sign" for signer {signer:?}"#, request.user.name);

@@ -1,6 +1,7 @@
 //! Restricts the audiences for which a node can request service account tokens: those that the pod uses, directly or
 //! through a CSI driver, and those that the node is authorized for.
 
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_request::Attributes;
 use kuorum_schema::Value;
 use kuorum_schema::api::authentication_v1::TokenRequest;
@@ -10,7 +11,7 @@ use kuorum_schema::changes::Change;
 use kuorum_schema::value::Name;
 
 use crate::lister::Lister;
-use crate::{Review, aggregate, permission};
+use crate::{Review, aggregate};
 
 const CLAIMS: Lister = Lister("", "v1", "persistentvolumeclaims");
 const VOLUMES: Lister = Lister("", "v1", "persistentvolumes");
@@ -47,7 +48,7 @@ pub fn unreferenced_audience<'a>(
 
 /// Checks that the node is authorized for an audience that the pod does not reference. In the authorization request the
 /// audience is the resource and the service account is the name.
-pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(), String> {
+pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(), ApiError> {
     let user = review.request.user;
     let attributes = Attributes {
         version: "v1",
@@ -55,15 +56,17 @@ pub async fn authorize_audience(review: &Review<'_>, audience: &str) -> Result<(
         name: review.name,
         ..Attributes::for_resource(user, "request-serviceaccounts-token-audience", "", audience)
     };
-    permission::authorize(review.request, &attributes).await.map_err(|_| {
-        let name = &user.name;
-        if review.request.app.features().has(Change::SHORT_AUDIENCE_ERROR) {
-            return format!("{name} is not authorized to request tokens for audience {audience:?}");
-        }
+    if review.request.base.authorize(&attributes).await?.is_allowed() {
+        return Ok(());
+    }
+    let name = &user.name;
+    Err(review.forbidden(if review.request.app.features().has(Change::SHORT_AUDIENCE_ERROR) {
+        format!("{name} is not authorized to request tokens for audience {audience:?}")
+    } else {
         format!(
             "audience {audience:?} not found in pod spec volume, {name} is not authorized to request tokens for this audience"
         )
-    })
+    }))
 }
 
 fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Result<bool, String> {

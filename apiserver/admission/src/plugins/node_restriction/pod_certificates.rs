@@ -12,7 +12,7 @@ use kuorum_schema::changes::Change;
 
 use super::pods::{MIRROR_ANNOTATION, NODES, PODS};
 use crate::lister::Lister;
-use crate::{Review, permission, references};
+use crate::{Review, references};
 
 const ACCOUNTS: Lister = Lister("", "v1", "serviceaccounts");
 
@@ -34,7 +34,7 @@ pub async fn admit_create(review: &Review<'_>, node: &str, request: &PodCertific
     };
     if !review.request.app.features().has(Change::POD_CERTIFICATE_SIGNER_RESTRICTION)
         || mounts_signer(Pod::of(&pod), spec.signer_name())
-        || is_authorized_for_signer(review, spec).await
+        || is_authorized_for_signer(review, spec).await?
     {
         return Ok(());
     }
@@ -57,7 +57,7 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
         match lister.get_in::<Value>(review.request, namespace, name) {
             Ok(Some(object)) => Ok(object),
             Ok(None) => Err(ApiError::plain_500(format!("{context}: {} {name:?} not found", noun.replace(' ', "")))),
-            Err(error) => Err(review.forbidden_for(request, format!("{context}: {error}"))),
+            Err(error) => Err(error.map_final(|error| review.forbidden_for(request, format!("{context}: {error}")))),
         }
     };
 
@@ -104,7 +104,7 @@ fn mounts_signer(pod: &Pod, signer: &str) -> bool {
 
 /// In the authorization request, the service account is the name, and the signer is the resource. Its slash becomes a
 /// colon, because RBAC would take it for the start of a subresource.
-async fn is_authorized_for_signer(review: &Review<'_>, spec: &Spec) -> bool {
+async fn is_authorized_for_signer(review: &Review<'_>, spec: &Spec) -> Result<bool, ApiError> {
     let (descriptor, signer) = (&review.kind.descriptor, spec.signer_name().replace('/', ":"));
     let verb = "request-serviceaccounts-podcertificate-signer";
     let attributes = Attributes {
@@ -113,5 +113,5 @@ async fn is_authorized_for_signer(review: &Review<'_>, spec: &Spec) -> bool {
         name: spec.service_account_name(),
         ..Attributes::for_resource(review.request.user, verb, descriptor.group, &signer)
     };
-    permission::authorize(review.request, &attributes).await.is_ok()
+    Ok(review.request.base.authorize(&attributes).await?.is_allowed())
 }

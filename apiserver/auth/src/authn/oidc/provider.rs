@@ -1,12 +1,14 @@
 //! Fetches and caches an OIDC issuer's discovery document and signing keys.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use kuorum_certificates::Roots;
 use kuorum_outbound::egress::Network;
-use kuorum_outbound::{Client, Route, TrustError};
+use kuorum_outbound::{CallError, Client, Route, TrustError};
+use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -17,7 +19,7 @@ use crate::jwt::{Jwt, PublicKey};
 /// The timeout of a request to the issuer.
 const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum interval between key fetches, however many tokens have unknown keys.
-pub(super) const FETCH_INTERVAL: Duration = Duration::from_secs(2);
+const FETCH_INTERVAL: Duration = Duration::from_secs(2);
 
 pub struct Provider {
     issuer: String,
@@ -26,6 +28,7 @@ pub struct Provider {
     network: Option<Network>,
     client: Client,
     keys: ArcSwapOption<Keys>,
+    has_failed_discovery: AtomicBool,
     /// The time of the last key fetch. The lock is held while fetching.
     fetched: Mutex<Option<Instant>>,
     pub fetches: Fetches,
@@ -60,6 +63,7 @@ impl Provider {
             network,
             client,
             keys: ArcSwapOption::empty(),
+            has_failed_discovery: AtomicBool::new(false),
             fetched: Mutex::new(None),
             fetches: Fetches::default(),
         })
@@ -74,12 +78,23 @@ impl Provider {
         &self.issuer
     }
 
-    pub fn is_initialized(&self) -> bool {
-        self.keys.load().is_some()
+    /// Fails without keys. That is the issuer's failure only after an attempt to fetch them.
+    pub fn check_initialized(&self) -> Result<(), GuardError> {
+        match self.keys.load().is_some() {
+            true => Ok(()),
+            false if self.has_failed_discovery.load(Ordering::Relaxed) => {
+                Err("authenticator not initialized".to_owned().into())
+            }
+            false => Err(Undecided::Unavailable("the keys of the token's issuer are not loaded yet".to_owned()).into()),
+        }
     }
 
     /// Fetches the issuer's discovery document and then its keys.
     pub async fn discover(&self) -> Result<(), String> {
+        self.load_keys().await.inspect_err(|_| self.has_failed_discovery.store(true, Ordering::Relaxed))
+    }
+
+    async fn load_keys(&self) -> Result<(), String> {
         let document = self.fetch(&self.discovery_url).await?;
         let issuer = document["issuer"].as_str().unwrap_or_default();
         if issuer != self.issuer {
@@ -101,7 +116,13 @@ impl Provider {
         if let Some(payload) = verify_with(jwt, &cached) {
             return Ok(payload);
         }
+        let asked = Instant::now();
         let mut fetched = self.fetched.lock().await;
+        // The issuer may have published the key since the last fetch. Our rate limit is no reason to reject the token.
+        let names_new_key = !cached.keys.iter().any(|key| jwt.matches_key_id(key.id()));
+        if let Some(last) = fetched.filter(|last| names_new_key && *last < asked) {
+            tokio::time::sleep_until(last + FETCH_INTERVAL).await;
+        }
         // Another task may have fetched the keys while this one waited for the lock.
         let mut current = self.keys.load_full().ok_or("authenticator not initialized")?;
         if Arc::ptr_eq(&cached, &current) && fetched.is_none_or(|at| at.elapsed() >= FETCH_INTERVAL) {
@@ -115,10 +136,12 @@ impl Provider {
     }
 
     /// Fetches the token from a distributed claim's endpoint.
-    pub async fn fetch_claim(&self, url: &str, access_token: Option<&str>) -> Result<String, String> {
-        let response = self.client.get_url(url, access_token, FETCH_TIMEOUT).await.map_err(|e| e.to_string())?;
+    pub async fn fetch_claim(&self, url: &str, access_token: Option<&str>) -> Result<String, GuardError> {
+        // With an owner of their own, these calls leave room for the fetches of keys.
+        let response = self.client.get_url("distributed claims", url, access_token, FETCH_TIMEOUT).await;
+        let response = response.map_err(|error| GuardError::<CallError>::from(error).map(|error| error.to_string()))?;
         String::from_utf8(response.trim_ascii().to_vec())
-            .map_err(|_| "could not decode distributed claim response".to_owned())
+            .map_err(|_| "could not decode distributed claim response".to_owned().into())
     }
 
     async fn fetch(&self, url: &str) -> Result<Value, String> {

@@ -193,10 +193,7 @@ async fn new_keys_are_fetched_when_a_token_names_them() {
     let new = SigningKey::from_pem(P256).unwrap();
     issuer.publish(&[&issuer.key, &new]);
     let token = new.sign(&issuer.claims()).unwrap();
-    // Fetches are rate-limited. The clock runs during a fetch, whose timeout a paused clock would skip to.
-    tokio::time::pause();
-    tokio::time::advance(provider::FETCH_INTERVAL).await;
-    tokio::time::resume();
+    // The keys have only just been fetched, so this token waits for the rate limit.
     user(&oidc, &token).await.unwrap();
     assert!(user(&oidc, &issuer.token(|_| {})).await.is_ok());
 }
@@ -260,6 +257,7 @@ async fn discovery_verifies_the_issuer() {
     let document = json!({"issuer": "https://evil.example", "jwks_uri": format!("{}/keys", issuer.server.url)});
     issuer.server.responses.set("/.well-known/openid-configuration", 200, document);
     let oidc = Oidc::new(issuer.flags().spec().unwrap()).unwrap();
+    assert!(matches!(oidc.authenticate(&issuer.token(|_| {}), 0).await, Err(AuthnError::Undecided(_))));
     assert!(oidc.provider.discover().await.unwrap_err().contains("issuer did not match"));
     assert_eq!(user(&oidc, &issuer.token(|_| {})).await.unwrap_err(), "oidc: authenticator not initialized");
     // The issuer's certificate is not trusted without its CA.

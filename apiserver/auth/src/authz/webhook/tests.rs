@@ -69,7 +69,7 @@ fn user() -> User {
 }
 
 async fn authorize(webhook: &Webhook, attributes: &Attributes<'_>) -> Decision {
-    webhook.authorize(attributes).decision().await
+    webhook.authorize(attributes).decision().await.unwrap()
 }
 
 #[tokio::test]

@@ -11,16 +11,14 @@ use kuorum_auth::authz::message::forbidden;
 use kuorum_go_syntax::{quote, quote_list};
 use kuorum_kinds::field::name_is_dns_subdomain;
 use kuorum_request::user::ANONYMOUS;
-use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::features::Gate;
 use kuorum_schema::messages::aggregate;
 use kuorum_schema::names::validate_domain_prefixed_path;
 use parking_lot::Mutex;
 
-use super::authorizer::Authorization;
 use crate::auth::authorizer::{Attributes, Decision};
-use crate::auth::credentials::Impersonation;
 use crate::auth::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
-use crate::request::info::RequestInfo;
+use crate::context::Request;
 use crate::status::ApiError;
 
 const AUTHENTICATION: &str = "authentication.k8s.io";
@@ -127,19 +125,13 @@ impl LastModes {
 
 /// Authorizes a request's impersonation headers. Returns the impersonated user, or `None` if the request does not
 /// impersonate.
-pub async fn impersonate(
-    authorization: &Authorization,
-    features: Features,
-    last_modes: &LastModes,
-    caller: &User,
-    headers: &Impersonation<'_>,
-    info: &RequestInfo<'_>,
-) -> Result<Option<Impersonated>, ApiError> {
+pub async fn impersonate(request: &Request, last_modes: &LastModes) -> Result<Option<Impersonated>, ApiError> {
+    let (caller, headers) = (&*request.user, request.credentials.impersonation());
     if headers.is_none() {
         return Ok(None);
     }
     let requested = User { name: headers.user(), uid: headers.uid(), groups: headers.groups(), extra: headers.extra() };
-    let has_modes = features.enabled(Gate::ConstrainedImpersonation);
+    let has_modes = request.app.features().enabled(Gate::ConstrainedImpersonation);
     if requested.name.is_empty() {
         if requested == User::default() {
             return Ok(None);
@@ -160,7 +152,7 @@ pub async fn impersonate(
         if !is_enabled || !mode.applies(caller, &requested) {
             continue;
         }
-        match (ModeCheck { authorization, caller, requested: &requested, info, mode }).run(has_modes).await {
+        match (ModeCheck { request, requested: &requested, mode }).run(has_modes).await {
             Ok(user) => {
                 if last != Some(mode) {
                     last_modes.set(caller, mode);
@@ -169,6 +161,7 @@ pub async fn impersonate(
                 let constraint = (mode != Mode::Legacy).then(|| mode.verb());
                 return Ok(Some(Impersonated { user, constraint }));
             }
+            Err(error) if error.undecided().is_some() => return Err(error),
             Err(error) => {
                 first_error.get_or_insert(error);
             }
@@ -185,10 +178,8 @@ fn count(metric: &'static str, mode: &'static str, decision: &'static str) {
 
 /// The authorization checks of one mode.
 struct ModeCheck<'a> {
-    authorization: &'a Authorization,
-    caller: &'a User,
+    request: &'a Request,
     requested: &'a User,
-    info: &'a RequestInfo<'a>,
     mode: Mode,
 }
 
@@ -196,17 +187,18 @@ impl ModeCheck<'_> {
     /// Without constrained impersonation, kube-apiserver checks the UID last.
     async fn run(&self, checks_uid_first: bool) -> Result<User, ApiError> {
         // Mask the node and pod names, so that the decision is the same for every associated node.
+        let (caller, info) = (&*self.request.user, self.request.info());
         let masked;
         let caller = if self.mode == Mode::AssociatedNode {
-            let keys = self.caller.extra.keys().cloned().collect();
-            masked = User { extra: [(ASSOCIATED_NODE_KEYS.to_owned(), keys)].into(), ..self.caller.clone() };
+            let keys = caller.extra.keys().cloned().collect();
+            masked = User { extra: [(ASSOCIATED_NODE_KEYS.to_owned(), keys)].into(), ..caller.clone() };
             &masked
         } else {
-            self.caller
+            caller
         };
         if self.mode != Mode::Legacy {
-            let verb = format!("impersonate-on:{}:{}", self.mode.name(), self.info.verb);
-            self.authorize(&Attributes { verb: &verb, ..self.info.attributes(caller) }).await?;
+            let verb = format!("impersonate-on:{}:{}", self.mode.name(), info.verb);
+            self.authorize(&Attributes { verb: &verb, ..info.attributes(caller) }).await?;
         }
         let mut user = self.requested.clone();
         self.check_name(caller, &mut user).await?;
@@ -300,7 +292,7 @@ impl ModeCheck<'_> {
     }
 
     async fn authorize(&self, attributes: &Attributes<'_>) -> Result<(), ApiError> {
-        let decision = self.authorization.authorize(attributes).await;
+        let decision = self.request.authorize(attributes).await?;
         let label = if matches!(decision, Decision::Allow(_)) { "allowed" } else { "denied" };
         count("apiserver_impersonation_authorization_attempts_total", self.mode.label(), label);
         let denial = match decision {
