@@ -15,7 +15,7 @@ use kuorum_request::Undecided;
 use kuorum_schema::Value;
 use parking_lot::Mutex;
 use smallvec::SmallVec;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::app::App;
 use crate::auth::authorizer::{Attributes, Decision};
@@ -149,7 +149,8 @@ impl Request {
     /// Runs the authorizers for this request, or for a further permission that it needs or asks about.
     pub async fn authorize(&self, attributes: &Attributes<'_>) -> Result<Decision, Undecided> {
         let is_reliable = self.app.can_authorize(attributes.user);
-        let decision = self.app.authorization.authorize(attributes).await?;
+        let decision = timeout_at(self.deadline, self.app.authorization.authorize(attributes)).await;
+        let decision = decision.unwrap_or(Err(Undecided::Deadline))?;
         if is_reliable || decision.is_allowed() { Ok(decision) } else { Err(self.app.not_loaded(self.priority())) }
     }
 }

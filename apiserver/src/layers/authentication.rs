@@ -5,6 +5,7 @@ use std::sync::Arc;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{ReceivedRequest, Request};
 use kuorum_apiserver_core::status::ApiError;
+use tokio::time::timeout_at;
 
 use super::{Stage, StageResult, audit, deadline, traces};
 
@@ -26,7 +27,8 @@ impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
 async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiError> {
     let (app, info) = (&request.app, request.info());
     let deadline = deadline::deadline(info, request.query(), app.config.request_timeout)?;
-    let caller = app.authenticator.authenticate(&request.peer, &request.credentials, info.path).await?;
+    let caller = timeout_at(deadline, app.authenticator.authenticate(&request.peer, &request.credentials, info.path));
+    let caller = caller.await.map_err(|_| ApiError::deadline_exceeded())??;
     traces::start(request, Some(&caller.user));
     if let Some(warning) = caller.warning {
         request.warnings.add(warning);

@@ -51,7 +51,8 @@ impl ParamRef {
     /// Returns the parameter objects. The policy is evaluated once for each of them.
     pub async fn collect(&self, review: &Review<'_>, kind: &Arc<Kind>) -> Result<Vec<Value>, GuardError> {
         let request = ResourceRequest { kind, ..*review.request };
-        let resource = request.app.resource_when_loaded(kind).await?;
+        let loaded = tokio::time::timeout_at(request.deadline, request.app.resource_when_loaded(kind)).await;
+        let resource = loaded.map_err(|_| Undecided::Deadline)??;
         let objects = ObjectStorage::new(&request)?;
         let mut params = self.find_in_cache(review, &resource)?;
         let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);

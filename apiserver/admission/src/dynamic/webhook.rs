@@ -230,14 +230,15 @@ impl Hook {
         let version = self.review_version.ok_or_else(|| unknown.to_owned())?;
         let server = self.server.as_ref().map_err(|cause| format!("could not get REST client: {cause}"))?;
         let (request, uid) = (review.request, new_uid());
-        let timeout = self.timeout.min(request.deadline.saturating_duration_since(Instant::now()));
         request.base.release_seats();
         let span = request.base.span.call(match self.phase {
             Phase::Admit => "Call mutating webhook",
             Phase::Validate => "Call validating webhook",
         });
         span.set_text("webhook", &self.name);
-        let body = server.post(request.base, admission_review(version, &uid, versioned), timeout, &span).await;
+        let body = server
+            .post(request.base, admission_review(version, &uid, versioned), self.timeout, request.deadline, &span)
+            .await;
         let body = body.map_err(|error| {
             error.map(|failure| WebhookCallError {
                 message: format!("failed to call webhook: {}", failure.message),

@@ -7,10 +7,11 @@ use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
-use kuorum_request::GuardError;
+use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::WebhookClientConfig;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use tokio::time::{Instant, timeout_at};
 
 use super::service::ServiceRef;
 use crate::context::Request;
@@ -67,17 +68,19 @@ impl Webhook {
         Ok(Webhook { client: Client::with_route(route, &settings).map_err(client_error)?, url, service })
     }
 
-    /// Posts a review, passing the timeout as a query parameter. The webhook continues the trace from `span`.
+    /// Posts a review. Only the webhook's own `timeout` is its failure; the client chooses `deadline`. The webhook is
+    /// told the shorter of the two, and continues the trace from `span`.
     pub async fn post(
         &self,
         request: &Request,
         review: Vec<u8>,
         timeout: Duration,
+        deadline: Instant,
         span: &Span,
     ) -> Result<Value, GuardError<WebhookCallError>> {
         let host = self.url.authority().map_or("", |authority| authority.as_str());
-        let url_for =
-            |address: &str| format!("https://{address}{}?timeout={}s", self.url.path(), timeout.as_secs_f64().ceil());
+        let seconds = timeout.min(deadline.saturating_duration_since(Instant::now())).as_secs_f64().ceil();
+        let url_for = |address: &str| format!("https://{address}{}?timeout={}s", self.url.path(), seconds);
         let exchange = async {
             let address = self
                 .service
@@ -98,7 +101,12 @@ impl Webhook {
             CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
             error => error.format_with_request("Post", &url_for(host)).into(),
         };
-        exchange.await.inspect_err(|_| span.fail()).map_err(|error| error.map(describe))
+        let result = match timeout_at(deadline, exchange).await {
+            // A webhook may give up at the timeout that it was told.
+            Ok(result) if result.is_ok() || Instant::now() < deadline => result,
+            _ => Err(Undecided::Deadline.into()),
+        };
+        result.inspect_err(|_| span.fail()).map_err(|error| error.map(describe))
     }
 }
 

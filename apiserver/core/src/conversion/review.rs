@@ -76,10 +76,7 @@ pub async fn convert(
     let Some(first) = objects.first() else { return Ok(objects) };
     request.release_seats();
     let started = Instant::now();
-    let conversion = match webhook_for(to)
-        .call(request, to, &objects, TIMEOUT.min(deadline.saturating_duration_since(started)))
-        .await
-    {
+    let conversion = match webhook_for(to).call(request, to, &objects, deadline).await {
         Ok(converted) => validate_all(to, &objects, converted)
             .map_err(|message| ("conversion_webhook_invalid_converted_object_failure", message)),
         Err(error) => Err(("conversion_webhook_call_failure", format!("failed: {}", error.into_failure()?))),
@@ -105,7 +102,7 @@ impl ConversionWebhook {
         request: &Request,
         to: &Kind,
         objects: &[Value],
-        timeout: Duration,
+        deadline: Instant,
     ) -> Result<Vec<Value>, GuardError> {
         let uid = uuid::Uuid::new_v4().to_string();
         let review = json!({
@@ -116,8 +113,13 @@ impl ConversionWebhook {
         let span = request.span.call("Call conversion webhook");
         span.set_text("resource", to.descriptor.plural);
         span.set_number("objects", objects.len() as u64);
-        let call =
-            self.server.as_ref().map_err(String::clone)?.post(request, review.to_string().into(), timeout, &span);
+        let call = self.server.as_ref().map_err(String::clone)?.post(
+            request,
+            review.to_string().into(),
+            TIMEOUT,
+            deadline,
+            &span,
+        );
         let response_review = call.await.map_err(|error| error.map(|failure| failure.message))?;
         Ok(self.converted_objects(&review, &response_review)?)
     }
