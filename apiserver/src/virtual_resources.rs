@@ -7,6 +7,7 @@ use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::decode;
+use kuorum_apiserver_core::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references};
 use kuorum_apiserver_core::objects::managed_fields::{self, FieldManager};
 use kuorum_apiserver_core::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_core::status::ApiError;
@@ -23,6 +24,7 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     if !matches!(request.kind.descriptor.backend, Backend::Binding) {
         reviews::clear_system_metadata(&mut object);
     }
+    dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);
     FieldManager::new(request, "").update(None, &mut object, &managed_fields::manager_name(request.headers, &options));
     match request.kind.descriptor.backend {
         Backend::Binding => binding::bind_object(request, admission, object).await,

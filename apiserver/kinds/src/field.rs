@@ -7,6 +7,7 @@ mod errors;
 use std::borrow::Cow;
 
 use kuorum_schema::api::Struct;
+use kuorum_schema::messages::abbreviate_value;
 use kuorum_schema::patch::gofmt::{self, quote};
 use kuorum_schema::{Value, codec};
 
@@ -159,7 +160,8 @@ impl FieldError {
     }
 
     fn with_summary(kind: ErrorKind, field: impl Into<String>, summary: &str, detail: &str) -> Self {
-        let message = if detail.is_empty() { summary.to_owned() } else { format!("{summary}: {detail}") };
+        let (summary, detail) = (abbreviate_value(summary), abbreviate_value(detail));
+        let message = if detail.is_empty() { summary.into_owned() } else { format!("{summary}: {detail}") };
         FieldError { kind, field: field.into(), message }
     }
 }
@@ -245,6 +247,12 @@ mod tests {
             assert_eq!(name_is_dns_subdomain(prefix, true).is_empty(), valid, "{prefix}");
             assert_eq!(name_is_dns_label(prefix, true).is_empty(), valid, "{prefix}");
         }
+    }
+
+    #[test]
+    fn a_long_value_is_truncated_before_its_explanation() {
+        let message = FieldError::invalid("f", &"x".repeat(3 << 20).into(), "must be empty").message;
+        assert!(message.ends_with("x...: must be empty") && message.len() < 257 << 10);
     }
 
     #[test]

@@ -9,6 +9,8 @@ pub const LISTED_MAX: usize = 1000;
 pub const LISTED_BYTES_MAX: usize = 1024 * 1024;
 /// Longest name that a message repeats in full. The longest valid label key has 317 bytes.
 const NAME_BYTES_MAX: usize = 512;
+/// Longest value that a message quotes in full, which is the limit for all annotations of an object.
+const VALUE_BYTES_MAX: usize = 256 * 1024;
 
 /// Returns whether a list of `count` messages totaling `bytes` bytes has reached a limit.
 pub fn is_full(count: usize, bytes: usize) -> bool {
@@ -22,11 +24,21 @@ pub fn omitted() -> String {
 
 /// Truncates a name from a request, such as a map key, so that many messages can repeat it.
 pub fn abbreviate(name: &str) -> Cow<'_, str> {
-    if name.len() <= NAME_BYTES_MAX {
-        return Cow::Borrowed(name);
+    truncate(name, NAME_BYTES_MAX)
+}
+
+/// Truncates a part of a message that quotes a value. Rendered with its empty fields, a value can be fifty times as
+/// long as the request.
+pub fn abbreviate_value(text: &str) -> Cow<'_, str> {
+    truncate(text, VALUE_BYTES_MAX)
+}
+
+fn truncate(text: &str, bytes_max: usize) -> Cow<'_, str> {
+    if text.len() <= bytes_max {
+        return Cow::Borrowed(text);
     }
-    let end = (0..=NAME_BYTES_MAX).rfind(|end| name.is_char_boundary(*end)).unwrap_or(0);
-    Cow::Owned(format!("{}...", &name[..end]))
+    let end = (0..=bytes_max).rfind(|end| text.is_char_boundary(*end)).unwrap_or(0);
+    Cow::Owned(format!("{}...", &text[..end]))
 }
 
 /// Joins error messages like upstream's `utilerrors.Aggregate`: duplicates are dropped, and several are put in brackets.

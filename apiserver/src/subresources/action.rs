@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::objects::identity::ensure_namespace_matches;
+use kuorum_apiserver_core::objects::identity::{DUPLICATE_OWNERS, dedup_owner_references, ensure_namespace_matches};
 use kuorum_apiserver_core::objects::{decode, fence, managed_fields};
 use kuorum_apiserver_core::request::options::{WriteOperation, WriteOptions};
 use kuorum_apiserver_core::status::ApiError;
@@ -28,6 +28,7 @@ pub async fn decode_body(
     gated::drop_disabled(&mut object, &schema, &Value::Null, request.app.features());
     ensure_namespace_matches(request, &mut object)?;
     set_defaults(&mut object);
+    dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);
     managed_fields::record_action(
         request,
         &mut object,

@@ -240,3 +240,16 @@ async fn repeated_strategic_merges_into_one_item_are_bounded() {
         "Request entity too large: items with the same name exceed the limit of 16 times the size of their list"
     );
 }
+
+#[tokio::test]
+async fn the_error_for_a_review_does_not_grow_with_its_metadata() {
+    let server = Server::start().await;
+    let same = vec![json!({}); 20_000];
+    let distinct = (0..20_000).map(|uid| json!({"uid": uid.to_string()})).collect();
+    for (owners, bytes_max) in [(same, 2 << 10), (distinct, 1 << 20)] {
+        let review = json!({"metadata": {"ownerReferences": owners}, "spec": {"resourceAttributes": {"verb": "get"}}});
+        let rejected = server.post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", &review).await.is(422);
+        assert!(rejected.message().ends_with("must be empty"));
+        assert!(rejected.body.len() < bytes_max, "{} bytes", rejected.body.len());
+    }
+}

@@ -128,8 +128,8 @@ mod tests {
     }
 
     #[test]
-    fn oversized_first_error_is_not_truncated() {
-        let large = FieldError::required("a", &"x".repeat(2 * messages::LISTED_BYTES_MAX));
+    fn oversized_first_error_is_kept() {
+        let large = FieldError::required("x".repeat(2 * messages::LISTED_BYTES_MAX), "");
         assert!(!Errors::from(large.clone()).is_full());
         let errors: Errors = std::iter::repeat(large.clone()).collect();
         assert_eq!((errors.len(), &errors[0], errors[1].kind), (2, &large, ErrorKind::TooMany));
