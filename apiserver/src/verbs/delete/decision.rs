@@ -106,9 +106,10 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
         }
         return match requested {
             Some(period) if period < remaining => {
-                let ends = Timestamp::parse(meta.deletion_timestamp().unwrap_or_default())
-                    .map_or(now + remaining, |t| t.seconds);
-                let ends = ends - remaining + period;
+                // A timestamp that has saturated does not tell when the deletion began.
+                let ends = Timestamp::parse(meta.deletion_timestamp().unwrap_or_default()).ok();
+                let ends = ends.filter(|ends| ends.seconds < *Timestamp::SECONDS.end());
+                let ends = ends.map_or(now, |ends| ends.seconds.saturating_sub(remaining)).saturating_add(period);
                 // The new deadline has already passed. Move it to now, and keep a grace period so that the kubelet
                 // still sees it.
                 let (ends, period) = if ends < now { (now, period.min(1)) } else { (ends, period) };
@@ -126,7 +127,7 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
         period = 0;
     }
     let period = at_least_one_if_negative(period);
-    set_deletion(object, now + period, period, true);
+    set_deletion(object, now.saturating_add(period), period, true);
     Grace::Seconds(period)
 }
 

@@ -19,6 +19,20 @@ fn pod(node: &str, grace: i64) -> Value {
 }
 
 #[test]
+fn a_huge_grace_period_ends_with_the_year_9999_and_can_be_shortened() {
+    let pods = kind("", "v1", "pods");
+    let with_grace = |seconds| DeleteOptions { grace_period_seconds: seconds, ..Default::default() };
+    for (requested, in_spec) in [(Some(999_999_999_999), 30), (Some(i64::MAX), 30), (None, i64::MAX)] {
+        let DeleteDecision::Mark(marked) = decide(&pods, &pod("n", in_spec), &with_grace(requested), NOW) else {
+            panic!()
+        };
+        assert_eq!(marked["metadata"]["deletionTimestamp"], "9999-12-31T23:59:59Z");
+        let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(Some(30)), NOW) else { panic!() };
+        assert_eq!(shorter["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 30));
+    }
+}
+
+#[test]
 fn grace_period_of_a_scheduled_pod_can_only_shrink() {
     let pods = kind("", "v1", "pods");
     let DeleteDecision::Mark(marked) = decide(&pods, &pod("n", 30), &DeleteOptions::default(), NOW) else { panic!() };
