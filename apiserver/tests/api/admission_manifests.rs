@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::future::join_all;
 use kuorum_apiserver::server::assemble;
 use kuorum_apiserver_core::auth::setup::authenticators;
 use kuorum_apiserver_core::monitoring;
@@ -144,20 +145,33 @@ async fn only_a_policy_from_a_file_guards_the_admission_configuration() {
     }
 }
 
-#[tokio::test]
-async fn a_mutating_policy_changes_objects() {
-    let expression = r#"[JSONPatch{op: "add", path: "/data/added", value: "yes"}]"#;
+/// Returns a policy that adds `value` to the data of new ConfigMaps, and its binding.
+fn mutating_policy(value: &str) -> [Value; 2] {
+    let expression = format!(r#"[JSONPatch{{op: "add", path: "/data/added", value: "{value}"}}]"#);
     let policy = json!({
         "matchConstraints": {"resourceRules": [rule("CREATE", "configmaps")]}, "reinvocationPolicy": "Never",
         "mutations": [{"patchType": "JSONPatch", "jsonPatch": {"expression": expression}}],
     });
-    let documents = [
+    [
         object("MutatingAdmissionPolicy", NAME, "spec", policy),
         object("MutatingAdmissionPolicyBinding", NAME, "spec", json!({"policyName": NAME})),
-    ];
-    let directory = Directory::new("MutatingAdmissionPolicy", &documents);
-    let created = directory.serve().await.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
-    assert_eq!(created["data"], json!({"added": "yes", "k": "v"}));
+    ]
+}
+
+#[tokio::test]
+async fn a_mutating_policy_changes_objects_whichever_release_the_cluster_serves() {
+    join_all(Release::all().map(|release| async move {
+        let directory = Directory::new("MutatingAdmissionPolicy", &mutating_policy("yes"));
+        let store = Server::with_config(emulating(release)).await.store;
+        let server = Server::on_store(Config { emulated_version: None, ..directory.config(release) }, store);
+        let path = format!("{CONFIG_MAPS}?dryRun=All");
+        let data = async || server.post(&path, &config_map("a")).await.is(201).json()["data"].clone();
+        assert_eq!(data().await, json!({"added": "yes", "k": "v"}), "{release}");
+        assert_eq!(server.app.features().release(), release);
+        directory.write(&mutating_policy("again"));
+        until_true("the reload", async || data().await["added"] == "again").await;
+    }))
+    .await;
 }
 
 #[tokio::test]

@@ -35,7 +35,7 @@ pub struct Source {
     pub plugin: &'static str,
     /// The plural names of the kinds, in admissionregistration.k8s.io/v1.
     pub resources: &'static [&'static str],
-    /// The gate without which the plugin does nothing.
+    /// The gate without which the objects in the API are not in force.
     pub gate: Option<Gate>,
 }
 

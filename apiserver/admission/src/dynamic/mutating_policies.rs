@@ -55,9 +55,6 @@ impl Plugin for MutatingPolicies {
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
         let matched = self.0.matching(review, object.as_deref(), old)?;
-        if !review.request.app.features().enabled(Gate::MutatingAdmissionPolicy) {
-            return None;
-        }
         Some(Box::pin(mutate(matched, review, object?, old)))
     }
 }

@@ -34,6 +34,7 @@ pub struct Policies<R> {
     policies: Arc<ConfigurationCache<Arc<Policy<R>>>>,
     bindings: Arc<ConfigurationCache<Arc<Binding>>>,
     pub index: Index<BoundPolicy<R>>,
+    source: &'static Source,
 }
 
 #[derive(Default, Deserialize)]
@@ -97,7 +98,7 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
         let kind = format!("{}Configuration", source.plugin);
         let Settings { static_manifests_dir } = decode_strict(settings, &[("apiserver.config.k8s.io/v1", &kind)])?;
         let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
-        Ok(Policies { policies: Arc::default(), bindings: Arc::default(), index })
+        Ok(Policies { policies: Arc::default(), bindings: Arc::default(), index, source })
     }
 
     /// Starts observing policies and bindings. `phase` is `validating` or `mutating`.
@@ -120,8 +121,9 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
         let skip = |criteria: &MatchCriteria| criteria.excludes_labels(&*labels);
         let generation = self.policies.generation() + self.bindings.generation();
         let from_api = || bind(self.policies.compiled(Policy::compile), &self.bindings.compiled(Binding::compile));
+        let is_gated_off = self.source.gate.is_some_and(|gate| !review.request.app.features().enabled(gate));
         // Policies in the API do not apply to each other, so that a broken one can always be repaired.
-        let is_exempt = review.kind.descriptor.configures_policies;
+        let is_exempt = is_gated_off || review.kind.descriptor.configures_policies;
         self.index.matching(review, is_exempt, generation, skip, Self::compile_manifests, from_api)
     }
 
