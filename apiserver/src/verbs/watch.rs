@@ -77,7 +77,14 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
             let transfer = admit_initial_events(request, &watcher)?;
             let encoder = EventEncoder::new(renderer);
             let end = Instant::now() + watch_timeout(&options, request.app.config.min_request_timeout);
-            limits = SendLimits { eviction: watcher.eviction(), ..SendLimits::until(end + 2 * GRACE_AFTER_TIMEOUT) };
+            // A client that is behind gets the events that are already queued. Its progress shows only when a part of the
+            // socket's buffer has drained, which can take many seconds.
+            let idle_timeout = request.app.config.request_timeout / 2;
+            limits = SendLimits {
+                eviction: watcher.eviction(),
+                idle_timeout,
+                ..SendLimits::until(end + GRACE_AFTER_TIMEOUT)
+            };
             let events = EventStream {
                 watcher,
                 transfer,

@@ -39,9 +39,13 @@ struct Fixture {
 
 impl Fixture {
     async fn start() -> Self {
+        Self::with_request_timeout(Config::default().request_timeout).await
+    }
+
+    async fn with_request_timeout(request_timeout: Duration) -> Self {
         let (pki, store, shutdown) = (Pki::new(), Store::memory(), CancellationToken::new());
         std::fs::write(pki.path("tokens.csv"), "admin-token,admin,admin,system:masters\n").unwrap();
-        let config = Config { token_auth_file: Some(pki.path("tokens.csv")), ..config(&pki) };
+        let config = Config { token_auth_file: Some(pki.path("tokens.csv")), request_timeout, ..config(&pki) };
         let (address_tx, address_rx) = tokio::sync::oneshot::channel();
         let started = Box::new(move |address| address_tx.send(address).unwrap());
         tokio::spawn(run_embedded(config, store.clone(), shutdown.clone(), started));
@@ -127,7 +131,7 @@ async fn assert_closed_early(mut stream: TlsStream<TcpStream>) {
 
 #[tokio::test]
 async fn timeouts_end_responses_that_are_not_read() {
-    let server = Fixture::start().await;
+    let server = Fixture::with_request_timeout(Duration::from_secs(10)).await;
     let (list, watch) = (format!("{LIST}?timeout=2s"), format!("{LIST}?watch=1&timeoutSeconds=1"));
     let websocket = "Connection: Upgrade\r\nUpgrade: websocket\r\nOrigin: https://a\r\nSec-WebSocket-Version: 13\r\n\
                      Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
@@ -149,6 +153,21 @@ async fn timeouts_end_responses_that_are_not_read() {
     // The other streams of the HTTP/2 connection are unaffected.
     assert!(long_watch.frame().await.unwrap().is_ok());
     assert!(client.get(&format!("{LIST}/c0")).await.len() > OBJECT_BYTES);
+}
+
+#[tokio::test]
+async fn a_watch_that_is_behind_at_its_timeout_ends_after_a_whole_event() {
+    let server = Fixture::start().await;
+    let mut watch = server.http2().await.open(&format!("{LIST}?watch=1&timeoutSeconds=1")).await;
+    let (mut events, slow_until) = (Vec::new(), Instant::now() + Duration::from_secs(4));
+    while let Some(frame) = watch.frame().await {
+        events.extend_from_slice(frame.unwrap().data_ref().unwrap());
+        if Instant::now() < slow_until {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+    assert!(events.ends_with(b"}\n"));
+    assert!(serde_json::Deserializer::from_slice(&events).into_iter::<Value>().all(|event| event.is_ok()));
 }
 
 #[tokio::test]

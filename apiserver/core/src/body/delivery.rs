@@ -34,6 +34,8 @@ const PROGRESS_SHARE_MIN: usize = 16;
 pub struct SendLimits {
     /// `None` for streams without a timeout, such as logs.
     pub deadline: Option<Instant>,
+    /// After the deadline, a client that keeps reading may finish if it pauses no longer than this.
+    pub idle_timeout: Duration,
     /// Signals eviction of the old object versions that the body pins.
     pub eviction: Eviction,
     /// Additional memory that the body holds to generate later parts. It counts while the response is stalled.
@@ -164,10 +166,10 @@ impl Delivery {
         if self.queued_parts.load(Ordering::Acquire) == 0 { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    fn exceeded_limit(&self, now: Instant) -> Option<AbortCause> {
+    fn exceeded_limit(&self, now: Instant, idle: Duration) -> Option<AbortCause> {
         if now < self.started + GRACE {
             None
-        } else if self.limits.deadline.is_some_and(|deadline| deadline <= now) {
+        } else if self.limits.deadline.is_some_and(|deadline| deadline <= now) && self.limits.idle_timeout <= idle {
             Some(AbortCause::Timeout)
         } else {
             self.limits.eviction.is_pending().then_some(AbortCause::PinnedBudget)
@@ -200,12 +202,13 @@ impl Drop for QueuedPartGuard {
 }
 
 impl QueuedPart {
-    fn is_stalled(&mut self, now: Instant) -> bool {
+    /// Returns for how long the response has not made enough progress.
+    fn idle(&mut self, now: Instant) -> Duration {
         let sent = self.delivery.sent_bytes.load(Ordering::Relaxed);
         let enough = PROGRESS_BYTES_MIN.max(self.buffer.1 / PROGRESS_SHARE_MIN);
         let progress = self.progress.take().filter(|(_, sent_before)| sent - sent_before < enough);
         let (since, _) = *self.progress.insert(progress.unwrap_or((now, sent)));
-        since + GRACE <= now
+        now.saturating_duration_since(since)
     }
 }
 
@@ -213,14 +216,14 @@ impl Queue {
     fn sweep(&mut self, now: Instant, budget_bytes: usize) {
         let mut stalled = Vec::new();
         for part in self.parts.values_mut() {
-            let aborted = *part.delivery.aborted.lock();
+            let (idle, aborted) = (part.idle(now), *part.delivery.aborted.lock());
             if let Some(aborted) = aborted {
                 if aborted + RESET_TIMEOUT <= now {
                     part.delivery.abort.connection.abort();
                 }
-            } else if let Some(cause) = part.delivery.exceeded_limit(now) {
+            } else if let Some(cause) = part.delivery.exceeded_limit(now, idle) {
                 part.delivery.abort(cause, now, &mut self.stats);
-            } else if part.is_stalled(now) {
+            } else if GRACE <= idle {
                 stalled.push(&*part);
             }
         }
@@ -279,6 +282,19 @@ mod tests {
         deliveries.0.lock().sweep(deadline + RESET_TIMEOUT, MIB);
         assert!(stuck.connection.is_aborted() && !released.connection.is_aborted() && !is_reset(&endless));
         assert_eq!(deliveries.0.lock().stats.aborted, [2, 0, 0]);
+    }
+
+    #[tokio::test]
+    async fn with_an_idle_timeout_a_response_outlives_its_deadline_while_it_is_read() {
+        let (deliveries, part, idle_timeout) = (Deliveries::default(), Bytes::from(vec![0; MIB]), 10 * GRACE);
+        let (abort, deadline) = (AbortHandles { stream: None, connection: AbortHandle::new_pair().0 }, Instant::now());
+        let guard =
+            deliveries.begin(SendLimits { idle_timeout, ..SendLimits::until(deadline) }, abort.clone()).enqueue(&part);
+        for (seconds, bytes, is_aborted) in [(2, 0, false), (11, MIB / 4, false), (20, 1, false), (21, 0, true)] {
+            guard.record_sent(bytes);
+            deliveries.0.lock().sweep(deadline + seconds * GRACE, MIB);
+            assert_eq!(abort.connection.is_aborted(), is_aborted, "after {seconds} s");
+        }
     }
 
     #[tokio::test]
