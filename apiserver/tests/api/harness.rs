@@ -67,6 +67,16 @@ impl Server {
 
     /// Starts a front-end on an existing store.
     pub fn on_store(config: Config, store: Store) -> Self {
+        let Server { app, store } = Self::before_loading(config, store);
+        store.start();
+        tokio::spawn(kuorum_apiserver_core::app::release::run(app.clone()));
+        tokio::spawn(kuorum_apiserver_core::custom::run(app.clone()));
+        tokio::spawn(kuorum_apiserver_controllers::crds::run(app.clone()));
+        Server { app, store }
+    }
+
+    /// Returns a front-end that has not begun to load its caches.
+    pub fn before_loading(config: Config, store: Store) -> Self {
         let tokens =
             StaticTokens::parse("admin-token,admin,admin,system:masters\nalice-token,alice,alice-uid,dev\n").unwrap();
         let ca = Arc::new(ClientCa::load(None).unwrap());
@@ -74,10 +84,6 @@ impl Server {
         authenticator.tokens.static_tokens = tokens;
         let app = kuorum_apiserver::server::assemble(config, store.clone(), authenticator, "127.0.0.1:6443".to_owned())
             .unwrap();
-        store.start();
-        tokio::spawn(kuorum_apiserver_core::app::release::run(app.clone()));
-        tokio::spawn(kuorum_apiserver_core::custom::run(app.clone()));
-        tokio::spawn(kuorum_apiserver_controllers::crds::run(app.clone()));
         Server { app, store }
     }
 

@@ -67,6 +67,7 @@ mod tls;
 mod traces;
 mod trust_bundles;
 mod unauthenticated;
+mod undecided;
 mod unverifiable_credentials;
 mod versions;
 mod watch_compression;
