@@ -156,10 +156,10 @@ struct AuthorizerConfiguration {
 #[serde(default, rename_all = "camelCase")]
 struct WebhookConfiguration {
     #[serde(rename = "authorizedTTL")]
-    authorized_ttl: String,
+    authorized_ttl: Option<String>,
     cache_authorized_requests: Option<bool>,
     #[serde(rename = "unauthorizedTTL")]
-    unauthorized_ttl: String,
+    unauthorized_ttl: Option<String>,
     cache_unauthorized_requests: Option<bool>,
     timeout: String,
     subject_access_review_version: String,
@@ -287,10 +287,13 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
         }
     };
     let timeout = time("timeout", &hook.timeout);
-    let or = |text: &str, default: &str| match parse_duration(text) {
-        _ if text.is_empty() => default.to_owned(),
-        Ok(Duration::ZERO) => default.to_owned(),
-        _ => text.to_owned(),
+    let or = |text: &Option<String>, default: &str| match text.as_deref() {
+        Some("") => {
+            warn_refused(&format!("{field_path}: an empty TTL is no duration, and stands for {default}"));
+            default.to_owned()
+        }
+        Some(text) if parse_duration(text) != Ok(Duration::ZERO) => text.to_owned(),
+        _ => default.to_owned(),
     };
     let authorized_ttl = time("authorizedTTL", &or(&hook.authorized_ttl, "5m"));
     let unauthorized_ttl = time("unauthorizedTTL", &or(&hook.unauthorized_ttl, "30s"));
@@ -483,6 +486,7 @@ authorizers:
         let version = "matchConditionSubjectAccessReviewVersion";
         for (text, field) in [
             (FILE.replace("name: node", "name: nodes"), "authorizers[1].name"),
+            (FILE.replace("authorizedTTL: 1m", "authorizedTTL: ''"), "an empty TTL"),
             (without_conditions.replace(&format!("{version}: v1"), &format!("{version}: v9")), version),
         ] {
             let (parsed, log) = logged(|| parse(text.as_bytes(), None));
