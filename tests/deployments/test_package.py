@@ -137,7 +137,7 @@ class Package(unittest.TestCase):
         self.assertEqual(inside("stat -Lc %a /var/lib/kuorum-backup").strip(), "700")
 
         short_lived = "umask 077; kuorum pki rotate --dir /etc/kuorum/pki --days 1"
-        renewal = "systemctl start kuorum-renew.timer kuorum-renew; kuorum pki list --dir /etc/kuorum/pki | grep '^apiserver.crt .* 364 '"
+        renewal = "systemctl start kuorum-renew.timer kuorum-renew; kuorum pki list --dir /etc/kuorum/pki | grep ' apiserver.crt .* 364 '"
         for change in "true", short_lived, renewal:
             inside(change)
             self.assertEqual(self.keys_of("kuorum"), FRONT_END_KEYS)
