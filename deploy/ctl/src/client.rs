@@ -203,7 +203,7 @@ impl Client {
             Some(url) => self.status(url).await.is_err(),
             None => false,
         };
-        let results = voters.iter().zip(join_all(voters.iter().map(|voter| is_silent(voter))).await);
+        let results = voters.iter().zip(join_all(voters.iter().map(is_silent)).await);
         let mut silent: Vec<&str> =
             results.filter_map(|(voter, is_silent)| is_silent.then_some(&*voter.name)).collect();
         silent.sort_unstable();

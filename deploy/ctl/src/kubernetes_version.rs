@@ -166,7 +166,7 @@ impl Cluster {
             };
             MemberState { name: member.name, is_voter: !member.learner, status }
         };
-        let members = join_all(client.members().await?.into_iter().map(|member| state(member))).await;
+        let members = join_all(client.members().await?.into_iter().map(state)).await;
         Ok(kubernetes_version::obstacles(&members, self.prefix.as_str(), current, version))
     }
 
