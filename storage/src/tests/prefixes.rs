@@ -136,7 +136,7 @@ async fn confined_certificate_reaches_only_its_prefix() {
         let Outcome::Rejected(rejected) = a.write(compares, ops).await.unwrap() else { panic!("not rejected") };
         assert_eq!(rejected.message, "the certificate is confined to the prefix /a");
     }
-    a.commit(vec![compare("/a/x", revision)], vec![delete("/a/x")]).await.unwrap();
+    a.commit(vec![compare("/a/x", revision - 2)], vec![delete("/a/x")]).await.unwrap();
     assert_eq!(fixture.keys().await, ["/ab/x", "/b/x"]);
 
     // Certificates without a role would have all permissions on this member.
