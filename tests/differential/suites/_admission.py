@@ -7,14 +7,14 @@ from random import Random
 from ..client import Request
 from ..documents import Json
 from ..pair import Exchange, Pair
-from ._samples import GADGET, Sample
+from ._samples import GIZMO, Sample
 from ._scenario import CONTAINER, impersonating, several, some_fields, unique_name, wait_for_cache
 
 REGISTRATION = "/apis/admissionregistration.k8s.io/v1"
 PROBE_NAMESPACE = "admission-probe"
-PROBE = Request("POST", GADGET.collection(PROBE_NAMESPACE) + "?dryRun=All", GADGET.body("probe", {}))
+PROBE = Request("POST", GIZMO.collection(PROBE_NAMESPACE) + "?dryRun=All", GIZMO.body("probe", {}))
 EVERYTHING = {"operations": ["*"], "apiGroups": ["*"], "apiVersions": ["*"], "resources": ["*/*"]}
-PROBE_RULE = EVERYTHING | {"operations": ["CREATE"], "resources": ["gadgets"]}
+PROBE_RULE = EVERYTHING | {"operations": ["CREATE"], "resources": ["gizmos"]}
 # Only the generated writes match, so that a case can always clean up, and a server's own writes go on.
 WRITER = impersonating("writer", "system:masters")
 IS_WRITER = "request.userInfo.username == 'writer'"

@@ -78,13 +78,13 @@ EVENT_FIELDS = {
     "involvedObject": {"kind": "Pod", "namespace": "default"},
 }
 
-GADGET = Sample(f"{GROUP}/v1", "Gadget", {"spec": {"replicas": 2}}, SCALABLE, ("spec.replicas=2", "spec.replicas!=3"))
+GIZMO = Sample(f"{GROUP}/v1", "Gizmo", {"spec": {"replicas": 2}}, SCALABLE, ("spec.replicas=2", "spec.replicas!=3"))
 EVENT = Sample("v1", "Event", EVENT_FIELDS, {"": {"reason": "Failed"}}, ("reason=Pulled", "source=a", "type="))
 CLUSTER_ROLE = Sample("rbac.authorization.k8s.io/v1", "ClusterRole", {}, {"": {"rules": []}}, namespaced=False)
 NAMESPACED = [
-    GADGET,
+    GIZMO,
     EVENT,
-    Sample(f"{GROUP}/v2", "Gadget", {"spec": {}}, SCALABLE, ("spec.replicas=",)),
+    Sample(f"{GROUP}/v2", "Gizmo", {"spec": {}}, SCALABLE, ("spec.replicas=",)),
     Sample("v1", "ConfigMap", {"data": {"a": "1"}}, {"": {"data": {"a": None}}}),
     Sample("v1", "Secret", {"stringData": {"a": "1"}}, {"": {"stringData": {"b": "2"}}}, ("type=Opaque",)),
     Sample(
@@ -107,7 +107,7 @@ NAMESPACED = [
 ]
 
 
-def define_gadgets(pair: Pair) -> None:
+def define_gizmos(pair: Pair) -> None:
     properties = {"replicas": {"type": "integer"}, "mode": {"type": "string", "default": "auto"}}
     part = {"type": "object", "properties": properties}
     scale = {"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"}
@@ -121,10 +121,10 @@ def define_gadgets(pair: Pair) -> None:
     spec = {
         "group": GROUP,
         "scope": "Namespaced",
-        "names": {"kind": "Gadget", "plural": "gadgets"},
+        "names": {"kind": "Gizmo", "plural": "gizmos"},
         "versions": versions,
     }
-    definition = named(f"gadgets.{GROUP}", {"spec": spec})
+    definition = named(f"gizmos.{GROUP}", {"spec": spec})
     pair.prepare(Request("POST", "/apis/apiextensions.k8s.io/v1/customresourcedefinitions", definition))
-    lists = [f"/apis/{GROUP}/{name}/gadgets?resourceVersion=0" for name in ("v1", "v2")]
-    pair.wait_until("gadgets are cached", lambda server: all(server.get(path).ok for path in lists))
+    lists = [f"/apis/{GROUP}/{name}/gizmos?resourceVersion=0" for name in ("v1", "v2")]
+    pair.wait_until("gizmos are cached", lambda server: all(server.get(path).ok for path in lists))

@@ -11,7 +11,7 @@ from ..documents import Json, compact, dig
 from ..pair import Exchange, Pair
 from ..suite import Suite
 from ._history import NAMESPACE, History
-from ._samples import define_gadgets
+from ._samples import define_gizmos
 from ._scenario import some_fields
 
 LABEL_TOKENS = ["tier", "rank", "web", "1", "-", "a/b", "é", " in ", " notin ", "==", "!=", "(web)", *"=!,()<> "]
@@ -23,7 +23,7 @@ class Lists(Suite):
     def __init__(self, pair: Pair) -> None:
         super().__init__(pair)
         pair.create_namespace(NAMESPACE)
-        define_gadgets(pair)
+        define_gizmos(pair)
 
     def case(self, rng: Random) -> Iterator[Exchange]:
         with closing(History(self.pair, rng)) as history:

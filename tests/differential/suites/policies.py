@@ -9,7 +9,7 @@ from ..documents import Json, compact
 from ..pair import Exchange, Pair
 from ..suite import Suite
 from . import _admission as admission
-from ._samples import NAMESPACED, define_gadgets
+from ._samples import NAMESPACED, define_gizmos
 from ._scenario import Create, named, several, some_fields, temporary_objects, unique_name
 
 # kube-apiserver reloads policies once a second, so a case has many. It runs them in the order of a Go map, so each
@@ -58,7 +58,7 @@ class Policies(Suite):
         for namespace in (*NAMESPACES, admission.PROBE_NAMESPACE):
             pair.create_namespace(namespace)
             pair.prepare(Request("POST", f"/api/v1/namespaces/{namespace}/serviceaccounts", PARAMS))
-        define_gadgets(pair)
+        define_gizmos(pair)
         self.phases = [validating]
         if pair.reference.get(f"{admission.REGISTRATION}/mutatingadmissionpolicies").ok:
             self.phases.append(mutating)

@@ -13,7 +13,7 @@ from ..masks import AGE
 from ..pair import Exchange, Pair
 from ..suite import Suite
 from ._history import NAMESPACE, History
-from ._samples import EVENT, define_gadgets
+from ._samples import EVENT, define_gizmos
 from ._scenario import some_fields
 
 ODD_OPTIONS = {"resourceVersionMatch": ["Exact", ""], "continue": ["x"], "limit": ["1"], "timeoutSeconds": ["", "0"]}
@@ -23,7 +23,7 @@ class Watches(Suite):
     def __init__(self, pair: Pair) -> None:
         super().__init__(pair)
         pair.create_namespace(NAMESPACE)
-        define_gadgets(pair)
+        define_gizmos(pair)
         # With an etcd before 3.4.31 or 3.5.13, a watch of the latest state fails unless its resource was written last.
         with pair.reference.stream(Request("GET", "/apis/scheduling.k8s.io/v1/priorityclasses?watch=true")) as stream:
             self.latest = "" if json.loads(stream.readline())["type"] == "ADDED" else "0"

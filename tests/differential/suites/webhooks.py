@@ -9,7 +9,7 @@ from ..documents import Json, compact
 from ..pair import Exchange, Pair
 from ..suite import Suite
 from . import _admission as admission
-from ._samples import CLUSTER_ROLE, NAMESPACED, define_gadgets
+from ._samples import CLUSTER_ROLE, NAMESPACED, define_gizmos
 from ._scenario import Create, some_fields, temporary_objects, unique_name
 from ._webhook import Webhook
 
@@ -33,7 +33,7 @@ class Webhooks(Suite):
         super().__init__(pair)
         for namespace in (NAMESPACE, admission.PROBE_NAMESPACE):
             pair.create_namespace(namespace)
-        define_gadgets(pair)
+        define_gizmos(pair)
         self.webhook = Webhook()
 
     def case(self, rng: Random) -> Iterator[Exchange]:
