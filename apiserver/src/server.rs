@@ -21,7 +21,7 @@ use kuorum_apiserver_core::tls::{Certificates, ClientCa, TlsAcceptors, TlsError}
 use kuorum_apiserver_core::{audit, auth, encryption, monitoring};
 use kuorum_apiserver_options::{Config, ConfigError, sni};
 use kuorum_cache::{PlainText, Store};
-use kuorum_listener::Port;
+use kuorum_platform::listener::Port;
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::Handshakes;

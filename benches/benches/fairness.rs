@@ -5,8 +5,8 @@ use std::hint::black_box;
 use criterion::{Criterion, criterion_group, criterion_main};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
 use kuorum_fairness::{Fairness, Reason, Ticket, Work, bootstrap};
-use kuorum_request::{Attributes, User};
 use kuorum_schema::json;
+use kuorum_schema::request::{Attributes, User};
 
 fn levels() -> Vec<PriorityLevel> {
     let levels = bootstrap::priority_levels();

@@ -3,9 +3,9 @@
 use criterion::{BenchmarkId, Criterion, criterion_group, criterion_main};
 use kuorum_auth::authz::rbac::{Kind, Rbac};
 use kuorum_auth::authz::{Attributes, Authorizer, MaybeDecision, policy};
-use kuorum_request::user::User;
 use kuorum_schema::features::Features;
 use kuorum_schema::json;
+use kuorum_schema::request::user::User;
 
 /// Returns the bootstrap policy plus `bindings` bindings of one user each, spread over 100 namespaces and the cluster
 /// scope.

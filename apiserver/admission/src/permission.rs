@@ -2,7 +2,7 @@
 
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::permission;
-use kuorum_request::{Attributes, Undecided};
+use kuorum_schema::request::{Attributes, Undecided};
 
 /// Returns the authorizer's reason, which may be empty, if `attributes` are not allowed.
 pub async fn denial(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<Option<String>, Undecided> {

@@ -9,8 +9,8 @@ use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_request::Attributes;
 use kuorum_schema::Value;
+use kuorum_schema::request::Attributes;
 
 use reinvocation::Reinvocation;
 

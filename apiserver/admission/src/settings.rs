@@ -184,7 +184,8 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<config
 mod tests {
     use kuorum_schema::json;
 
-    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+    use kuorum_apiserver_testing::log::logged;
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

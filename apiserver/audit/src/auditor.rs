@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuorum_request::Attributes;
+use kuorum_schema::request::Attributes;
 
 use crate::backend::{Sink, Union};
 use crate::policy::{Level, Policy};

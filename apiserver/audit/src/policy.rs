@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use kuorum_request::Attributes;
 use kuorum_schema::configuration;
+use kuorum_schema::request::Attributes;
 use serde::Deserialize;
 
 /// The supported `apiVersion`.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
-use kuorum_request::Attributes;
+use kuorum_schema::request::Attributes;
 use parking_lot::Mutex;
 
 use crate::backend::{SubmitResult, Union};

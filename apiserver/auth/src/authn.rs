@@ -15,8 +15,8 @@ pub mod webhook_tokens;
 
 use std::sync::Arc;
 
-use kuorum_request::user::User;
-use kuorum_request::{GuardError, Undecided};
+use kuorum_schema::request::user::User;
+use kuorum_schema::request::{GuardError, Undecided};
 
 /// The result of a successful authentication.
 #[derive(Clone, Debug)]

@@ -17,4 +17,4 @@ pub mod webhook;
 
 pub use chain::Chain;
 pub use decision::{Authorizer, Decision, DecisionFuture, Denial, MaybeDecision, Reason, RuleList};
-pub use kuorum_request::{Attributes, Operator, Requirement, Selector};
+pub use kuorum_schema::request::{Attributes, Operator, Requirement, Selector};

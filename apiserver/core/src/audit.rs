@@ -7,8 +7,8 @@ pub mod setup;
 use std::sync::Arc;
 
 use kuorum_audit::{Record, UserInfo};
-use kuorum_request::User;
 use kuorum_schema::Value;
+use kuorum_schema::request::User;
 use kuorum_schema::yaml;
 
 tokio::task_local! {

@@ -35,7 +35,7 @@ use configuration::AuthenticationFile;
 use credentials::Credentials;
 use verification::CachedVerification;
 
-pub use kuorum_request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
+pub use kuorum_schema::request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
 
 /// The client side of a connection.
 pub struct Peer {

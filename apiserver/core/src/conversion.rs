@@ -11,10 +11,10 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
-use kuorum_request::GuardError;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
+use kuorum_schema::request::GuardError;
 use kuorum_schema::{Verb, codec};
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ pub mod impersonation;
 use std::time::Instant;
 
 use kuorum_auth::authz::message::forbidden;
-use kuorum_request::Undecided;
+use kuorum_schema::request::Undecided;
 
 use crate::audit;
 use crate::auth::authorizer::{Attributes, Decision, Denial, Reason};

@@ -7,7 +7,7 @@ use std::fmt;
 
 use http::StatusCode;
 use kuorum_kinds::field::FieldError;
-use kuorum_request::{GuardError, Undecided};
+use kuorum_schema::request::{GuardError, Undecided};
 use serde::{Deserialize, Serialize};
 
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";

@@ -6,9 +6,9 @@
 
 use std::collections::HashMap;
 
-use kuorum_request::Attributes;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::flowcontrol_v1::{NonResourcePolicyRule, PolicyRulesWithSubjects, ResourcePolicyRule, Subject};
+use kuorum_schema::request::Attributes;
 use smallvec::SmallVec;
 
 use crate::spec::FlowSchema;

@@ -10,7 +10,7 @@ use std::task::Waker;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use kuorum_request::Attributes;
+use kuorum_schema::request::Attributes;
 use parking_lot::Mutex;
 
 use crate::classify::{self, Classifier};

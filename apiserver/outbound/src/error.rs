@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{StatusCode, Uri};
-use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
+use kuorum_schema::request::{GuardError, Undecided};
 use rustls::CertificateError;
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;

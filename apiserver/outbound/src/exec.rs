@@ -194,7 +194,7 @@ fn unix_now() -> i64 {
 mod tests {
     use std::path::Path;
 
-    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

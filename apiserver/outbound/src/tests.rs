@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::trust::Pem;
 use super::*;
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 
 const TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -282,7 +282,7 @@ async fn the_timeout_starts_when_the_call_is_sent() {
 #[test]
 fn a_lack_of_file_descriptors_is_no_failure_of_the_server() {
     let error = CallError::from_connection_error(&std::io::Error::from_raw_os_error(24), &http::Uri::default());
-    assert!(kuorum_request::GuardError::<CallError>::from(error).into_failure().is_err());
+    assert!(kuorum_schema::request::GuardError::<CallError>::from(error).into_failure().is_err());
 }
 
 #[tokio::test]

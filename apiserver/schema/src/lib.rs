@@ -44,6 +44,7 @@ pub mod yaml;
 pub mod configuration;
 pub mod fields;
 pub mod openapi;
+pub mod request;
 
 pub use model::catalog::{Catalog, catalog};
 pub use model::value::{Map, Number, Value};

@@ -8,7 +8,7 @@ use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::context::ReceivedRequest;
 use kuorum_apiserver_core::request::info::RequestInfo;
 use kuorum_apiserver_core::traces::Tracer;
-use kuorum_request::user::MASTERS;
+use kuorum_schema::request::user::MASTERS;
 
 /// The groups whose members may have any request sampled, by sending `traceparent`.
 const TRUSTED_GROUPS: [&str; 2] = [MASTERS, "system:monitoring"];

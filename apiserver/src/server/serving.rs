@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_core::app::{App, health};
-use kuorum_listener::{Listener, Port};
+use kuorum_platform::listener::{Listener, Port};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;

@@ -3,7 +3,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_apiserver_options::Config;
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::features::Gate;
 use kuorum_schema::json;
 use rcgen::{CertificateParams, DnType, KeyPair};

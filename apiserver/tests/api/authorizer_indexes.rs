@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures_util::FutureExt;
 use kuorum_cache::{Object, Observer};
-use kuorum_request::{Attributes, User};
+use kuorum_schema::request::{Attributes, User};
 use kuorum_schema::{Value, json};
 
 use crate::admission_edge_cases::store_unreadable;

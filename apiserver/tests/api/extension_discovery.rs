@@ -5,7 +5,7 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto::Builder;
 use kuorum_apiserver_controllers::extension_servers;
-use kuorum_https_server::TestServer;
+use kuorum_apiserver_testing::https::TestServer;
 use kuorum_schema::json;
 
 use crate::harness::Server;

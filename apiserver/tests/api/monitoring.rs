@@ -5,7 +5,7 @@ use http_body_util::BodyExt;
 use kuorum_apiserver::layers::log_context::WithAuditId;
 use kuorum_apiserver_core::monitoring;
 use kuorum_apiserver_options::Config;
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::json;
 
 use crate::admission_edge_cases::{rule, unreachable_webhook};

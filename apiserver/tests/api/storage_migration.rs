@@ -2,8 +2,8 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_cache_testing::InMemory;
-use kuorum_https_server::{MockResponses, TestServer};
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 

@@ -5,7 +5,7 @@ mod collector;
 use std::net::SocketAddr;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::json;
 use opentelemetry_proto::tonic::common::v1::KeyValue;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;

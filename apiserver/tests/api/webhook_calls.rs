@@ -1,7 +1,7 @@
 //! What admission and conversion webhooks receive, and what becomes of their responses.
 
 use base64::prelude::{BASE64_STANDARD, Engine};
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::{Value, json};
 
 use crate::admission_edge_cases::{ADMISSION, rule};

@@ -9,12 +9,12 @@ use anyhow::{Result, ensure};
 use clap::{Args, Subcommand};
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_backup::{Backup, Location, Point, Progress, Range, When, format_time};
-use kuorum_cli::table::Table;
 use serde_json::{Value, json};
 
 use super::cluster::print_json;
 use super::status::format_bytes;
 use super::{ConnectionArgs, Output};
+use crate::cli::table::Table;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum BackupCommand {

@@ -109,7 +109,7 @@ impl Client {
         let has_others = self.target.endpoints.iter().any(|other| *other != error.endpoint && !self.has_failed(other));
         let can_fail_over = has_others && self.failed().insert(error.endpoint.clone());
         if can_fail_over {
-            eprintln!("Warning: {}. Trying the next endpoint.", kuorum_cli::terminal::printable(&error.to_string()));
+            eprintln!("Warning: {}. Trying the next endpoint.", crate::cli::terminal::printable(&error.to_string()));
         }
         can_fail_over
     }

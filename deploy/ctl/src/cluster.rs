@@ -1,9 +1,9 @@
 //! The `ctl` commands for health, hashes, leadership, compaction and alarms.
 
+use crate::cli::table::Table;
+use crate::cli::terminal;
 use anyhow::{Result, bail, ensure};
 use futures_util::future::join_all;
-use kuorum_cli::table::Table;
-use kuorum_cli::terminal;
 use kuorum_proto::v1::{
     AlarmRequest, CompactRequest, HashKvRequest, Member, MemberIdRequest, StatusRequest, StatusResponse,
 };

@@ -2,7 +2,6 @@
 
 use anyhow::{Result, anyhow};
 use clap::Subcommand;
-use kuorum_cli::table::Table;
 use kuorum_proto::release::BASE_LEVEL;
 use kuorum_proto::v1::{FrontEnd, RaiseFeatureLevelRequest, StatusResponse};
 use serde_json::{Value, json};
@@ -10,6 +9,7 @@ use serde_json::{Value, json};
 use super::Output;
 use super::client::{Client, rpc_error};
 use super::cluster::{check_failures, fetch_statuses, print_json};
+use crate::cli::table::Table;
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum FeatureLevelCommand {

@@ -2,6 +2,7 @@
 
 mod api;
 mod backup;
+pub mod cli;
 mod client;
 mod cluster;
 mod confirmation;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{env, fs};
 
 use anyhow::{Context, Result, bail, ensure};
-use kuorum_files::parent_of;
+use kuorum_platform::files::parent_of;
 
 use super::target::{Credentials, Target, Transport};
 

@@ -1,7 +1,6 @@
 //! `ctl member`: lists and changes the members. A change that has been made already is not made again.
 
 use anyhow::{Result, bail};
-use kuorum_cli::table::Table;
 use kuorum_proto::v1::{Member, MemberAddRequest, MemberIdRequest, MemberListResponse};
 use kuorum_storage::NO_DIRECTORY;
 use serde_json::{Value, json};
@@ -10,6 +9,7 @@ use tonic::{Response, Status};
 use super::Output;
 use super::client::{Client, Connection, list_members, rpc_error};
 use super::cluster::{member_json, print_json};
+use crate::cli::table::Table;
 
 /// Sends a change to the leader unless its member list `is_done`, and returns the resulting list.
 async fn change(

@@ -5,11 +5,11 @@ mod restore;
 
 use std::collections::BTreeSet;
 
+use crate::cli::signals;
+use crate::cli::table::Table;
+use crate::cli::terminal::printable;
 use anyhow::{Context, Result, anyhow, bail};
 use clap::Subcommand;
-use kuorum_cli::signals;
-use kuorum_cli::table::Table;
-use kuorum_cli::terminal::printable;
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::{ListPrefixesRequest, PrefixQuota, PrefixUsage, StatusResponse};
 use serde_json::json;

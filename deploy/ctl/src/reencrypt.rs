@@ -10,7 +10,6 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use http::Method;
-use kuorum_cli::terminal::printable;
 use kuorum_encryption::Reencryptor;
 use kuorum_kinds::builtin::storagemigration_v1::messages::Succeeded;
 use kuorum_recovery::Api;
@@ -21,6 +20,7 @@ use self::migration::Migrator;
 use super::api::ApiClient;
 use super::cluster::print_json;
 use super::{ConnectionArgs, Output, parse_duration};
+use crate::cli::terminal::printable;
 
 /// A front-end reloads a changed EncryptionConfiguration within 5 s, which these attempts outlast if the front-ends
 /// were not checked.

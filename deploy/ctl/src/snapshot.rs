@@ -14,7 +14,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
-use kuorum_cli::table::Table;
 use kuorum_etcd::Source;
 use kuorum_etcd::snapshot::Reader;
 use kuorum_storage::snapshot;
@@ -26,6 +25,7 @@ pub(super) use self::moment::MomentArgs;
 use super::cluster::print_json;
 use super::status::format_bytes;
 use super::{ConnectionArgs, Output};
+use crate::cli::table::Table;
 
 #[derive(Debug, Subcommand)]
 pub(super) enum SnapshotCommand {

@@ -1,7 +1,6 @@
 //! `ctl status`: prints each member's version, size, role, Raft progress and snapshot transfers.
 
 use anyhow::Result;
-use kuorum_cli::table::Table;
 use kuorum_proto::v1::{SnapshotTransfer, StatusResponse};
 use serde_json::{Value, json};
 
@@ -9,6 +8,7 @@ use super::Output;
 use super::client::Client;
 use super::cluster::{check_failures, fetch_statuses, member_json, print_json};
 use super::feature_level::{front_ends_json, reported};
+use crate::cli::table::Table;
 
 /// Runs `ctl status`.
 pub async fn status(client: &Client, whole_cluster: bool, out: Output) -> Result<()> {

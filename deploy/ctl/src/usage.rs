@@ -2,7 +2,6 @@
 
 use anyhow::{Result, anyhow, ensure};
 use clap::Args;
-use kuorum_cli::table::Table;
 use kuorum_proto::v1::inspect_client::InspectClient;
 use kuorum_proto::v1::{UsageReport, UsageRequest, UsageRow};
 use kuorum_proto::{MESSAGE_BYTES_MAX, Prefix};
@@ -15,6 +14,7 @@ use super::cluster::print_json;
 use super::prefix::name_some;
 use super::snapshot::progress_bar;
 use super::status::format_bytes;
+use crate::cli::table::Table;
 
 #[derive(Debug, Args)]
 pub(super) struct UsageArgs {

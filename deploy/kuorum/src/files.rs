@@ -6,7 +6,7 @@ use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, fchown};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use kuorum_files::{AtomicFile, MODE_SECRET, write_atomic};
+use kuorum_platform::files::{AtomicFile, MODE_SECRET, write_atomic};
 
 /// Like [`write_atomic`], but preserves the replaced file's owner, group and group read permission, so that a server
 /// can reload a file that root has renewed. A secret stays unreadable to other users.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use clap::Args;
-use kuorum_files::{MODE_SECRET, parent_of, write_atomic};
+use kuorum_platform::files::{MODE_SECRET, parent_of, write_atomic};
 use kuorum_schema::yaml;
 use kuorum_schema::{Map, Value, json};
 

@@ -22,7 +22,7 @@ mod systemd;
 
 use std::process::ExitCode;
 
-use kuorum_cli::terminal;
+use kuorum_ctl::cli::terminal;
 
 /// Runs the command that the arguments and the environment of the process name.
 pub fn run() -> ExitCode {

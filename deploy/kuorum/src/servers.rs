@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::Result;
 use clap::Args;
 use kuorum_apiserver_options::Config as ApiserverConfig;
-use kuorum_cli::signals;
+use kuorum_ctl::cli::signals;
 use kuorum_storage::Readiness;
 use kuorum_storage::config::Config as StorageConfig;
 use nix::sys::signal::{Signal, kill};

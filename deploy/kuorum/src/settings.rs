@@ -11,7 +11,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, Command};
-use kuorum_cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
+use kuorum_ctl::cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 use kuorum_go_syntax::parse_bool;
 use kuorum_schema::Value;
 

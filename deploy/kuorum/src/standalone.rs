@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, ensure};
 use clap::{Args, Command};
 use kuorum_apiserver_options::Config as FrontEndConfig;
-use kuorum_cli::signals;
+use kuorum_ctl::cli::signals;
 use kuorum_storage::Readiness;
 use kuorum_storage::config::{Address, Config as MemberConfig};
 use tokio::sync::mpsc;

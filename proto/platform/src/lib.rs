@@ -1,12 +1,15 @@
-//! Everything that differs between operating systems. All other crates use only what every Unix has.
+//! What the servers need from the operating system: private files, listeners, and everything that differs between
+//! operating systems. All other crates use only what every Unix has.
 //!
 //! `linux.rs` and `fallback.rs` have the same functions. The script `check-macos` type-checks the product with the
 //! latter.
 
 #[cfg(not(target_os = "linux"))]
 mod fallback;
+pub mod files;
 #[cfg(target_os = "linux")]
 mod linux;
+pub mod listener;
 
 use std::env::consts::{ARCH, OS};
 use std::ffi::OsStr;

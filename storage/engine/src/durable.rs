@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use kuorum_files::{MODE_SECRET, parent_of, write_atomic};
+use kuorum_platform::files::{MODE_SECRET, parent_of, write_atomic};
 
 use crate::{Error, Result};
 

@@ -72,7 +72,7 @@ fn leave_ipv6_to_its_urls(listeners: &mut [(Serves, Address)]) {
     let ports: Vec<u16> = ipv6.map(|(_, address)| address.port).collect();
     for (_, address) in listeners {
         if address.host == Ipv4Addr::UNSPECIFIED.to_string() && ports.contains(&address.port) {
-            address.host = kuorum_listener::ALL_IPV4.to_string();
+            address.host = kuorum_platform::listener::ALL_IPV4.to_string();
         }
     }
 }

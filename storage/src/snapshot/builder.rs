@@ -3,7 +3,7 @@
 use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 
-use kuorum_files::{AtomicFile, MODE_SECRET, remove_abandoned};
+use kuorum_platform::files::{AtomicFile, MODE_SECRET, remove_abandoned};
 use kuorum_proto::Record;
 
 use super::scratch::Scratch;

@@ -27,7 +27,7 @@ fn value(text: &str, name: &str) -> Option<f64> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn metrics_include_etcd_alert_series() {
     let directory = tempfile::tempdir().unwrap();
-    let listener = || kuorum_listener::Listener::bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let listener = || kuorum_platform::listener::Listener::bind(([127, 0, 0, 1], 0).into()).unwrap();
     let (client, metrics) = (listener(), listener());
     let (client_address, address) = (client.address(), metrics.address());
     let config = Config {
@@ -37,8 +37,11 @@ async fn metrics_include_etcd_alert_series() {
         ..Config::defaults()
     };
     let quota = config.quota_backend_bytes;
-    let socket =
-        |listener: kuorum_listener::Listener, serves| Socket { listener: Arc::new(listener), serves, secure: false };
+    let socket = |listener: kuorum_platform::listener::Listener, serves| Socket {
+        listener: Arc::new(listener),
+        serves,
+        secure: false,
+    };
     let sockets = vec![socket(client, Serves::Clients), socket(metrics, Serves::Http)];
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
     crate::metrics::install();

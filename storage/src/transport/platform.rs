@@ -52,7 +52,7 @@ impl Platform for Os {
     async fn listen(&self, host: &str, port: u16) -> io::Result<Arc<dyn Listener>> {
         let mut error = io::Error::other("the host has no address");
         for address in lookup_host((host, port)).await? {
-            match kuorum_listener::Listener::bind(address) {
+            match kuorum_platform::listener::Listener::bind(address) {
                 Ok(listener) => return Ok(Arc::new(listener)),
                 Err(failure) => error = failure,
             }
@@ -70,9 +70,9 @@ impl Platform for Os {
 }
 
 #[tonic::async_trait]
-impl Listener for kuorum_listener::Listener {
+impl Listener for kuorum_platform::listener::Listener {
     async fn accept(&self) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
-        let (stream, from) = kuorum_listener::Listener::accept(self).await?;
+        let (stream, from) = kuorum_platform::listener::Listener::accept(self).await?;
         let _ = stream.set_nodelay(true);
         Ok((Box::new(stream), from))
     }

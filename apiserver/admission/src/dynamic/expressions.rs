@@ -4,10 +4,10 @@ use kuorum_apiserver_core::auth::{User, authorizer};
 use kuorum_auth::authn::service_account::group_names;
 use kuorum_cel::authorizer::{AuthorizationCheck, Decision};
 use kuorum_cel::{Activation, Program};
-use kuorum_request::{Attributes, GuardError, Selector, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::admissionregistration_v1::MatchCondition;
+use kuorum_schema::request::{Attributes, GuardError, Selector, Undecided};
 
 use super::versioned::VersionedRequest;
 use crate::{Review, aggregate};

@@ -9,11 +9,11 @@ use kuorum_apiserver_core::request::info::group_version;
 use kuorum_apiserver_core::{conversion, custom};
 use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_kinds::kind::Kind;
-use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{self, ParamKind};
 use kuorum_schema::changes::Change;
 use kuorum_schema::fields::take_managed_fields;
+use kuorum_schema::request::{GuardError, Undecided};
 use kuorum_schema::selector::Selector;
 
 use super::matching::parse_selector;

@@ -10,13 +10,13 @@ use kuorum_cel::Program;
 use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicy, ValidatingAdmissionPolicyBinding, Variable,
 };
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::take_managed_fields;
+use kuorum_schema::request::{GuardError, Undecided};
 use kuorum_schema::value::ToValue;
 use serde::Deserialize;
 
@@ -304,7 +304,7 @@ impl<'a, R> Invocation<'a, R> {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

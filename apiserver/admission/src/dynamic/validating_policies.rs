@@ -8,9 +8,9 @@ use http::StatusCode;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Resource;
-use kuorum_request::GuardError;
 use kuorum_schema::api::admissionregistration_v1::{ValidatingAdmissionPolicySpec, Validation};
 use kuorum_schema::changes::Change;
+use kuorum_schema::request::GuardError;
 use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;

@@ -12,13 +12,13 @@ use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
-use kuorum_request::GuardError;
 use kuorum_schema::Value;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
 use kuorum_schema::api::meta_v1::Status;
 use kuorum_schema::features::Gate;
 use kuorum_schema::patch::JsonPatch;
+use kuorum_schema::request::GuardError;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -330,7 +330,7 @@ fn admission_review(version: &str, uid: &str, versioned: &VersionedRequest) -> V
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

@@ -6,8 +6,8 @@ use std::time::Duration;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::pod_template::container_list;
 use kuorum_outbound::{Backoff, CallError, Client, Kubeconfig, ResponseCache};
-use kuorum_request::GuardError;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
+use kuorum_schema::request::GuardError;
 use kuorum_schema::value::Name;
 use kuorum_schema::{Map, Value, json};
 use serde::Deserialize;
@@ -169,7 +169,7 @@ fn image_review_spec(pod: &Pod, lists: &[Name], namespace: &str) -> Value {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

@@ -8,8 +8,8 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::equality;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_request::Attributes;
 use kuorum_schema::api::meta_v1::OwnerReference;
+use kuorum_schema::request::Attributes;
 use kuorum_schema::{Value, Verb};
 
 use crate::{AdmissionFuture, Operation, Plugin, Review, permission};

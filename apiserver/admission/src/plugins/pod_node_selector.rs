@@ -120,7 +120,7 @@ fn parse(selector: &str) -> Result<Labels, String> {
 mod tests {
     use kuorum_schema::json;
 
-    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

@@ -137,7 +137,7 @@ fn are_allowed(tolerations: &[Value], allowed: &[Value]) -> bool {
 mod tests {
     use kuorum_schema::json;
 
-    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use kuorum_files::{AtomicFile, MODE_SECRET};
+use kuorum_platform::files::{AtomicFile, MODE_SECRET};
 
 use crate::event::timestamp;
 
@@ -157,7 +157,7 @@ fn is_stamp(text: &str) -> bool {
 fn compress(path: &Path) -> io::Result<()> {
     let mut target = path.to_path_buf();
     target.as_mut_os_string().push(GZIP);
-    kuorum_files::remove_abandoned(&target);
+    kuorum_platform::files::remove_abandoned(&target);
     let mut out = GzEncoder::new(AtomicFile::create(&target, MODE_SECRET)?, Compression::default());
     io::copy(&mut File::open(path)?, &mut out)?;
     out.finish()?.commit()?;

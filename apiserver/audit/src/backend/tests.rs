@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use kuorum_request::{Attributes, User};
 use kuorum_schema::Value;
+use kuorum_schema::request::{Attributes, User};
 use parking_lot::Mutex;
 
 use super::*;

@@ -1,8 +1,8 @@
 //! Tests of audit policy parsing and evaluation.
 
-use kuorum_request::{Attributes, User};
+use kuorum_schema::request::{Attributes, User};
 
-use kuorum_schema_testing::{assert_fields_have_effects, shape};
+use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
 use super::*;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_cache::Object;
-use kuorum_request::user::User;
+use kuorum_schema::request::user::User;
 use serde::Deserialize;
 
 use super::objects::{Kind, Objects};

@@ -4,7 +4,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuorum_cache::{Object, Resource, Store};
-use kuorum_request::Undecided;
+use kuorum_schema::request::Undecided;
 use serde::Deserialize;
 use tokio::time::Instant;
 

@@ -13,8 +13,8 @@ mod tests;
 use std::collections::HashMap;
 use std::time::Duration;
 
-use kuorum_request::GuardError;
-use kuorum_request::user::User;
+use kuorum_schema::request::GuardError;
+use kuorum_schema::request::user::User;
 use kuorum_schema::{Map, Value};
 use serde::Deserialize;
 

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuorum_request::user::User;
+use kuorum_schema::request::user::User;
 use kuorum_schema::text::{self, EncodingError};
 
 use super::Authenticated;
@@ -84,7 +84,7 @@ mod tests {
 
     fn user(tokens: &StaticTokens, token: &str) -> Option<(String, Vec<String>)> {
         let user = &tokens.get(token)?.user;
-        let groups = user.groups.iter().filter(|group| *group != kuorum_request::user::AUTHENTICATED).cloned();
+        let groups = user.groups.iter().filter(|group| *group != kuorum_schema::request::user::AUTHENTICATED).cloned();
         Some((user.name.clone(), groups.collect()))
     }
 

@@ -4,8 +4,8 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
-use kuorum_request::Undecided;
 use kuorum_schema::messages::aggregate;
+use kuorum_schema::request::Undecided;
 
 use super::bootstrap::BootstrapAuthenticator;
 use super::cache::TokenCache;

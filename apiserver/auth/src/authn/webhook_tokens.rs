@@ -4,10 +4,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
-use kuorum_request::user::User;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::authentication_v1::{TokenReviewSpec, TokenReviewStatus};
 use kuorum_schema::json;
+use kuorum_schema::request::user::User;
 
 use super::{Authenticated, AuthnError, AuthnResult};
 
@@ -140,7 +140,7 @@ fn parse_status(status: &TokenReviewStatus, requested: &[String], api_audiences:
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_https_server::{MockResponses, TestServer};
+    use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 
     async fn hook(ttl: Duration) -> (WebhookTokens, TestServer) {
         hook_of(TestServer::start(MockResponses::default()).await, ttl)

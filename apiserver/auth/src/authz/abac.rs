@@ -3,11 +3,11 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuorum_request::Attributes;
-use kuorum_request::user::{AUTHENTICATED, User};
 use kuorum_schema::Value;
 use kuorum_schema::Verb;
 use kuorum_schema::configuration;
+use kuorum_schema::request::Attributes;
+use kuorum_schema::request::user::{AUTHENTICATED, User};
 use kuorum_schema::text::{EncodingError, decode};
 use serde::Deserialize;
 
@@ -164,7 +164,8 @@ impl Authorizer for Abac {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+    use kuorum_apiserver_testing::log::logged;
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

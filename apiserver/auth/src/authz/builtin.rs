@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kuorum_request::Attributes;
-use kuorum_request::user::{MASTERS, User};
+use kuorum_schema::request::Attributes;
+use kuorum_schema::request::user::{MASTERS, User};
 
 use super::decision::{Authorizer, Decision, MaybeDecision, Reason, RuleList};
 use super::rbac::rule::PolicyRule;

@@ -1,7 +1,7 @@
 //! Runs authorizers in order until one allows or denies the request. Upstream: the `union` authorizer.
 
-use kuorum_request::user::User;
-use kuorum_request::{Attributes, Undecided};
+use kuorum_schema::request::user::User;
+use kuorum_schema::request::{Attributes, Undecided};
 
 use super::decision::{Authorizer, Decision, Denial, RuleList};
 
@@ -57,7 +57,7 @@ mod tests {
     use super::*;
     use crate::authz::builtin::{AlwaysAllow, AlwaysDeny, Masters};
     use crate::authz::{MaybeDecision, Reason};
-    use kuorum_request::user::MASTERS;
+    use kuorum_schema::request::user::MASTERS;
 
     struct FixedAuthorizer(Decision);
 

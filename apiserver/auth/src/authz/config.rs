@@ -6,9 +6,9 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kuorum_outbound::{Backoff, Client, Kubeconfig, KubeconfigError, TrustError};
-use kuorum_request::user::User;
 use kuorum_schema::configuration;
 use kuorum_schema::features::Features;
+use kuorum_schema::request::user::User;
 use kuorum_schema::time::parse_duration;
 use serde::Deserialize;
 
@@ -372,7 +372,8 @@ fn one_of(
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+    use kuorum_apiserver_testing::log::logged;
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

@@ -5,8 +5,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use kuorum_request::user::User;
-use kuorum_request::{Attributes, Undecided};
+use kuorum_schema::request::user::User;
+use kuorum_schema::request::{Attributes, Undecided};
 
 use super::rbac::Grant;
 use super::rbac::rule::PolicyRule;

@@ -1,7 +1,7 @@
 //! Counts an authorizer's allow and deny decisions. No-opinion results are not counted.
 
-use kuorum_request::Attributes;
-use kuorum_request::user::User;
+use kuorum_schema::request::Attributes;
+use kuorum_schema::request::user::User;
 use metrics::Counter;
 
 use super::decision::{Authorizer, Decision, MaybeDecision, RuleList};

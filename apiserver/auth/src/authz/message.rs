@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use kuorum_go_syntax::quote;
-use kuorum_request::Attributes;
+use kuorum_schema::request::Attributes;
 
 /// Returns the text that follows `… is forbidden: `. Upstream: `forbiddenMessage`.
 pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
@@ -32,7 +32,7 @@ pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kuorum_request::user::User;
+    use kuorum_schema::request::user::User;
 
     #[test]
     fn the_message_names_verb_resource_and_scope() {

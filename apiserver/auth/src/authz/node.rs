@@ -11,10 +11,10 @@ pub use references::{PodReferences, VolumeReferences, volume_secrets};
 
 use std::sync::{Arc, OnceLock};
 
-use kuorum_request::Attributes;
-use kuorum_request::user::User;
 use kuorum_schema::Verb;
 use kuorum_schema::features::{Features, Gate};
+use kuorum_schema::request::Attributes;
+use kuorum_schema::request::user::User;
 
 use super::decision::{Authorizer, Decision, MaybeDecision, Reason, RuleList};
 use super::policy::Condition;

@@ -8,10 +8,10 @@ use std::fmt;
 use std::sync::Arc;
 
 use kuorum_go_syntax::quote;
-use kuorum_request::Attributes;
-use kuorum_request::user::User;
 use kuorum_schema::Value;
 use kuorum_schema::messages::aggregate;
+use kuorum_schema::request::Attributes;
+use kuorum_schema::request::user::User;
 use parking_lot::RwLock;
 
 use super::decision::{Authorizer, Decision, MaybeDecision, Reason, RuleList};

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use kuorum_cel::identity::{CelError, Program, Variable};
 use kuorum_outbound::{Backoff, Client, ResponseCache};
-use kuorum_request::user::User;
-use kuorum_request::{Attributes, Requirement, Selector, Undecided};
 use kuorum_schema::api::authorization_v1::{SubjectAccessReviewSpec, SubjectAccessReviewStatus};
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
+use kuorum_schema::request::user::User;
+use kuorum_schema::request::{Attributes, Requirement, Selector, Undecided};
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, json};
 

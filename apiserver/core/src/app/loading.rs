@@ -1,7 +1,7 @@
 //! The order in which a front-end loads its caches, and its responses until it has. Upstream: KEP-4568.
 
 use kuorum_auth::authz::node::NODES;
-use kuorum_request::Undecided;
+use kuorum_schema::request::Undecided;
 use tokio::time::{Duration, Instant};
 
 use super::App;

@@ -11,12 +11,12 @@ use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
 use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
-use kuorum_request::Undecided;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequest;
 use kuorum_schema::api::resource_v1::ResourceSlice;
 use kuorum_schema::api::storage_v1::VolumeAttachment;
 use kuorum_schema::features::Features;
+use kuorum_schema::request::Undecided;
 
 use super::User;
 use super::auth_metrics::AuthorizationMetrics;

@@ -7,10 +7,10 @@ use http::header::{ACCEPT, CONTENT_TYPE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri};
 use hyper::body::Incoming;
 use kuorum_outbound::{Body, Client, Endpoint, Kubeconfig, Route};
-use kuorum_request::user::MASTERS;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiregistration_v1::APIServiceSpec;
 use kuorum_schema::features::Gate;
+use kuorum_schema::request::user::MASTERS;
 
 use super::proxy;
 use super::service::ServiceRef;

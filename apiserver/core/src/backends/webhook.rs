@@ -7,10 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use http::Uri;
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
-use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::WebhookClientConfig;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::request::{GuardError, Undecided};
 use tokio::time::{Instant, timeout_at};
 
 use super::service::ServiceRef;

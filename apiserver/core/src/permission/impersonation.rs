@@ -10,10 +10,10 @@ use kuorum_auth::authn::service_account::{group_names, split_username};
 use kuorum_auth::authz::message::forbidden;
 use kuorum_go_syntax::{quote, quote_list};
 use kuorum_kinds::field::name_is_dns_subdomain;
-use kuorum_request::user::ANONYMOUS;
 use kuorum_schema::features::Gate;
 use kuorum_schema::messages::aggregate;
 use kuorum_schema::names::validate_domain_prefixed_path;
+use kuorum_schema::request::user::ANONYMOUS;
 use parking_lot::Mutex;
 
 use crate::auth::authorizer::{Attributes, Decision};

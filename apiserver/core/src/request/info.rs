@@ -3,8 +3,8 @@
 //! The rules are those of upstream's `RequestInfoFactory`, because authorization and audit name requests by them.
 
 use http::Method;
-use kuorum_request::{Attributes, Selector, User};
 use kuorum_schema::Verb;
+use kuorum_schema::request::{Attributes, Selector, User};
 
 use super::query::Query;
 use super::target::{Selectors, Target};

@@ -1,6 +1,6 @@
 //! Tests of EncryptionConfiguration parsing and validation.
 
-use kuorum_schema_testing::{assert_fields_have_effects, shape};
+use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
 use super::*;
 

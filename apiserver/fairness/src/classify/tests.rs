@@ -1,6 +1,6 @@
 //! Tests of matching requests to FlowSchemas.
 
-use kuorum_request::{Attributes, User};
+use kuorum_schema::request::{Attributes, User};
 use kuorum_schema::{Value, json};
 
 use super::*;

@@ -3,8 +3,8 @@
 use std::sync::atomic::AtomicUsize;
 use std::task::Wake;
 
-use kuorum_request::{Attributes, User};
 use kuorum_schema::json;
+use kuorum_schema::request::{Attributes, User};
 
 use super::*;
 use crate::{SECOND, dump, scrape};

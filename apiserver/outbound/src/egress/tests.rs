@@ -7,7 +7,8 @@ use tokio::net::{TcpListener, UnixListener};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::{Request, Response, Status, Streaming};
 
-use kuorum_schema_testing::{assert_fields_have_effects, logged};
+use kuorum_apiserver_testing::log::logged;
+use kuorum_apiserver_testing::settings::assert_fields_have_effects;
 
 use super::*;
 use crate::konnectivity::wire::packet::Kind;

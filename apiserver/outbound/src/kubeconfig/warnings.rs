@@ -91,7 +91,8 @@ fn user_errors(user: &Value, directory: &Path) -> [Option<&'static str>; 5] {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema_testing::{assert_fields_have_effects, logged};
+    use kuorum_apiserver_testing::log::logged;
+    use kuorum_apiserver_testing::settings::assert_fields_have_effects;
 
     use super::*;
     use crate::kubeconfig::{Kubeconfig, Token, exec_cluster_info};

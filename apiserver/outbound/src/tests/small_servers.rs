@@ -131,7 +131,10 @@ async fn retry_after_and_backoff_share_one_limit() {
         let server = SmallServer::start("/", responses).await;
         let backoff = Backoff { initial_delay: Duration::from_millis(1), ..Backoff::default() };
         let result = server.client.review("user", &json!({}), TIMEOUT, backoff).await;
-        assert!(matches!(result, Err(kuorum_request::GuardError::Failed(CallError::Status { .. }))), "{result:?}");
+        assert!(
+            matches!(result, Err(kuorum_schema::request::GuardError::Failed(CallError::Status { .. }))),
+            "{result:?}"
+        );
         assert_eq!(server.request_lines().len(), requests);
     }
 }

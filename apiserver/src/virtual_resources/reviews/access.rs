@@ -9,7 +9,6 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::authz::{Operator, Requirement};
 use kuorum_kinds::builtin::authorization_v1::review;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_request::selector::{parse_field_selector, parse_label_selector};
 use kuorum_schema::api::Items;
 use kuorum_schema::api::authorization_v1::{
     LabelSelectorAttributes, ResourceAttributes, SubjectAccessReview, SubjectAccessReviewSpec,
@@ -17,6 +16,7 @@ use kuorum_schema::api::authorization_v1::{
 };
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
 use kuorum_schema::codec;
+use kuorum_schema::request::selector::{parse_field_selector, parse_label_selector};
 use kuorum_schema::selector::{self, label};
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, object};

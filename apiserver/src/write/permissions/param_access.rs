@@ -7,10 +7,10 @@ use kuorum_apiserver_core::request::info::group_version;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_request::Attributes;
 use kuorum_schema::api::admissionregistration_v1::{
     ParamKind, ValidatingAdmissionPolicyBindingSpec, ValidatingAdmissionPolicySpec,
 };
+use kuorum_schema::request::Attributes;
 use kuorum_schema::value::name::{PARAM_KIND, PARAM_REF, POLICY_NAME, SPEC};
 use kuorum_schema::{Value, Verb};
 

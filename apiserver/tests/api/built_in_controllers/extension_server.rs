@@ -11,7 +11,7 @@ use kuorum_apiserver_controllers::extension_servers;
 use kuorum_apiserver_core::auth::Peer;
 use kuorum_apiserver_core::body::{Body, Payload};
 use kuorum_apiserver_core::context::Response;
-use kuorum_https_server::TestServer;
+use kuorum_apiserver_testing::https::TestServer;
 use kuorum_schema::json;
 use tokio::sync::watch;
 

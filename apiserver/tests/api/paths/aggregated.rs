@@ -1,7 +1,7 @@
 //! An extension API server only receives requests that it cannot interpret differently from how they were authorized.
 
 use http::Method;
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::json;
 
 use super::shapes::PathParams;

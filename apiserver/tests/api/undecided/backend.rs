@@ -11,8 +11,8 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
+use kuorum_apiserver_testing::https::TestServer;
 use kuorum_auth::jwt::SigningKey;
-use kuorum_https_server::TestServer;
 use kuorum_schema::{Value, json};
 use parking_lot::Mutex;
 

@@ -9,12 +9,12 @@ use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use futures_util::future::select_ok;
 use kuorum_backup::{Error, Event, Options, Writer, format_time, now_ms, parse_duration};
-use kuorum_cli::signals;
 use kuorum_proto::v1::Member;
 use serde_json::json;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use crate::cli::signals;
 use crate::client::{Client, list_members};
 use crate::{ConnectionArgs, Output};
 

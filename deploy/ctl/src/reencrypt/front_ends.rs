@@ -5,10 +5,12 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use http::Method;
 use kuorum_encryption::WriteKeys;
-use kuorum_request::identity_lease::{ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION};
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::coordination_v1::Lease;
+use kuorum_schema::request::identity_lease::{
+    ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION,
+};
 use kuorum_schema::value::name::ITEMS;
 
 use super::{Target, call};

@@ -5,7 +5,6 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use http::Method;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use kuorum_cli::terminal::printable;
 use kuorum_kinds::builtin::storagemigration_v1::STORAGE_VERSION_MIGRATION;
 use kuorum_kinds::builtin::storagemigration_v1::messages::Running;
 use kuorum_kinds::builtin::storagemigration_v1::migration::{FAILED, RUNNING, SUCCEEDED, condition};
@@ -15,6 +14,7 @@ use kuorum_schema::json;
 use super::call;
 use super::discovery::StoredResource;
 use crate::api::ApiClient;
+use crate::cli::terminal::printable;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// Without a terminal for the bar, the progress is printed at this interval.

@@ -3,11 +3,11 @@
 use std::io;
 use std::path::PathBuf;
 
+use crate::cli::flags::CONVERSION_HEADING;
+use crate::cli::signals;
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use kuorum_cli::flags::CONVERSION_HEADING;
-use kuorum_cli::signals;
 use kuorum_encryption::Reencryptor;
 use kuorum_migration::{Error, Options, Records, Report, ResourceName};
 use kuorum_proto::Record;

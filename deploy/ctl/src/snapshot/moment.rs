@@ -5,12 +5,12 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use kuorum_backup::{Backup, Point, Restored, TempPath, When, format_time, parse_time};
-use kuorum_cli::signals;
 use kuorum_storage::snapshot::RestoreOptions;
 use serde_json::json;
 
 use super::print_info;
 use crate::backup::ChainArgs;
+use crate::cli::signals;
 use crate::cluster::print_json;
 use crate::{Output, backup};
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::cli::table::Table;
+use crate::cli::terminal::{printable, printable_json};
 use anyhow::{Result, ensure};
-use kuorum_cli::table::Table;
-use kuorum_cli::terminal::{printable, printable_json};
 use kuorum_migration::Report;
 use kuorum_migration::report::KeyGroups;
 use kuorum_storage::snapshot::SnapshotInfo;

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use kuorum_cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 use kuorum_storage::config::parse_initial_cluster;
 use kuorum_storage::snapshot::{self, RestoreOptions};
 
@@ -14,6 +13,7 @@ use super::etcd::{is_etcd_file, is_url};
 use super::import::{Job, Target};
 use super::moment::{self, MomentArgs};
 use super::print_info;
+use crate::cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 use crate::{ConnectionArgs, Output};
 
 /// A member's default peer URL.

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use clap::Args;
-use kuorum_cli::flags::COMMAND_LINE_ONLY;
-use kuorum_files::{AtomicFile, MODE_SECRET, parent_of};
+use kuorum_platform::files::{AtomicFile, MODE_SECRET, parent_of};
 use kuorum_proto::Prefix;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{LocalLog, LogId, PrefixRequest, SnapshotChunk, SnapshotRequest};
@@ -17,6 +16,7 @@ use sha2::{Digest, Sha256};
 use tonic::{Code, Status, Streaming};
 
 use super::loss;
+use crate::cli::flags::COMMAND_LINE_ONLY;
 use crate::client::{Client, rpc_error};
 use crate::cluster::{fetch_statuses, print_json};
 use crate::failure::StreamTimeout;
@@ -99,7 +99,7 @@ fn create_file(path: &Path, outside: Option<&Path>) -> Result<AtomicFile> {
     if let (Some(Ok(data_dir)), Ok(parent)) = (outside.map(Path::canonicalize), parent_of(path).canonicalize()) {
         ensure!(!parent.starts_with(data_dir), "{} must be outside the data directory", path.display());
     }
-    kuorum_files::remove_abandoned(path);
+    kuorum_platform::files::remove_abandoned(path);
     AtomicFile::create(path, MODE_SECRET).with_context(|| format!("write {}", path.display()))
 }
 

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
+use crate::cli::table::Table;
+use crate::cli::terminal::{printable, printable_json, printable_yaml};
 use anyhow::Result;
 use clap::{Args, ValueEnum};
 use console::style;
 use indicatif::ProgressBar;
 use kuorum_backup::format_time;
-use kuorum_cli::table::Table;
-use kuorum_cli::terminal::{printable, printable_json, printable_yaml};
 use kuorum_recovery::history::{View, field_manager, operation};
 use kuorum_recovery::{Error, ObjectId, Reader, Version};
 use serde::Serialize;

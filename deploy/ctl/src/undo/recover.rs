@@ -10,14 +10,14 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_backup::format_time;
-use kuorum_cli::terminal::printable;
-use kuorum_files::{MODE_SECRET, write_atomic};
+use kuorum_platform::files::{MODE_SECRET, write_atomic};
 use kuorum_recovery::{Action, Error, Options, Plan, Selection, check_cluster, select};
 use kuorum_schema::{json, yaml};
 
 use self::report::{Report, objects};
 use super::{MomentArgs, SourceArgs, object_name};
 use crate::api::ApiClient;
+use crate::cli::terminal::printable;
 use crate::cluster::print_json;
 use crate::confirmation::Confirmation;
 use crate::{ConnectionArgs, Output};

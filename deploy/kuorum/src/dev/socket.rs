@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kuorum_ctl::STORE_SOCKET;
-use kuorum_files::MODE_SECRET;
+use kuorum_platform::files::MODE_SECRET;
 use kuorum_storage::Connector;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;

@@ -7,7 +7,7 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use kuorum_cache::kubernetes_version;
-use kuorum_files::write_atomic;
+use kuorum_platform::files::write_atomic;
 use kuorum_schema::features::Release;
 
 use super::{Program, RELEASE_VARIABLE};

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::{Arg, Command};
-use kuorum_cli::flags::COMMAND_LINE_ONLY;
+use kuorum_ctl::cli::flags::COMMAND_LINE_ONLY;
 use kuorum_schema::{Map, Value};
 
 use super::command_line::{Flag, find};

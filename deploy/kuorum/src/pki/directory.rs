@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use kuorum_files::{MODE_PUBLIC, MODE_SECRET};
+use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET};
 
 use super::bundle::Bundle;
 use super::ca::{CertificateAuthority, IssuedCertificate};

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use kuorum_files::MODE_SECRET;
+use kuorum_platform::files::MODE_SECRET;
 use kuorum_schema::{Value, yaml};
 
 use super::bundle::Bundle;

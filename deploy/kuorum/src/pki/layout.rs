@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kuorum_files::parent_of;
+use kuorum_platform::files::parent_of;
 
 /// File name and common name of the front proxy's certificate.
 pub const FRONT_PROXY_CLIENT: &str = "front-proxy-client";

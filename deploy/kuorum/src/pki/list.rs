@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use anyhow::{Context, Result};
 use clap::ValueEnum;
 use kuorum_certificates::pem;
-use kuorum_cli::table::Table;
+use kuorum_ctl::cli::table::Table;
 
 use super::directory::{certificates_in, read, read_bundle};
 use super::embedded::Kubeconfig;

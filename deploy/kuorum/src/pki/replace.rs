@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
-use kuorum_files::{MODE_PUBLIC, MODE_SECRET, parent_of};
+use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, parent_of};
 
 use super::bundle::{Bundle, PublicKey};
 use super::ca::client_leaf;

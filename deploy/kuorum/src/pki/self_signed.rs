@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use kuorum_apiserver_options::Config;
-use kuorum_files::{MODE_PUBLIC, MODE_SECRET, write_atomic};
+use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, write_atomic};
 
 use super::ca::{CertificateAuthority, Leaf, Usage};
 use super::layout::Layout;

@@ -6,7 +6,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
-use kuorum_files::{MODE_PUBLIC, MODE_SECRET};
+use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET};
 
 use super::renew::rotate;
 use super::*;

@@ -9,7 +9,7 @@ use std::io::{BufWriter, ErrorKind, Write};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use kuorum_files::{AtomicFile, MODE_SECRET, parent_of};
+use kuorum_platform::files::{AtomicFile, MODE_SECRET, parent_of};
 use kuorum_proto::Record;
 use prost::Message;
 

@@ -2,12 +2,12 @@
 //! through a CSI driver, and those that the node is authorized for.
 
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_request::Attributes;
 use kuorum_schema::Value;
 use kuorum_schema::api::authentication_v1::TokenRequest;
 use kuorum_schema::api::core_v1::{PersistentVolume, PersistentVolumeClaim, Pod, Volume};
 use kuorum_schema::api::storage_v1::CSIDriver;
 use kuorum_schema::changes::Change;
+use kuorum_schema::request::Attributes;
 use kuorum_schema::value::Name;
 
 use crate::lister::Lister;

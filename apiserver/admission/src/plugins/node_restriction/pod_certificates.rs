@@ -4,11 +4,11 @@
 use kuorum_apiserver_core::objects::fence;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_request::Attributes;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::{PodCertificateRequest, PodCertificateRequestSpec as Spec};
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::changes::Change;
+use kuorum_schema::request::Attributes;
 
 use super::pods::{MIRROR_ANNOTATION, NODES, PODS};
 use crate::lister::Lister;

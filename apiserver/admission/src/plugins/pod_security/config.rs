@@ -72,7 +72,7 @@ pub fn parse(settings: Option<&Value>) -> Result<(Policy, Exemptions), String> {
 mod tests {
     use kuorum_schema::json;
 
-    use kuorum_schema_testing::{assert_fields_have_effects, shape};
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

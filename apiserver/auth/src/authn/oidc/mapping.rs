@@ -1,8 +1,8 @@
 //! Maps token claims to a user, and evaluates the claim and user validation rules.
 
 use kuorum_cel::identity::Program;
-use kuorum_request::user::User;
 use kuorum_schema::Value;
+use kuorum_schema::request::user::User;
 
 use crate::authn::CREDENTIAL_ID;
 

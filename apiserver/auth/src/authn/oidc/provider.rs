@@ -8,8 +8,8 @@ use arc_swap::ArcSwapOption;
 use kuorum_certificates::Roots;
 use kuorum_outbound::egress::Network;
 use kuorum_outbound::{CallError, Client, Route, TrustError};
-use kuorum_request::{GuardError, Undecided};
 use kuorum_schema::Value;
+use kuorum_schema::request::{GuardError, Undecided};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 

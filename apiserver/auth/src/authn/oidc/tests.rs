@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use kuorum_schema::{Value, json};
 
 use super::*;

@@ -1,7 +1,7 @@
 //! Validates bound tokens from the TokenRequest API, which reference a service account and optionally a pod, Secret or
 //! node.
 
-use kuorum_request::user::User;
+use kuorum_schema::request::user::User;
 
 use super::claims::{Claims, Reference};
 use super::names::{group_names, user_name};

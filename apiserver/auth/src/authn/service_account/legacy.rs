@@ -4,7 +4,7 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_cache::Object;
-use kuorum_request::user::User;
+use kuorum_schema::request::user::User;
 use serde::Deserialize;
 
 use super::claims::Claims;

@@ -1,6 +1,6 @@
 //! Identifies the node that a user represents.
 
-use kuorum_request::user::User;
+use kuorum_schema::request::user::User;
 
 /// The group of all nodes.
 pub const NODES: &str = "system:nodes";

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kuorum_go_syntax::{quote, quote_list};
-use kuorum_request::user::User;
+use kuorum_schema::request::user::User;
 
 use super::aggregate;
 use super::rule::{Budget, PolicyRule};

@@ -5,9 +5,9 @@ use std::fmt;
 use std::sync::Arc;
 
 use kuorum_go_syntax::quote;
-use kuorum_request::user::User;
 use kuorum_schema::Value;
 use kuorum_schema::api::rbac_v1::{self, RoleBinding};
+use kuorum_schema::request::user::User;
 
 use super::RoleMissing;
 use super::rule::PolicyRule;

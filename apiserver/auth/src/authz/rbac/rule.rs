@@ -3,10 +3,10 @@
 use std::cell::Cell;
 
 use kuorum_go_syntax::quote_list;
-use kuorum_request::Attributes;
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::rbac_v1::{self, Role};
+use kuorum_schema::request::Attributes;
 
 /// A rule of a Role or ClusterRole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -202,7 +202,7 @@ mod tests {
     use kuorum_schema::json;
 
     use super::*;
-    use kuorum_request::user::User;
+    use kuorum_schema::request::user::User;
 
     fn rule(value: Value) -> PolicyRule {
         PolicyRule::from_json(&value)

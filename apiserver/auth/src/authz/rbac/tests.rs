@@ -1,7 +1,7 @@
 //! Tests of the RBAC authorizer.
 
-use kuorum_request::user::AUTHENTICATED;
 use kuorum_schema::json;
+use kuorum_schema::request::user::AUTHENTICATED;
 
 use super::*;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use http_body_util::{BodyExt, Full};
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use kuorum_https_server::{MockResponses, TestServer};
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use crate::cli::table::Table;
+use crate::cli::terminal::printable;
 use anyhow::{Result, ensure};
 use kuorum_backup::format_time;
-use kuorum_cli::table::Table;
-use kuorum_cli::terminal::printable;
 use kuorum_recovery::{Action, ObjectId, Outcome, Plan, Selection};
 use serde_json::{Value, json};
 

@@ -395,7 +395,8 @@ fn compiled(program: Result<Program, CelError>, source: &str, field: &str, error
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema_testing::{assert_fields_have_effects, logged, shape};
+    use kuorum_apiserver_testing::log::logged;
+    use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
 
     use super::*;
 

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::terminal::printable;
+use super::terminal::printable;
 
 /// A table with a header row. Each column is as wide as its widest cell.
 pub struct Table {

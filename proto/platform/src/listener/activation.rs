@@ -18,7 +18,7 @@ pub fn passed_socket() -> io::Result<Option<Socket>> {
     }
     // SAFETY: The variables state that this process has inherited the descriptor, and nothing in it closes that.
     let socket = Socket::from(unsafe { BorrowedFd::borrow_raw(FIRST_DESCRIPTOR) }.try_clone_to_owned()?);
-    if !kuorum_platform::is_tcp_listener(&socket)? {
+    if !crate::is_tcp_listener(&socket)? {
         return Err(io::Error::other("the socket must be a listening TCP socket"));
     }
     socket.set_nonblocking(true)?;

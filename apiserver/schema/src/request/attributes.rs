@@ -1,8 +1,7 @@
 //! The attributes of a request: user, verb, and resource or path.
 
-use kuorum_schema::Verb;
-
-use crate::{Selector, User};
+use super::{Selector, User};
+use crate::Verb;
 
 /// The attributes of a request or an access review. Absent parts are empty strings, as in rules. Upstream:
 /// `AttributesRecord`.

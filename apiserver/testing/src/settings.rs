@@ -1,12 +1,11 @@
 //! Checks that every field of a configuration file has an effect, or is reported as ignored.
 
-mod log;
 mod shape;
 
 use kuorum_schema::{Value, json, yaml};
 
-pub use log::logged;
-pub use shape::shape;
+pub use self::shape::shape;
+use crate::log::logged;
 
 /// Stands for the index in the path of a list's item.
 const ITEM: &str = "[]";

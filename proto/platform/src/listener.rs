@@ -45,7 +45,7 @@ impl Port {
         };
         socket.set_reuseaddr(true)?;
         if is_shared {
-            kuorum_platform::share_port(&socket)?;
+            crate::share_port(&socket)?;
         }
         socket.bind(bound)?;
         let mut address = canonical(address);
@@ -72,7 +72,7 @@ impl Port {
 
     /// Whether another socket listens on this shared port.
     pub fn has_other_listener(&self) -> bool {
-        self.is_shared && kuorum_platform::has_other_listener(&self.socket)
+        self.is_shared && crate::has_other_listener(&self.socket)
     }
 
     /// Starts to accept connections. On a shared port, an earlier listener gets no more of them.
@@ -80,7 +80,7 @@ impl Port {
         let takes_over = self.has_other_listener();
         let socket = self.socket.listen(BACKLOG.into())?;
         if takes_over {
-            kuorum_platform::prefer_second_listener(&socket)?;
+            crate::prefer_second_listener(&socket)?;
         }
         Ok(Listener { socket, address: self.address, is_shared: self.is_shared })
     }
@@ -102,7 +102,7 @@ impl Listener {
 
     /// Whether another socket listens on this shared port.
     pub fn has_other_listener(&self) -> bool {
-        self.is_shared && kuorum_platform::has_other_listener(&self.socket)
+        self.is_shared && crate::has_other_listener(&self.socket)
     }
 
     /// Returns the address that was requested, with the port that the operating system chose for port 0.

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use kuorum_schema::selector;
+use crate::selector;
 
 /// A selector that narrows a list, a watch or a deletecollection.
 #[derive(Clone, Copy, Debug, Default)]
