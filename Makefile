@@ -45,7 +45,7 @@ dist: setup-build ## An optimised binary as .deb, tarball and images, in DIST (d
 	  else echo "no Docker engine responds: the images were not built"; fi
 
 .PHONY: release
-release: ## Build deploy/out/release for amd64 and arm64, to be uploaded to BASE_URL and IMAGE; docs/installing.md
+release: ## Build deploy/out/release for amd64 and arm64, to be uploaded to BASE_URL and IMAGE; docs/releasing.md
 	deploy/release/build $(STEPS)
 
 .PHONY: release-test
