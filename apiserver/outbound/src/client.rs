@@ -25,9 +25,9 @@ use super::kubeconfig::{Kubeconfig, Token};
 use super::tls::TrustError;
 use super::trust::TrustSource;
 use crate::backoff::Backoff;
-use crate::connector::Proxies;
 use crate::document;
 use crate::error::CallError;
+use crate::proxy::Proxies;
 use crate::queue::CallQueue;
 use crate::redirect::{self, Redirects, redirect_target};
 use crate::route::{Network, Route};
@@ -103,7 +103,7 @@ impl Client {
             None => None,
         };
         let proxies = match &kubeconfig.proxy_url {
-            Some(url) => Proxies::from_url(url).map_err(TrustError::BadServer)?,
+            Some(url) => Proxies::from_url(url).map_err(|e| TrustError::BadServer(format!("proxy-url: {e}")))?,
             // A corporate proxy from the environment cannot reach the cluster network.
             None if route.network == Some(Network::Cluster) => Proxies::none(),
             None => Proxies::from_env(),

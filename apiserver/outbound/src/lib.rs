@@ -28,6 +28,7 @@ pub mod unix;
 // Proxies, pools and calls.
 mod client;
 mod connector;
+mod proxy;
 mod queue;
 mod transport;
 

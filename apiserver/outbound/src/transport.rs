@@ -14,8 +14,9 @@ use kuorum_certificates::Identity;
 use rustls_pki_types::ServerName;
 use tower::Service;
 
-use crate::connector::{Connector, Proxies};
+use crate::connector::Connector;
 use crate::error::BoxError;
+use crate::proxy::Proxies;
 use crate::route::{Protocols, Route};
 use crate::stream::Stream;
 use crate::tls::{TrustError, client_config};

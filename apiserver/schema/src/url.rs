@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kuorum_go_syntax::quote;
+use kuorum_go_syntax::{percent_decode, quote};
 
 /// The parts of a URL. Two URLs are equal if they print alike.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -123,7 +123,7 @@ impl Url {
         pairs.filter(|pair| !pair.is_empty() && !pair.contains(';')).filter_map(|pair| {
             let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
             let decode = |part: &str| {
-                percent_decoded(&part.replace('+', " ")).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+                percent_decode(&part.replace('+', " ")).map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             };
             Some((decode(key)?, decode(value)?))
         })
@@ -193,7 +193,7 @@ fn check_user(user: &str) -> Result<(), String> {
 fn check_escapes(text: &str, is_allowed: fn(u8) -> bool) -> Result<(), String> {
     let mut escapes = text.match_indices('%').map(|(at, _)| text[at..].chars().take(3).collect::<String>());
     let invalid =
-        escapes.find(|escape| !matches!(percent_decoded(escape).as_deref(), Some(&[byte]) if is_allowed(byte)));
+        escapes.find(|escape| !matches!(percent_decode(escape).as_deref(), Some(&[byte]) if is_allowed(byte)));
     invalid.map_or(Ok(()), |escape| Err(format!("invalid URL escape {escape:?}")))
 }
 
@@ -204,25 +204,11 @@ fn escaped(text: &str, punctuation: &[u8]) -> Result<String, String> {
     if text.bytes().all(|byte| is_plain(byte) || TOLERATED_PUNCTUATION.contains(&byte)) {
         return Ok(text.to_owned());
     }
-    Ok(kuorum_go_syntax::percent_encode(percent_decoded(text).unwrap_or_default(), punctuation))
+    Ok(kuorum_go_syntax::percent_encode(percent_decode(text).unwrap_or_default(), punctuation))
 }
 
 fn parse_error(text: &str, reason: &str) -> String {
     format!("parse {}: {reason}", quote(text))
-}
-
-fn percent_decoded(text: &str) -> Option<Vec<u8>> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte != b'%' {
-            out.push(byte);
-            continue;
-        }
-        let mut digit = || char::from(bytes.next()?).to_digit(16);
-        out.push(u8::try_from(digit()? * 16 + digit()?).ok()?);
-    }
-    Some(out)
 }
 
 /// Removes empty, `.` and `..` segments from an absolute path, keeping a trailing slash.

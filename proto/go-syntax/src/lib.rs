@@ -1,14 +1,16 @@
-//! Booleans, integers, durations, hosts and escaped strings as Go's standard library reads and writes them. Kubernetes
-//! and etcd use these spellings in flags, configuration files, requests and messages.
+//! Booleans, integers, durations, hosts, proxy variables and escaped strings as Go's standard library reads and writes
+//! them. Kubernetes and etcd use these spellings in flags, configuration files, requests and messages.
 
 mod host;
 mod percent;
+mod proxy;
 mod quote;
 
 use std::time::Duration;
 
 pub use host::is_loopback_host;
-pub use percent::percent_encode;
+pub use percent::{percent_decode, percent_encode};
+pub use proxy::{NoProxy, ProxyVariables};
 pub use quote::{quote, quote_list};
 
 /// Parses a boolean. Upstream: `strconv.ParseBool`.

@@ -1,4 +1,4 @@
-//! Percent-encoding, as Go's `net/url` writes it.
+//! Percent-encoding, as Go's `net/url` reads and writes it.
 
 use std::fmt::Write;
 
@@ -14,6 +14,21 @@ pub fn percent_encode(bytes: impl AsRef<[u8]>, punctuation: &[u8]) -> String {
         }
     }
     encoded
+}
+
+/// Decodes percent-encoded text. Returns `None` if an escape is malformed.
+pub fn percent_decode(text: &str) -> Option<Vec<u8>> {
+    let mut out = Vec::with_capacity(text.len());
+    let mut bytes = text.bytes();
+    while let Some(byte) = bytes.next() {
+        if byte != b'%' {
+            out.push(byte);
+            continue;
+        }
+        let mut digit = || char::from(bytes.next()?).to_digit(16);
+        out.push(u8::try_from(digit()? * 16 + digit()?).ok()?);
+    }
+    Some(out)
 }
 
 #[cfg(test)]

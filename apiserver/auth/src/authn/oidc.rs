@@ -65,7 +65,7 @@ impl Oidc {
     /// Authenticates a token. Returns `Ok(None)` if it is not from this issuer.
     pub async fn authenticate(&self, token: &str, now: i64) -> AuthnResult {
         let Some(jwt) = Jwt::parse(token) else { return Ok(None) };
-        if jwt.unverified_issuer().as_deref() != Some(&self.spec.issuer_url) {
+        if jwt.unverified_issuer().is_none_or(|issuer| canonical_issuer(&issuer) != self.spec.issuer_url) {
             return Ok(None);
         }
         let invalid = |reason: String| AuthnError::invalid(format!("oidc: {reason}"));
@@ -89,7 +89,7 @@ impl Oidc {
         let claims: Map =
             serde_json::from_slice(&payload).map_err(|_| "oidc: failed to unmarshal claims".to_owned())?;
         let issuer = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
-        if issuer != provider.issuer() {
+        if canonical_issuer(issuer) != provider.issuer() {
             let expected = provider.issuer();
             return Err(format!("oidc: id token issued by a different provider, expected {expected:?} got {issuer:?}"));
         }
@@ -130,11 +130,12 @@ impl Oidc {
         let token = token.map_err(|error| error.map(|e| format!("while getting distributed claim {claim:?}: {e}")))?;
         let jwt = Jwt::parse(&token).ok_or("malformed distributed claim token".to_owned())?;
         let issuer = jwt.unverified_issuer().ok_or("distributed claim token has no issuer".to_owned())?;
+        let issuer = canonical_issuer(&issuer);
         let other;
         let provider = if issuer == self.provider.issuer() {
             &self.provider
         } else {
-            other = self.provider.for_issuer(&issuer).map_err(|e| e.to_string())?;
+            other = self.provider.for_issuer(issuer).map_err(|e| e.to_string())?;
             other.discover().await?;
             &other
         };
@@ -178,4 +179,9 @@ fn time_claim(claims: &Map, name: &str) -> Result<Option<i64>, String> {
 /// Converts a user to the `user` variable of CEL expressions.
 fn user_value(user: &User) -> Value {
     kuorum_schema::json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra})
+}
+
+/// Some of Google's tokens name their issuer without the scheme (OpenID Connect Core, section 15.6.2).
+fn canonical_issuer(claim: &str) -> &str {
+    if claim == "accounts.google.com" { "https://accounts.google.com" } else { claim }
 }

@@ -101,6 +101,20 @@ async fn claims_become_a_user() {
 }
 
 #[tokio::test]
+async fn only_google_may_omit_the_scheme_of_its_issuer() {
+    let issuer = MockIssuer::new(P256).await;
+    for (host, is_accepted) in [("accounts.google.com", true), ("accounts.example", false)] {
+        let (url, mock) = (format!("https://{host}"), &issuer.server.url);
+        issuer.server.responses.set("/discovery", 200, json!({"issuer": url, "jwks_uri": format!("{mock}/keys")}));
+        let mut spec = Flags { issuer_url: url, ..issuer.flags() }.spec().unwrap();
+        spec.discovery_url = Some(format!("{mock}/discovery"));
+        let oidc = Oidc::new(spec).unwrap();
+        oidc.initialize().await;
+        assert_eq!(user(&oidc, &issuer.token(|c| c["iss"] = json!(host))).await.is_ok(), is_accepted, "{host}");
+    }
+}
+
+#[tokio::test]
 async fn the_jti_claim_identifies_the_credential() {
     let issuer = MockIssuer::new(P256).await;
     let rules = "  claimMappings: {username: {claim: sub, prefix: ''}}
