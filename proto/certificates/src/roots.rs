@@ -3,6 +3,7 @@
 use std::sync::{Arc, OnceLock};
 
 use rustls::DistinguishedName;
+use rustls_native_certs::CertificateResult;
 use rustls_pki_types::CertificateDer;
 
 use crate::certificate::Certificate;
@@ -68,7 +69,19 @@ impl Roots {
     /// Returns the system roots, loaded once. Certificates that cannot be parsed are skipped.
     pub fn system() -> Arc<Self> {
         static SYSTEM: OnceLock<Arc<Roots>> = OnceLock::new();
-        SYSTEM.get_or_init(|| Arc::new(Self::parsable(&rustls_native_certs::load_native_certs().certs))).clone()
+        SYSTEM.get_or_init(|| Arc::new(Self::from_system_store(&rustls_native_certs::load_native_certs()))).clone()
+    }
+
+    /// Logs what is wrong with the trust store, because a failed handshake only reports an unknown authority.
+    fn from_system_store(loaded: &CertificateResult) -> Self {
+        if let Some(error) = loaded.errors.first() {
+            tracing::warn!(%error, errors = loaded.errors.len(), "part of the system trust store cannot be read");
+        }
+        let roots = Self::parsable(&loaded.certs);
+        if roots.0.is_empty() {
+            tracing::warn!("system trust store is empty; only servers with a configured CA can be verified");
+        }
+        roots
     }
 
     /// Whether one of these CAs has signed a certificate. That alone does not make it valid.
