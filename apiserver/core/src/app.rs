@@ -177,7 +177,7 @@ impl App {
         if let Some(kind) = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices") {
             store.register(resource_spec(kind)).observe(extensions.clone());
         }
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = kuorum_platform::cores::count();
         Ok(Arc::new(App {
             service_ranges: ServiceRanges::from_config(&config)?,
 

@@ -21,7 +21,7 @@ pub fn convert_in_order<T: Send>(
     convert: impl Fn(Record) -> T + Sync,
     mut consume: impl FnMut(T) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let worker_count = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
+    let worker_count = kuorum_platform::cores::count().min(WORKERS_MAX);
     std::thread::scope(|scope| {
         let convert = &convert;
         let spawn_worker = |_| {

@@ -56,7 +56,7 @@ struct Queued<'a>(&'a Handshakes, Ticket);
 
 impl Handshakes {
     pub fn new(tls: TlsAcceptors, shedding: Arc<Shedding>) -> Arc<Self> {
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = kuorum_platform::cores::count();
         // Waiting handshakes must not evict the connections that have completed theirs.
         let queue = Queue::new(UNAUTHENTICATED.capacity() / 4 * 3);
         let state = Mutex::new(State { queue, spare_threads: cores });

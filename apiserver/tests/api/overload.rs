@@ -37,7 +37,7 @@ async fn open(server: &Server, [user, group]: [&str; 2], path: &str) -> Response
 
 /// How many small lists of this kind a flow sends at once.
 fn concurrent_lists() -> usize {
-    8 * std::thread::available_parallelism().unwrap().get()
+    8 * kuorum_platform::cores::count()
 }
 
 /// Reads all objects over a link that gives each of [`concurrent_lists`] 2 MB a second.

@@ -159,6 +159,7 @@ fn find_server<'a>(command: &'a clap::Command, arguments: &[OsString]) -> Option
 
 /// Runs a subcommand to completion.
 pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
+    runtime::configure_cores(matches!(command, Command::Dev(_)))?;
     match command {
         Command::Dev(args) => serve(runtime::front_end(), dev::run(*args, &warnings)),
         Command::Standalone(args) => serve(runtime::member(), standalone::run(*args, &warnings)),

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use kuorum_apiserver_core::overload::cpu_isolation::watchdog::WORKERS_MIN;
+use kuorum_platform::cores;
 
 /// How long background tasks may take to finish after a server has stopped.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,20 +16,25 @@ const STORAGE_CORES_PER_WORKER: usize = 4;
 /// many large responses waits milliseconds for each socket operation.
 const EVENT_INTERVAL: u32 = 7;
 
-fn cores() -> usize {
-    std::thread::available_parallelism().map_or(1, usize::from)
+/// The default limit on the cores of a development or test server, of which one machine may run dozens.
+const TEST_SERVER_CORES_MAX: usize = 4;
+
+/// Decides how many cores the process uses. envtest's servers inherit the variable that locates their binaries.
+pub fn configure_cores(is_dev: bool) -> Result<()> {
+    let is_test_server = is_dev || std::env::var_os("KUBEBUILDER_ASSETS").is_some();
+    Ok(cores::configure(if is_test_server { TEST_SERVER_CORES_MAX } else { cores::DEFAULT_MAX })?)
 }
 
 pub fn front_end() -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(cores().max(WORKERS_MIN)).event_interval(EVENT_INTERVAL);
+    builder.worker_threads(cores::count().max(WORKERS_MIN)).event_interval(EVENT_INTERVAL);
     builder
 }
 
 /// A member's work is a pipeline (log, apply, publish), and moving it between cores costs more than it gains.
 pub fn member() -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(cores().div_ceil(STORAGE_CORES_PER_WORKER));
+    builder.worker_threads(cores::count().div_ceil(STORAGE_CORES_PER_WORKER));
     builder
 }
 
