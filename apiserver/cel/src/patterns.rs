@@ -4,8 +4,7 @@ use std::cell::RefCell;
 use std::collections::HashMap;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
-use kuorum_schema::pattern;
-use regex::Regex;
+use kuorum_schema::pattern::{self, Pattern, PatternError};
 
 use crate::ast::{Expr, Literal, Node};
 use crate::budget::Budget;
@@ -13,13 +12,13 @@ use crate::error::Error;
 
 /// Increasing size limits for a compiled pattern, in bytes. A short pattern can compile to a huge program, so each
 /// limit is charged before it is tried.
-const SIZES: [usize; 3] = [16 << 10, 256 << 10, 10 << 20];
+const SIZES: [usize; 4] = [16 << 10, 256 << 10, 10 << 20, pattern::BYTES_MAX];
 /// Steps to parse a byte of a pattern, and to expand a Unicode class.
 const BYTE_STEPS: usize = 32;
 const CLASS_STEPS: usize = 16_384;
 
 /// Compiles a regular expression; a syntax error has Go's text.
-pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Regex, Error> {
+pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Pattern, Error> {
     // `(?i)` folds each character of a range.
     let wide_ranges =
         source.split('-').filter(|end| end.starts_with("\\x{") || end.starts_with(|c: char| !c.is_ascii()));
@@ -28,11 +27,11 @@ pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Regex, Error> {
         budget.spend_steps((size / 4 + source.len() * BYTE_STEPS + classes * CLASS_STEPS) as u64)?;
         match pattern::compile_within(source, size) {
             Ok(regex) => return Ok(regex),
-            Err(regex::Error::CompiledTooBig(_)) => {}
-            Err(_) => break,
+            Err(PatternError::TooLarge) => {}
+            Err(error) => return check_syntax(source).and(Err(Error::new(error.to_string()))),
         }
     }
-    Err(Error::new(pattern::check(source).err().unwrap_or_default()))
+    check_syntax(source).and(Err(Error::new(PatternError::TooLarge.to_string())))
 }
 
 /// Rejects what only the `regex` crate accepts. The literals of stored expressions are exempt, so that they keep working.
@@ -43,7 +42,7 @@ fn check_syntax(source: &str) -> Result<(), Error> {
 /// The patterns that are literals. Each is compiled on first use, because compiling takes a hundred times as long as
 /// parsing the expression and many are never used.
 pub(crate) struct LiteralPatterns {
-    by_source: HashMap<String, OnceLock<Result<Regex, Error>>>,
+    by_source: HashMap<String, OnceLock<Result<Pattern, Error>>>,
     /// Shared by all literals. Evaluations are not charged, because the first would otherwise cost more than the
     /// others.
     budget: Mutex<Budget>,
@@ -70,7 +69,7 @@ impl LiteralPatterns {
         self.by_source.keys().find_map(|source| check_syntax(source).err().or_else(|| self.get(source)?.clone().err()))
     }
 
-    fn get(&self, source: &str) -> Option<&Result<Regex, Error>> {
+    fn get(&self, source: &str) -> Option<&Result<Pattern, Error>> {
         Some(self.by_source.get(source)?.get_or_init(|| {
             let budget = self.budget.lock().unwrap_or_else(PoisonError::into_inner);
             compile(source, &budget).map_err(|error| match error {
@@ -84,7 +83,7 @@ impl LiteralPatterns {
 /// The patterns of one evaluation: the literals, and those computed at runtime.
 pub(crate) struct Patterns<'p> {
     literals: &'p LiteralPatterns,
-    computed: RefCell<HashMap<String, Regex>>,
+    computed: RefCell<HashMap<String, Pattern>>,
 }
 
 impl<'p> Patterns<'p> {
@@ -93,7 +92,7 @@ impl<'p> Patterns<'p> {
     }
 
     /// Calls `search` with the compiled pattern.
-    pub fn with_regex<T>(&self, source: &str, budget: &Budget, search: impl FnOnce(&Regex) -> T) -> Result<T, Error> {
+    pub fn with_regex<T>(&self, source: &str, budget: &Budget, search: impl FnOnce(&Pattern) -> T) -> Result<T, Error> {
         if let Some(literal) = self.literals.get(source) {
             return literal.as_ref().map(search).map_err(Error::clone);
         }

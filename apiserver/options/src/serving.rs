@@ -74,7 +74,7 @@ impl ServingOptions {
             return invalid("strict-transport-security-directives", reason);
         }
         for origin in &self.cors_allowed_origins {
-            if let Err(error) = regex::Regex::new(origin) {
+            if let Err(error) = kuorum_schema::pattern::compile(origin) {
                 return invalid("cors-allowed-origins", format!("has an invalid regular expression: {error}"));
             }
             if !origin.contains("//") && !origin.contains('^') {

@@ -1,148 +1,98 @@
-//! Compiles client-supplied regular expressions in Go's syntax (RE2).
-//!
-//! The `regex` crate's syntax is nearly the same, and the differences are translated. In Go, `\d`, `\w`, `\s` and `\b`
-//! are ASCII-only, character classes have no set operators, and a brace that does not start a repetition is a literal.
+//! Compiles the regular expressions of users, which have Go's syntax (RE2) and Go's size limits.
 
+mod matcher;
 mod syntax;
+mod translate;
 
 use regex::{Regex, RegexBuilder};
 
+use self::matcher::{INSTRUCTION_BYTES, Program};
 pub use self::syntax::{SyntaxError, check_syntax};
 
-/// Compiles a pattern.
+/// The size of a pattern with as many instructions as Go allows: 128 MiB of them, at 40 bytes each.
+pub const BYTES_MAX: usize = (128 << 20) / 40 * INSTRUCTION_BYTES;
+/// A pattern for which the `regex` crate needs more than this is compiled to a [`Program`].
+const REGEX_BYTES_MAX: usize = 256 << 10;
+const DEPTH_MAX: u32 = 1000;
+/// Each Unicode class is expanded while the pattern is parsed. Go allows 128 MiB of ranges, which this many `\pL` fill.
+const UNICODE_CLASSES_MAX: usize = 25_000;
+
+/// Why a pattern cannot be compiled.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PatternError {
+    #[error("error parsing regexp: expression too large")]
+    TooLarge,
+    #[error("error parsing regexp: {0}")]
+    Invalid(String),
+}
+
+/// A compiled pattern. A search takes time linear in the length of the text.
+#[derive(Clone, Debug)]
+pub struct Pattern(Engine);
+
+#[derive(Clone, Debug)]
+enum Engine {
+    Regex(Regex),
+    Program(Program),
+}
+
+impl Pattern {
+    pub fn is_match(&self, text: &str) -> bool {
+        match &self.0 {
+            Engine::Regex(regex) => regex.is_match(text),
+            Engine::Program(_) => self.find(text).is_some(),
+        }
+    }
+
+    /// Returns the leftmost match.
+    pub fn find<'t>(&self, text: &'t str) -> Option<&'t str> {
+        self.find_all(text, 1).pop()
+    }
+
+    /// Returns the first `limit` matches that do not overlap.
+    pub fn find_all<'t>(&self, text: &'t str, limit: usize) -> Vec<&'t str> {
+        match &self.0 {
+            Engine::Regex(regex) => regex.find_iter(text).take(limit).map(|found| found.as_str()).collect(),
+            Engine::Program(program) => program.find_all(text, limit),
+        }
+    }
+}
+
+/// Compiles a pattern. It may use syntax that only the `regex` crate has, which [`check`] rejects.
 ///
 /// # Errors
-/// The pattern is invalid or would take too much memory.
-pub fn compile(pattern: &str) -> Result<Regex, regex::Error> {
-    Regex::new(&translate(pattern))
+/// The pattern is invalid or exceeds Go's size limits.
+pub fn compile(pattern: &str) -> Result<Pattern, PatternError> {
+    compile_within(pattern, BYTES_MAX)
 }
 
 /// Like [`compile`], with a limit on the size of the compiled pattern.
 ///
 /// # Errors
 /// The pattern is invalid or would take more than `bytes`.
-pub fn compile_within(pattern: &str, bytes: usize) -> Result<Regex, regex::Error> {
-    RegexBuilder::new(&translate(pattern)).size_limit(bytes).build()
+pub fn compile_within(pattern: &str, bytes: usize) -> Result<Pattern, PatternError> {
+    if pattern.matches(r"\p").chain(pattern.matches(r"\P")).count() > UNICODE_CLASSES_MAX {
+        return Err(PatternError::TooLarge);
+    }
+    let translated = translate::translate(pattern);
+    if let Ok(regex) = RegexBuilder::new(&translated).size_limit(bytes.min(REGEX_BYTES_MAX)).build() {
+        return Ok(Pattern(Engine::Regex(regex)));
+    }
+    let hir = regex_syntax::ParserBuilder::new().nest_limit(DEPTH_MAX).build().parse(&translated).map_err(|error| {
+        // The other lines show the translated pattern.
+        let message = error.to_string();
+        PatternError::Invalid(message.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
+    })?;
+    Ok(Pattern(Engine::Program(Program::compile(&hir, bytes / INSTRUCTION_BYTES)?)))
 }
 
 /// Checks that a pattern is valid in Go.
 ///
 /// # Errors
 /// Go's message for a syntax error, and the `regex` crate's otherwise.
-pub fn check(pattern: &str) -> Result<(), String> {
-    check_syntax(pattern).map_err(|error| error.to_string())?;
-    let Err(error) = compile(pattern) else { return Ok(()) };
-    let message = error.to_string();
-    Err(format!("error parsing regexp: {}", message.lines().last().unwrap_or_default().trim_start_matches("error: ")))
-}
-
-fn translate(pattern: &str) -> String {
-    let mut out = String::with_capacity(pattern.len() + 16);
-    let mut rest = pattern;
-    while let Some(c) = rest.chars().next() {
-        let consumed = match c {
-            '\\' => translate_escape(rest, false, &mut out),
-            '[' => translate_class(rest, &mut out),
-            '{' if syntax::counts(rest).is_none() => push_literal(c, &mut out),
-            _ => {
-                out.push(c);
-                c.len_utf8()
-            }
-        };
-        rest = &rest[consumed..];
-    }
-    out
-}
-
-fn push_literal(c: char, out: &mut String) -> usize {
-    out.push_str(&regex::escape(c.encode_utf8(&mut [0; 4])));
-    c.len_utf8()
-}
-
-/// Translates the character class at the start of `text`. Returns the number of bytes consumed.
-fn translate_class(text: &str, out: &mut String) -> usize {
-    let open = if text.starts_with("[^") { 2 } else { 1 };
-    out.push_str(&text[..open]);
-    let mut at = open;
-    while let Some(rest) = text.get(at..).filter(|rest| !rest.is_empty()) {
-        // A `]` directly after the opening bracket is a literal.
-        if rest.starts_with(']') && at > open {
-            out.push(']');
-            return at + 1;
-        }
-        at += translate_class_item(rest, out);
-    }
-    at
-}
-
-/// Translates a character, a range or a nested class. A dash outside a range is a literal.
-fn translate_class_item(text: &str, out: &mut String) -> usize {
-    let after_name =
-        text.strip_prefix("[:").map(|name| name.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^'));
-    if let Some(rest) = after_name.and_then(|rest| rest.strip_prefix(":]")) {
-        let length = text.len() - rest.len();
-        out.push_str(&text[..length]);
-        return length;
-    }
-    let translate_char = |text: &str, out: &mut String| match text.chars().next() {
-        Some('\\') => translate_escape(text, true, out),
-        other => other.map_or(0, |c| push_literal(c, out)),
-    };
-    let is_class = text.strip_prefix('\\').is_some_and(|rest| rest.starts_with(|c| "dDsSwWpP".contains(c)));
-    let low = translate_char(text, out);
-    let Some(high) = text[low..].strip_prefix('-').filter(|high| !is_class && !high.starts_with(']')) else {
-        return low;
-    };
-    out.push('-');
-    low + 1 + translate_char(high, out)
-}
-
-/// Translates the escape at the start of `rest`. Returns the number of bytes consumed.
-fn translate_escape(rest: &str, in_class: bool, out: &mut String) -> usize {
-    let Some(letter) = rest[1..].chars().next() else {
-        out.push('\\');
-        return 1;
-    };
-    let ascii = match letter {
-        'd' => "[0-9]",
-        'D' => "[^0-9]",
-        'w' => "[0-9A-Za-z_]",
-        'W' => "[^0-9A-Za-z_]",
-        's' => r"[\t\n\x0C\r ]",
-        'S' => r"[^\t\n\x0C\r ]",
-        'b' if !in_class => r"(?-u:\b)",
-        'B' if !in_class => r"(?-u:\B)",
-        '<' => "<",
-        '>' => ">",
-        'p' | 'P' | 'x' | 'u' | 'U' => {
-            let length = match letter {
-                _ if rest[2..].starts_with('{') => rest.find('}').map_or(rest.len(), |end| end + 1),
-                'x' => 4,
-                _ => 3,
-            };
-            let sequence = rest.get(..length).unwrap_or(rest);
-            out.push_str(&sequence.replace("p{^", "P{"));
-            return sequence.len();
-        }
-        // An octal escape. `\1` alone would be a backreference.
-        '0'..='7' if letter == '0' || rest[2..].starts_with(|c: char| c.is_digit(8)) => {
-            let digits = rest[1..].chars().take(3).map_while(|c| c.to_digit(8));
-            out.push_str(&format!(r"\x{{{:x}}}", digits.clone().fold(0, |code, digit| 8 * code + digit)));
-            return 1 + digits.count();
-        }
-        'Q' => {
-            let quoted = &rest[2..];
-            let end = quoted.find(r"\E").unwrap_or(quoted.len());
-            out.push_str(&regex::escape(&quoted[..end]));
-            return (2 + end + 2).min(rest.len());
-        }
-        other => {
-            out.extend(['\\', other]);
-            return 1 + other.len_utf8();
-        }
-    };
-    out.push_str(ascii);
-    2
+pub fn check(pattern: &str) -> Result<(), PatternError> {
+    check_syntax(pattern).map_err(|SyntaxError(reason, part)| PatternError::Invalid(format!("{reason}: `{part}`")))?;
+    compile(pattern).map(drop)
 }
 
 #[cfg(test)]
@@ -174,6 +124,10 @@ mod tests {
             (r"^[\000-\037]\101\x{42}$", "\tAB", true),
             (r"^\p{^L}$", "1", true),
             (r"(?i)^ä\w\B.$", "ÄAB", true),
+            (r"^(?P<1>a)(?<1>b)(c)$", "abc", true),
+            (r"^\P{^L}\P{Cs}$", "a1", true),
+            (r"^[^\x{D800}-\x{DFFF}\p{Cs}]+\x{D800}?$", "a😀", true),
+            (r"^[a-\x{D800}][\x{DFFF}-\x{10FFFF}]$", "ä😀", true),
         ] {
             let compiled = compile(pattern).unwrap_or_else(|reason| panic!("{pattern}: {reason}"));
             check_syntax(pattern).unwrap();
@@ -201,13 +155,27 @@ mod tests {
             ("(a", "missing closing ): `(a`"),
             ("*", "missing argument to repetition operator: `*`"),
         ] {
-            assert_eq!(check(pattern), Err(format!("error parsing regexp: {reason}")), "{pattern}");
+            assert_eq!(check(pattern).unwrap_err().to_string(), format!("error parsing regexp: {reason}"));
         }
     }
 
     #[test]
-    fn invalid_or_oversized_patterns_are_rejected() {
-        for pattern in ["(", "a{2,1}", r"(?=x)", r"((\pL{1000}){1000}){1000}"] {
+    fn counted_unicode_classes_take_little_memory() {
+        let pattern = compile_within(r"^[\p{L}\p{N} ]{1,1000}$", 64 << 10).unwrap();
+        for (text, matches) in [("Zürich 1".to_owned(), true), ("ä".repeat(1000), true), ("ä".repeat(1001), false)] {
+            assert_eq!(pattern.is_match(&text), matches, "{text}");
+        }
+        assert_eq!(compile(r"\B\pL{2,256}").unwrap().find_all("abc, éü d xyz", 2), ["bc", "éü"]);
+    }
+
+    #[test]
+    fn the_limits_are_those_of_go() {
+        let nested = |depth: usize| "(a|".repeat(depth) + "b" + &")+".repeat(depth);
+        assert!(compile(&nested(330)).unwrap().is_match("b"));
+        for pattern in [format!("(?:{}){{1000}}", "a".repeat(3400)), r"\pL".repeat(30_000)] {
+            assert_eq!(check(&pattern), Err(PatternError::TooLarge));
+        }
+        for pattern in ["(", "a{2,1}", r"(?=x)", r"\p{Vowel}", r"((\pL{1000}){1000}){1000}", &nested(1000)] {
             assert!(compile(pattern).is_err(), "{pattern}");
         }
     }

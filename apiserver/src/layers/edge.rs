@@ -14,7 +14,7 @@ use kuorum_apiserver_core::context::{ReceivedRequest, Response};
 use kuorum_apiserver_core::response::respond;
 use kuorum_apiserver_core::watch_drain::WatchDrain;
 use kuorum_apiserver_options::ServingOptions;
-use regex::Regex;
+use kuorum_schema::pattern::{self, Pattern};
 
 use super::Stage;
 
@@ -23,7 +23,7 @@ const RETRY_AFTER_SECONDS: u32 = 5;
 
 pub struct Edge<N> {
     strict_transport_security: Option<HeaderValue>,
-    origins: Vec<Regex>,
+    origins: Vec<Pattern>,
     next: N,
 }
 
@@ -48,7 +48,7 @@ impl<N> Edge<N> {
         let directives = options.strict_transport_security().ok().flatten();
         Edge {
             strict_transport_security: directives.and_then(|text| HeaderValue::from_str(&text).ok()),
-            origins: options.cors_allowed_origins.iter().filter_map(|origin| Regex::new(origin).ok()).collect(),
+            origins: options.cors_allowed_origins.iter().filter_map(|origin| pattern::compile(origin).ok()).collect(),
             next,
         }
     }

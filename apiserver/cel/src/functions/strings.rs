@@ -2,7 +2,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use regex::Regex;
+use kuorum_schema::pattern::Pattern;
 
 use super::{FunctionCall, format, format_value};
 use crate::error::Error;
@@ -39,14 +39,10 @@ fn method<'a>(call: &FunctionCall<'_, 'a>, text: &str) -> Option<EvalResult<'a>>
         ("endsWith", [Value::String(part)]) => return boolean(text.ends_with(&**part)),
         ("contains", [Value::String(part)]) => return boolean(text.contains(&**part)),
         ("matches", [pattern]) => search(call, text, pattern, |regex| Value::Bool(regex.is_match(text))),
-        ("find", [pattern]) => {
-            search(call, text, pattern, |regex| Value::text(regex.find(text).map_or("", |found| found.as_str())))
-        }
+        ("find", [pattern]) => search(call, text, pattern, |regex| Value::text(regex.find(text).unwrap_or_default())),
         ("findAll", [pattern, rest @ ..]) => limit(rest).and_then(|limit| {
             let limit = limit.min(call.budget.item_limit());
-            search(call, text, pattern, |regex| {
-                Value::list(regex.find_iter(text).take(limit).map(|found| Value::text(found.as_str())))
-            })
+            search(call, text, pattern, |regex| Value::list(regex.find_all(text, limit).into_iter().map(Value::text)))
         }),
         ("lowerAscii", []) => return string(text.to_ascii_lowercase()),
         ("upperAscii", []) => return string(text.to_ascii_uppercase()),
@@ -116,7 +112,7 @@ fn search<'a>(
     call: &FunctionCall<'_, 'a>,
     text: &str,
     pattern: &Value<'a>,
-    find: impl FnOnce(&Regex) -> Value<'a>,
+    find: impl FnOnce(&Pattern) -> Value<'a>,
 ) -> EvalResult<'a> {
     let source = pattern.as_text()?;
     // Slightly less than cel-go charges for the method. cel-go does not charge the global `matches` by size.

@@ -82,6 +82,9 @@ fn library_functions() {
         ("'%s is %d (%.2f) %x'.format(['x', 5, 1.5, 255])", "x is 5 (1.50) ff"),
         ("'a1b22'.findAll('[0-9]+')", "[1, 22]"),
         ("'abc'.matches('^a.c$')", "true"),
+        (r"'Zürich 1'.matches(r'^[\p{L}\p{N} ]{1,256}$')", "true"),
+        (r"'1 Zürich'.find(r'\pL{1,1000}') == 'Zürich'", "true"),
+        (r"'ä1bc'.findAll(r'\pL{1,1000}') == ['ä', 'bc']", "true"),
         (
             "[[1, 2].includes(2), [1].includes(3), 'ab'.includes('ab'), 'ab'.includes('a')]",
             "[true, false, true, false]",

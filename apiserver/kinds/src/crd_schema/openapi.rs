@@ -16,7 +16,6 @@ use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
 use kuorum_schema::features::Features;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{formats, pattern};
-use regex::Regex;
 
 use super::structural::subschema;
 use crate::field::Errors;
@@ -67,7 +66,7 @@ struct Bounds {
 struct Pattern {
     source: String,
     /// The compiled pattern. If compilation failed, nothing matches.
-    regex: Result<Regex, String>,
+    regex: Result<pattern::Pattern, pattern::PatternError>,
 }
 
 #[derive(Default)]
@@ -180,7 +179,7 @@ pub fn is_known_format(kind: &str, format: &str) -> bool {
 
 impl Pattern {
     fn compile(source: String) -> Pattern {
-        Pattern { regex: pattern::compile(&source).map_err(|cause| cause.to_string()), source }
+        Pattern { regex: pattern::compile(&source), source }
     }
 }
 

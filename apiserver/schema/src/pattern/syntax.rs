@@ -10,7 +10,7 @@ const BAD_RANGE: &str = "invalid character class range";
 /// A mistake in a pattern, and the part that it concerns.
 #[derive(Debug, thiserror::Error)]
 #[error("error parsing regexp: {0}: `{1}`")]
-pub struct SyntaxError<'p>(&'static str, &'p str);
+pub struct SyntaxError<'p>(pub(super) &'static str, pub(super) &'p str);
 
 type Rest<'p> = Result<&'p str, SyntaxError<'p>>;
 
@@ -151,7 +151,7 @@ fn range(text: &str) -> Rest<'_> {
 }
 
 /// Consumes a plain or escaped character, and returns its code point.
-fn character(text: &str) -> Result<(u32, &str), SyntaxError<'_>> {
+pub(super) fn character(text: &str) -> Result<(u32, &str), SyntaxError<'_>> {
     let Some(escape) = text.strip_prefix('\\') else {
         return Ok((text.chars().next().map_or(0, u32::from), skip_char(text)));
     };

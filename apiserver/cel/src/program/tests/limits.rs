@@ -37,7 +37,7 @@ fn work_that_costs_nothing_in_cel_go_is_charged() {
         "sets.intersects(self.l, self.l)".to_owned(),
         "self.l.slice(0, 500).map(a, '').join(self.s)".to_owned(),
         "matches(self.s, self.s)".to_owned(),
-        r"'a'.matches(r'\pL{100}' + '')".to_owned(),
+        format!("'a'.matches('({}){{1000}}' + '')", "a".repeat(100)),
         "cel.bind(u, url('/?' + self.s), self.l.slice(0, 500).all(a, u.getQuery() != {}))".to_owned(),
     ] {
         assert_eq!(evaluate(&source, &object, &Schema::dynamic(), 20_000), Err(Error::OverBudget), "{source}");
@@ -104,7 +104,7 @@ fn long_expressions_get_short_errors() {
 fn device_selector_patterns_are_size_limited() {
     let check = |source: &str| crate::device_selector::check(source, false);
     check(r"'a'.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\pL+$')").unwrap();
-    for pattern in [r"\pL{100}".to_owned(), r"(?i)[a-\x{10FFFF}]".repeat(50)] {
+    for pattern in [format!("({}){{1000}}", "a".repeat(3400)), r"(?i)[a-\x{10FFFF}]".repeat(50)] {
         let error = check(&format!("'a'.matches(r'{pattern}')")).unwrap_err();
         assert!(error.contains("invalid matches argument"), "{error}");
     }
