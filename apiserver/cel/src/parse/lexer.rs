@@ -1,13 +1,17 @@
 //! The CEL tokenizer.
 
-use super::SyntaxError;
-use super::literals;
+use std::ops::Range;
+
+use super::tokens::END;
+use super::{Errors, literals};
 use crate::ast::Literal;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Token {
     /// An identifier or reserved word.
     Ident(String),
+    /// A field name in backticks. The grammar has it, but kube-apiserver does not allow it.
+    QuotedIdent,
     /// The digits of an integer, without its sign.
     Int(String),
     Uint(u64),
@@ -16,8 +20,33 @@ pub enum Token {
     Literal(Literal),
     /// An operator or bracket.
     Symbol(&'static str),
+    /// A literal of this kind whose value is invalid, and the reason.
+    Invalid(&'static str, &'static str),
     End,
 }
+
+impl Token {
+    /// Returns the name of the token in cel-go's grammar.
+    pub fn kind(&self) -> &'static str {
+        match self {
+            Token::Ident(_) => "IDENTIFIER",
+            Token::QuotedIdent => "ESC_IDENTIFIER",
+            Token::Int(_) => "NUM_INT",
+            Token::Uint(_) => "NUM_UINT",
+            Token::Double(_) => "NUM_FLOAT",
+            Token::Literal(Literal::Bool(true)) => "true",
+            Token::Literal(Literal::Bool(false)) => "false",
+            Token::Literal(Literal::Null) => "null",
+            Token::Literal(Literal::Bytes(_)) => "BYTES",
+            Token::Literal(_) => "STRING",
+            Token::Symbol(kind) | Token::Invalid(kind, _) => kind,
+            Token::End => END,
+        }
+    }
+}
+
+/// A token and its length in bytes, or the offset of the first character that fits no token.
+pub type Lexed = Result<(Token, usize), usize>;
 
 /// Longer symbols come first, so that the longest one matches.
 const SYMBOLS: [&str; 24] = [
@@ -25,29 +54,44 @@ const SYMBOLS: [&str; 24] = [
     "/", "%",
 ];
 
-/// Splits a source into tokens, each with its byte offset.
-pub fn tokenize(source: &str) -> Result<Vec<(usize, Token)>, SyntaxError> {
+/// Splits a source into tokens, each with its byte range. Text that is no token is reported and skipped.
+pub fn tokenize(source: &str, errors: &mut Errors) -> Vec<(Range<usize>, Token)> {
     let mut tokens = Vec::with_capacity(source.len() / 3 + 2);
-    let mut offset = 0;
-    loop {
-        offset = skip_whitespace(source, offset);
-        let Some(first) = source.as_bytes().get(offset).copied() else { break };
-        let (token, length) = match first {
-            b'0'..=b'9' => lex_number(source, offset)?,
-            b'.' if source.as_bytes().get(offset + 1).is_some_and(u8::is_ascii_digit) => lex_number(source, offset)?,
-            b'"' | b'\'' => literals::lex_string(source, offset)?,
-            b'a'..=b'z' | b'A'..=b'Z' | b'_' => match literals::lex_prefixed_string(source, offset) {
-                Some(literal) => literal?,
-                None => lex_word(&source[offset..]),
-            },
-            // A quoted field name. kube-apiserver does not allow it either.
-            _ => lex_symbol(&source[offset..]).ok_or(SyntaxError::Token(offset))?,
+    let mut offset = skip_whitespace(source, 0);
+    while offset < source.len() && !errors.is_full() {
+        let rest = &source[offset..];
+        let length = match lex(rest) {
+            Ok((token, length)) => {
+                tokens.push((offset..offset + length, token));
+                length
+            }
+            Err(at) => {
+                let length = at + rest[at..].chars().next().map_or(0, char::len_utf8);
+                errors.push(offset, format!("Syntax error: token recognition error at: '{}'", &rest[..length]));
+                length
+            }
         };
-        tokens.push((offset, token));
-        offset += length;
+        offset = skip_whitespace(source, offset + length);
     }
-    tokens.push((source.len(), Token::End));
-    Ok(tokens)
+    tokens.push((source.len()..source.len(), Token::End));
+    tokens
+}
+
+fn lex(rest: &str) -> Lexed {
+    match rest.as_bytes() {
+        [b'0'..=b'9', ..] | [b'.', b'0'..=b'9', ..] => Ok(lex_number(rest)),
+        [b'"' | b'\'', ..] => literals::lex_string(rest),
+        [b'a'..=b'z' | b'A'..=b'Z' | b'_', ..] => {
+            Ok(literals::lex_prefixed_string(rest).unwrap_or_else(|| lex_word(rest)))
+        }
+        [b'`', name @ ..] => {
+            let length = name.iter().take_while(|b| b.is_ascii_alphanumeric() || b"_.-/ ".contains(b)).count();
+            let is_closed = length > 0 && name.get(length) == Some(&b'`');
+            if is_closed { Ok((Token::QuotedIdent, length + 2)) } else { Err(length + 1) }
+        }
+        // These characters begin a symbol, so the error is in the next one.
+        _ => lex_symbol(rest).ok_or(usize::from(rest.starts_with(['=', '&', '|']))),
+    }
 }
 
 fn skip_whitespace(source: &str, mut offset: usize) -> usize {
@@ -80,22 +124,23 @@ fn lex_symbol(rest: &str) -> Option<(Token, usize)> {
     Some((Token::Symbol(found), found.len()))
 }
 
-fn lex_number(source: &str, offset: usize) -> Result<(Token, usize), SyntaxError> {
-    let rest = &source.as_bytes()[offset..];
+fn lex_number(source: &str) -> (Token, usize) {
+    let rest = source.as_bytes();
     let digits = |from: usize, is: fn(&u8) -> bool| rest[from..].iter().take_while(|b| is(b)).count();
     let is_uint = |end: usize| matches!(rest.get(end), Some(b'u' | b'U'));
+    let uint = |digits: &str, radix: u32| {
+        u64::from_str_radix(digits, radix).map_or(Token::Invalid("NUM_UINT", "invalid uint literal"), Token::Uint)
+    };
     if rest.starts_with(b"0x") && digits(2, u8::is_ascii_hexdigit) > 0 {
         let end = 2 + digits(2, u8::is_ascii_hexdigit);
         if is_uint(end) {
-            let value = u64::from_str_radix(&source[offset + 2..offset + end], 16);
-            return Ok((Token::Uint(value.map_err(|_| SyntaxError::offset(offset, "invalid uint literal"))?), end + 1));
+            return (uint(&source[2..end], 16), end + 1);
         }
-        return Ok((Token::Int(source[offset..offset + end].to_owned()), end));
+        return (Token::Int(source[..end].to_owned()), end);
     }
     let mut end = digits(0, u8::is_ascii_digit);
     if is_uint(end) {
-        let value = source[offset..offset + end].parse();
-        return Ok((Token::Uint(value.map_err(|_| SyntaxError::offset(offset, "invalid uint literal"))?), end + 1));
+        return (uint(&source[..end], 10), end + 1);
     }
     let mut is_integer = true;
     if rest.get(end) == Some(&b'.') && rest.get(end + 1).is_some_and(u8::is_ascii_digit) {
@@ -110,13 +155,10 @@ fn lex_number(source: &str, offset: usize) -> Result<(Token, usize), SyntaxError
             end += 1 + sign + exponent;
         }
     }
-    let text = &source[offset..offset + end];
+    let text = &source[..end];
     if is_integer {
-        return Ok((Token::Int(text.to_owned()), end));
+        return (Token::Int(text.to_owned()), end);
     }
-    let value: f64 = text.parse().map_err(|_| SyntaxError::offset(offset, "invalid double literal"))?;
-    if value.is_infinite() {
-        return Err(SyntaxError::offset(offset, "invalid double literal"));
-    }
-    Ok((Token::Double(value), end))
+    let value = text.parse::<f64>().ok().filter(|value| value.is_finite());
+    (value.map_or(Token::Invalid("NUM_FLOAT", "invalid double literal"), Token::Double), end)
 }

@@ -1,22 +1,19 @@
 //! Lexes string and bytes literals.
 
-use super::SyntaxError;
-use super::lexer::Token;
+use super::lexer::{Lexed, Token};
 use crate::ast::Literal;
 
 /// Lexes a literal with an `r` or `b` prefix. Returns `None` if the token is an identifier.
-pub fn lex_prefixed_string(source: &str, offset: usize) -> Option<Result<(Token, usize), SyntaxError>> {
-    let rest = &source.as_bytes()[offset..];
-    let is_bytes = matches!(rest[0], b'b' | b'B');
-    let raw_at = usize::from(is_bytes);
-    let is_raw = matches!(rest.get(raw_at), Some(b'r' | b'R'));
-    let prefix = raw_at + usize::from(is_raw);
-    matches!(rest.get(prefix), Some(b'"' | b'\''))
-        .then(|| lex_quoted(source, offset, Prefix { length: prefix, bytes: is_bytes, raw: is_raw }))
+pub fn lex_prefixed_string(source: &str) -> Option<(Token, usize)> {
+    let rest = source.as_bytes();
+    let bytes = matches!(rest[0], b'b' | b'B');
+    let raw = matches!(rest.get(usize::from(bytes)), Some(b'r' | b'R'));
+    let length = usize::from(bytes) + usize::from(raw);
+    matches!(rest.get(length), Some(b'"' | b'\'')).then(|| lex_quoted(source, Prefix { length, bytes, raw }).ok())?
 }
 
-pub fn lex_string(source: &str, offset: usize) -> Result<(Token, usize), SyntaxError> {
-    lex_quoted(source, offset, Prefix::default())
+pub fn lex_string(source: &str) -> Lexed {
+    lex_quoted(source, Prefix::default())
 }
 
 /// The letters before the quotes: `b`, `r`, both or none.
@@ -27,39 +24,55 @@ struct Prefix {
     raw: bool,
 }
 
-fn lex_quoted(source: &str, offset: usize, prefix: Prefix) -> Result<(Token, usize), SyntaxError> {
+fn lex_quoted(source: &str, prefix: Prefix) -> Lexed {
     let Prefix { length: prefix, bytes, raw } = prefix;
-    let rest = &source[offset + prefix..];
-    let quote = &rest[..1];
-    let triple = [quote, quote, quote].concat();
-    let quote = if rest.starts_with(&triple) { triple.as_str() } else { quote };
-    let body = &rest[quote.len()..];
-    let length = find_closing_quote(body, quote, raw).ok_or(SyntaxError::Token(offset))?;
-    let content = &body[..length];
-    let literal = match (bytes, raw) {
-        (false, true) => Literal::String(content.to_owned()),
-        (true, true) => Literal::Bytes(content.as_bytes().to_vec()),
-        (false, false) => Literal::String(unescape(content).ok_or(SyntaxError::Token(offset))?),
-        (true, false) => Literal::Bytes(unescape_bytes(content).ok_or(SyntaxError::Token(offset))?),
+    let rest = &source[prefix..];
+    let single = &rest[..1];
+    let triple = rest.get(..3).filter(|quote| *quote == single.repeat(3));
+    // Triple quotes that are not closed begin with an empty string.
+    let (quote, end) = match triple.map(|quote| (quote, find_closing_quote(rest, quote, raw))) {
+        Some((quote, Ok(end))) => (quote, end),
+        _ => (single, find_closing_quote(rest, single, raw).map_err(|at| prefix + at)?),
     };
-    Ok((Token::Literal(literal), prefix + length + 2 * quote.len()))
+    let content = &rest[quote.len()..end];
+    let token = match (bytes, raw) {
+        (false, true) => Token::Literal(Literal::String(content.to_owned())),
+        (true, true) => Token::Literal(Literal::Bytes(content.as_bytes().to_vec())),
+        (false, false) => (unescape(content).map(Literal::String))
+            .map_or(Token::Invalid("STRING", "invalid unicode code point"), Token::Literal),
+        (true, false) => (unescape_bytes(content).map(Literal::Bytes))
+            .map_or(Token::Invalid("BYTES", "unable to unescape string"), Token::Literal),
+    };
+    Ok((token, prefix + end + quote.len()))
 }
 
-/// Returns the byte offset of the closing quote.
-fn find_closing_quote(body: &str, quote: &str, raw: bool) -> Option<usize> {
-    let bytes = body.as_bytes();
-    let mut offset = 0;
-    while offset < bytes.len() {
-        if bytes[offset..].starts_with(quote.as_bytes()) {
-            return Some(offset);
-        }
-        match bytes[offset] {
-            b'\n' | b'\r' if quote.len() == 1 => return None,
-            b'\\' if !raw => offset += 2,
-            _ => offset += 1,
-        }
+/// Returns the byte offset of the closing quote, or that of the first character that the literal cannot contain.
+fn find_closing_quote(literal: &str, quote: &str, raw: bool) -> Result<usize, usize> {
+    let bytes = literal.as_bytes();
+    let mut offset = quote.len();
+    while !bytes[offset..].starts_with(quote.as_bytes()) {
+        offset = match bytes.get(offset) {
+            None => return Err(offset),
+            Some(b'\n' | b'\r') if quote.len() == 1 => return Err(offset),
+            Some(b'\\') if !raw => skip_escape(bytes, offset + 1)?,
+            _ => offset + 1,
+        };
     }
-    None
+    Ok(offset)
+}
+
+/// Returns the end of the escape whose backslash precedes `offset`, or the offset of its first invalid character.
+fn skip_escape(bytes: &[u8], offset: usize) -> Result<usize, usize> {
+    let (digits, radix) = match bytes.get(offset) {
+        Some(b'x' | b'X') => (2, 16),
+        Some(b'u') => (4, 16),
+        Some(b'U') => (8, 16),
+        Some(b'0'..=b'3') => (2, 8),
+        Some(letter) if b"abfnrtv\"'\\?`".contains(letter) => return Ok(offset + 1),
+        _ => return Err(offset),
+    };
+    let end = offset + 1 + digits;
+    (offset + 1..end).find(|at| !bytes.get(*at).is_some_and(|b| char::from(*b).is_digit(radix))).map_or(Ok(end), Err)
 }
 
 /// The value of an escape sequence.
@@ -71,10 +84,7 @@ enum Escaped {
 
 /// Decodes the escape at the start of `rest`, which follows a backslash, and returns its length.
 fn parse_escape(rest: &str) -> Option<(Escaped, usize)> {
-    let code = |from: usize, to: usize, radix: u32| {
-        let digits = rest.get(from..to).filter(|digits| !digits.starts_with('+'))?;
-        u32::from_str_radix(digits, radix).ok()
-    };
+    let code = |from: usize, to: usize, radix: u32| u32::from_str_radix(rest.get(from..to)?, radix).ok();
     let plain = |c: char| Some((Escaped::Char(c), 1));
     match rest.chars().next()? {
         'a' => plain('\x07'),

@@ -43,6 +43,8 @@ fn operator_precedence() {
         ("a && b || c", "_||_"),
         ("a ? b : c ? d : e", "_?_:_"),
         ("!a.b", "!_"),
+        ("!-1", "!_"),
+        ("[,] + {,}", "_+_"),
         ("-a + b", "_+_"),
         ("a in b", "@in"),
         ("a.?b[?0]", "_[?_]"),
@@ -61,9 +63,7 @@ fn operator_precedence() {
 fn errors_point_at_the_source() {
     for (source, expected) in [
         ("1 +", "ERROR: <input>:1:4: Syntax error: mismatched input '<EOF>' expecting"),
-        ("a.null", "ERROR: <input>:1:3: Syntax error: mismatched input 'null' expecting IDENTIFIER"),
-        ("f(a)! + 1", "ERROR: <input>:1:5: Syntax error: mismatched input '!' expecting <EOF>"),
-        ("a[", "ERROR: <input>:1:3: Syntax error: mismatched input '<EOF>'"),
+        ("a.\n1", r"ERROR: <input>:2:1: Syntax error: no viable alternative at input '.\n1'"),
         ("", "ERROR: <input>:1:0: Syntax error"),
         ("as == 1", "ERROR: <input>:1:1: reserved identifier: as\n | as == 1\n | ^"),
         ("a.all(b.c, true)", "ERROR: <input>:1:8: argument must be a simple name"),
@@ -76,6 +76,23 @@ fn errors_point_at_the_source() {
         let actual = parse(source, Extensions::None).err().unwrap_or_default();
         assert!(actual.starts_with(expected), "{source}: {actual}");
     }
+}
+
+/// Each line of the file has an expression and the errors of kube-apiserver 1.34.3, abbreviated as below.
+#[test]
+fn syntax_errors_are_those_of_cel_go() {
+    const LITERALS: &str = "'true', 'false', 'null', NUM_FLOAT, NUM_INT, NUM_UINT, STRING, BYTES, IDENTIFIER";
+    let mut differences = Vec::new();
+    for line in include_str!("syntax_errors.tsv").lines() {
+        let (source, expected) = line.split_once('\t').unwrap();
+        let errors = parse(source, Extensions::None).err().unwrap_or_default();
+        let errors: Vec<_> = errors.lines().filter_map(|line| line.strip_prefix("ERROR: <input>:1:")).collect();
+        let actual = errors.join("\t").replace("Syntax error: ", "").replace(LITERALS, "…");
+        if actual != expected {
+            differences.push(format!("{source}\n  expected {expected}\n  actual   {actual}"));
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[test]

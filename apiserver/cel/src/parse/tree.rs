@@ -1,7 +1,8 @@
 //! The recursive descent parser, with one function per precedence level.
 
 use super::lexer::Token;
-use super::{DEPTH_MAX, Extensions, Parsed, SyntaxError, TREE_DEPTH_MAX, macros};
+use super::tokens::{END, Kinds, OUTER, Tokens};
+use super::{DEPTH_MAX, Errors, Extensions, Parsed, SyntaxError, TREE_DEPTH_MAX, macros};
 use crate::ast::{Call, Expr, ListItem, Literal, MapEntry, Node, Select, Struct, operators};
 use crate::{declarations, types};
 
@@ -26,11 +27,33 @@ const RESERVED: [&str; 17] = [
     "while",
 ];
 
+/// The tokens that can begin an expression, and a field name.
+const EXPRESSION: Kinds = &[
+    "[",
+    "{",
+    "(",
+    ".",
+    "-",
+    "!",
+    "true",
+    "false",
+    "null",
+    "NUM_FLOAT",
+    "NUM_INT",
+    "NUM_UINT",
+    "STRING",
+    "BYTES",
+    "IDENTIFIER",
+];
+const FIELD: Kinds = &["IDENTIFIER", "ESC_IDENTIFIER"];
+/// The tokens that can follow the operand of a binary operator, and a primary expression.
+const AFTER_OPERAND: Kinds = &["||", "&&", "==", "!=", "in", "<", "<=", ">=", ">", "+", "-", "*", "/", "%", OUTER];
+const AFTER_PRIMARY: Kinds = &[".", "[", OUTER];
+
 type ParseResult<T = Node> = Result<T, SyntaxError>;
 
 pub struct Parser {
-    tokens: Vec<(usize, Token)>,
-    next: usize,
+    tokens: Tokens,
     pub extensions: Extensions,
     /// The number of nodes that macros have copied. A long string counts as several.
     pub copied: usize,
@@ -49,16 +72,17 @@ struct Height {
 }
 
 impl Parser {
-    pub fn new(tokens: Vec<(usize, Token)>, extensions: Extensions) -> Self {
-        Parser { tokens, next: 0, extensions, copied: 0, depth: 0, heights: Vec::new() }
+    pub fn new(tokens: Tokens, extensions: Extensions) -> Self {
+        Parser { tokens, extensions, copied: 0, depth: 0, heights: Vec::new() }
     }
 
-    pub fn run(mut self) -> ParseResult<Parsed> {
-        let root = self.expression()?;
-        match self.peek() {
-            Token::End => Ok(Parsed { root, node_count: self.heights.len() }),
-            _ => Err(SyntaxError::Trailing(self.offset())),
+    pub fn run(mut self) -> Result<Parsed, Errors> {
+        match self.expression(&[END]).and_then(|root| self.tokens.expect(END, &[]).map(|()| root)) {
+            Ok(root) if self.tokens.errors.0.is_empty() => return Ok(Parsed { root, node_count: self.heights.len() }),
+            Err(SyntaxError::Other { offset, message }) => self.tokens.errors.push(offset, message),
+            _ => {}
         }
+        Err(self.tokens.errors)
     }
 
     /// Creates a node with a fresh ID.
@@ -92,58 +116,44 @@ impl Parser {
         self.node(offset, Expr::Call(Call { function: function.to_owned(), target: None, args }))
     }
 
-    fn peek(&self) -> &Token {
-        &self.tokens[self.next].1
-    }
-
-    fn offset(&self) -> usize {
-        self.tokens[self.next].0
-    }
-
-    fn unexpected(&self) -> SyntaxError {
-        SyntaxError::Token(self.offset())
-    }
-
-    fn advance(&mut self) -> (usize, Token) {
-        let token = std::mem::replace(&mut self.tokens[self.next].1, Token::End);
-        let offset = self.offset();
-        if self.next + 1 < self.tokens.len() {
-            self.next += 1;
+    /// Closes the rule that was entered last. After a syntax error, a placeholder stands for it.
+    fn leave(&mut self, offset: usize, mut result: ParseResult) -> ParseResult {
+        if let Err(SyntaxError::Reported) = result {
+            self.tokens.recover(&[]);
+            result = Ok(self.node(offset, Expr::Literal(Literal::Null)));
         }
-        (offset, token)
+        self.tokens.leave();
+        result
     }
 
-    /// Consumes the next token if it is `symbol`, and returns its offset.
-    fn take(&mut self, symbol: &str) -> Option<usize> {
-        matches!(self.peek(), Token::Symbol(next) if *next == symbol).then(|| self.advance().0)
-    }
-
-    fn expect(&mut self, symbol: &str) -> ParseResult<usize> {
-        self.take(symbol).ok_or_else(|| self.unexpected())
-    }
-
-    /// Runs `parse` one nesting level deeper.
-    fn nested(&mut self, parse: impl FnOnce(&mut Self) -> ParseResult) -> ParseResult {
+    /// Parses an expression one nesting level deeper. The tokens of `follow` can follow it.
+    fn expression(&mut self, follow: Kinds) -> ParseResult {
+        let offset = self.tokens.offset();
         self.depth += 1;
         if self.depth > DEPTH_MAX {
-            let message = format!("expression recursion limit exceeded: {DEPTH_MAX}");
-            return Err(SyntaxError::offset(self.offset(), message));
+            return Err(SyntaxError::offset(offset, format!("expression recursion limit exceeded: {DEPTH_MAX}")));
         }
-        let result = parse(self);
+        self.tokens.enter(follow);
+        let result = self.conditional();
         self.depth -= 1;
-        self.check_depth(result?)
+        self.leave(offset, result).and_then(|node| self.check_depth(node))
     }
 
     /// `condition ? yes : no`
-    pub fn expression(&mut self) -> ParseResult {
-        self.nested(|this| {
-            let condition = this.logical("||", operators::OR)?;
-            let Some(offset) = this.take("?") else { return Ok(condition) };
-            let yes = this.logical("||", operators::OR)?;
-            this.expect(":")?;
-            let no = this.expression()?;
-            Ok(this.operation(offset, operators::CONDITIONAL, vec![condition, yes, no]))
-        })
+    fn conditional(&mut self) -> ParseResult {
+        let condition = self.disjunction(&["?", OUTER])?;
+        let Some(offset) = self.tokens.take("?") else { return Ok(condition) };
+        let yes = self.disjunction(&[":"])?;
+        self.tokens.expect(":", EXPRESSION)?;
+        let no = self.expression(&[OUTER])?;
+        Ok(self.operation(offset, operators::CONDITIONAL, vec![condition, yes, no]))
+    }
+
+    fn disjunction(&mut self, follow: Kinds) -> ParseResult {
+        self.tokens.enter(follow);
+        let result = self.logical("||", operators::OR);
+        self.tokens.leave();
+        result
     }
 
     /// Parses terms joined by `&&` or `||` into a balanced tree.
@@ -152,7 +162,7 @@ impl Parser {
         loop {
             let term = if symbol == "||" { self.logical("&&", operators::AND) } else { self.binary(0) };
             terms.push(term?);
-            match self.take(symbol) {
+            match self.tokens.take(symbol) {
                 Some(offset) => offsets.push(offset),
                 None => return Ok(self.balanced(function, terms, &offsets)),
             }
@@ -173,12 +183,15 @@ impl Parser {
 
     /// Parses left-associative comparisons, sums and products whose precedence is at least `level`.
     fn binary(&mut self, level: usize) -> ParseResult {
-        let mut left = self.unary()?;
-        while let Token::Symbol(symbol) = self.peek()
-            && let Some((operator_level, function)) = precedence(symbol)
+        let start = self.tokens.offset();
+        self.tokens.enter(AFTER_OPERAND);
+        let operand = self.unary();
+        let mut left = self.leave(start, operand)?;
+        while let Some((operator_level, function)) = precedence(self.tokens.kind(0))
             && operator_level >= level
         {
-            let offset = self.advance().0;
+            let offset = self.tokens.offset();
+            self.tokens.advance();
             let right = self.binary(operator_level + 1)?;
             let both = self.operation(offset, function, vec![left, right]);
             left = self.check_depth(both)?;
@@ -187,65 +200,90 @@ impl Parser {
     }
 
     fn unary(&mut self) -> ParseResult {
-        for (symbol, function) in [("!", operators::NOT), ("-", operators::NEGATE)] {
-            let first = self.offset();
-            let mut count = 0;
-            while self.take(symbol).is_some() {
-                count += 1;
-            }
+        self.tokens.require(&[EXPRESSION])?;
+        let (offset, symbol) = (self.tokens.offset(), self.tokens.kind(0));
+        let function = match symbol {
+            "!" => operators::NOT,
             // A single minus is part of the numeric literal after it.
-            let is_number = matches!(self.peek(), Token::Int(_) | Token::Double(_));
-            if count == 1 && symbol == "-" && is_number {
-                let number = self.number(first, true)?;
-                return self.members(number);
+            "-" if !matches!(self.tokens.kind(1), "NUM_INT" | "NUM_FLOAT") => operators::NEGATE,
+            _ => return self.member(),
+        };
+        let mut is_negated = false;
+        while self.tokens.kind(0) == symbol {
+            let next = self.tokens.kind(1);
+            if symbol == "-" && (next == "!" || !EXPRESSION.contains(&next)) {
+                return Err(self.tokens.no_viable_alternative());
             }
-            if count > 0 {
-                let operand = self.member()?;
-                return Ok(if count % 2 == 0 { operand } else { self.operation(first, function, vec![operand]) });
-            }
+            self.tokens.advance();
+            self.tokens.skip_to(EXPRESSION);
+            is_negated = !is_negated;
         }
-        self.member()
+        let operand = self.member()?;
+        Ok(if is_negated { self.operation(offset, function, vec![operand]) } else { operand })
     }
 
+    /// Parses a primary expression, and the field selections, calls and indexes after it.
     fn member(&mut self) -> ParseResult {
-        let primary = self.primary()?;
-        self.members(primary)
-    }
-
-    /// Parses the field selections, calls and indexes after `value`.
-    fn members(&mut self, mut value: Node) -> ParseResult {
+        let start = self.tokens.offset();
+        self.tokens.enter(AFTER_PRIMARY);
+        let primary = self.primary();
+        let mut value = self.leave(start, primary)?;
         loop {
             value = self.check_depth(value)?;
-            if let Some(offset) = self.take(".") {
-                let optional = self.take("?").is_some();
-                let Token::Ident(name) = self.peek().clone() else { return Err(self.unexpected()) };
-                self.advance();
-                value = match self.take("(") {
-                    Some(open) if !optional => {
-                        let args = self.arguments()?;
-                        self.method(open, value, name, args)?
-                    }
-                    Some(open) => return Err(SyntaxError::Token(open)),
-                    None if optional => {
-                        let field = self.node(offset, Expr::Literal(Literal::String(name)));
-                        self.operation(offset, operators::OPTIONAL_SELECT, vec![value, field])
-                    }
-                    None => self.select(offset, value, name),
-                };
-            } else if let Some(offset) = self.take("[") {
-                let optional = self.take("?").is_some();
-                let index = self.expression()?;
-                self.expect("]")?;
-                let function = if optional { operators::OPTIONAL_INDEX } else { operators::INDEX };
-                value = self.operation(offset, function, vec![value, index]);
-            } else if matches!(self.peek(), Token::Symbol("{"))
-                && let Some(name) = value.qualified_name()
-            {
-                value = self.message(name)?;
-            } else {
-                return Ok(value);
+            value = match self.tokens.kind(0) {
+                "." => self.select_or_call(value)?,
+                "[" => self.index(value)?,
+                "{" => {
+                    let Some(name) = value.qualified_name() else { return Ok(value) };
+                    self.tokens.enter(AFTER_PRIMARY);
+                    let message = self.message(name);
+                    self.leave(start, message)?
+                }
+                _ => return Ok(value),
+            };
+        }
+    }
+
+    fn select_or_call(&mut self, value: Node) -> ParseResult {
+        if !matches!(self.tokens.kind(1), "?" | "IDENTIFIER" | "ESC_IDENTIFIER") {
+            return Err(self.tokens.no_viable_alternative());
+        }
+        let offset = self.tokens.offset();
+        self.tokens.advance();
+        let optional = self.tokens.take("?").is_some();
+        let name = self.field_name(AFTER_PRIMARY);
+        if optional {
+            let field = self.node(offset, Expr::Literal(Literal::String(name)));
+            return Ok(self.operation(offset, operators::OPTIONAL_SELECT, vec![value, field]));
+        }
+        let Some(open) = self.tokens.take("(") else { return Ok(self.select(offset, value, name)) };
+        let args = self.arguments()?;
+        self.method(open, value, name, args)
+    }
+
+    /// Returns an empty name after an error.
+    fn field_name(&mut self, follow: Kinds) -> String {
+        let is_found = self.tokens.require(&[FIELD]).is_ok();
+        let offset = self.tokens.offset();
+        match is_found.then(|| self.tokens.advance()) {
+            Some(Token::Ident(name)) => return name,
+            Some(_) => self.tokens.errors.push(offset, "unsupported syntax: '`'".to_owned()),
+            None => {
+                self.tokens.errors.push(offset, "unsupported ident kind".to_owned());
+                self.tokens.recover(follow);
             }
         }
+        String::new()
+    }
+
+    fn index(&mut self, value: Node) -> ParseResult {
+        let offset = self.tokens.offset();
+        self.tokens.advance();
+        self.tokens.require(&[EXPRESSION, &["?"]])?;
+        let function = if self.tokens.take("?").is_some() { operators::OPTIONAL_INDEX } else { operators::INDEX };
+        let index = self.expression(&["]"])?;
+        self.tokens.expect("]", AFTER_PRIMARY)?;
+        Ok(self.operation(offset, function, vec![value, index]))
     }
 
     fn select(&mut self, offset: usize, operand: Node, field: String) -> Node {
@@ -271,67 +309,53 @@ impl Parser {
 
     /// Parses call arguments after the opening parenthesis.
     fn arguments(&mut self) -> ParseResult<Vec<Node>> {
+        self.tokens.require(&[EXPRESSION, &[")"]])?;
         let mut args = Vec::new();
-        if self.take(")").is_some() {
-            return Ok(args);
+        let mut has_more = self.tokens.kind(0) != ")";
+        while has_more {
+            args.push(self.expression(&[",", ")"])?);
+            has_more = self.tokens.take(",").is_some();
         }
-        loop {
-            args.push(self.expression()?);
-            if self.take(",").is_none() {
-                self.expect(")")?;
-                return Ok(args);
-            }
-        }
+        self.tokens.expect(")", AFTER_PRIMARY)?;
+        Ok(args)
     }
 
     fn primary(&mut self) -> ParseResult {
-        // A leading dot selects the root container, which is the only one.
-        let dotted = self.take(".").is_some();
-        let (offset, token) = match self.peek() {
-            Token::Ident(_) => self.advance(),
-            _ if dotted => return Err(self.unexpected()),
-            Token::Int(_) => return self.number(self.offset(), false),
-            _ => self.advance(),
-        };
-        let literal = match token {
+        match (self.tokens.kind(0), self.tokens.kind(1)) {
+            // A leading dot selects the root container, which is the only one.
+            (".", "IDENTIFIER") => drop(self.tokens.advance()),
+            ("-", "NUM_INT" | "NUM_FLOAT") => {}
+            ("." | "-", _) => return Err(self.tokens.no_viable_alternative()),
+            // Only recovery from an error leads to another token.
+            (kind, _) if !EXPRESSION.contains(&kind) => return Err(SyntaxError::Reported),
+            _ => {}
+        }
+        let offset = self.tokens.offset();
+        let sign = if self.tokens.take("-").is_some() { "-" } else { "" };
+        let literal = match self.tokens.advance() {
             Token::Ident(name) => return self.ident_or_call(offset, name),
-            Token::Symbol("(") => {
-                let inner = self.expression()?;
-                self.expect(")")?;
-                return Ok(inner);
-            }
             Token::Symbol("[") => return self.list(offset),
             Token::Symbol("{") => return self.map(offset),
-            Token::Uint(value) => Literal::Uint(value),
-            Token::Double(value) => Literal::Double(value),
-            Token::Literal(literal) => literal,
-            _ => return Err(SyntaxError::Token(offset)),
-        };
-        Ok(self.node(offset, Expr::Literal(literal)))
-    }
-
-    fn number(&mut self, offset: usize, negative: bool) -> ParseResult {
-        let literal = match self.advance().1 {
-            Token::Int(digits) => {
-                let sign = if negative { "-" } else { "" };
-                let value = match digits.strip_prefix("0x") {
-                    Some(hex) => i64::from_str_radix(&format!("{sign}{hex}"), 16),
-                    None => format!("{sign}{digits}").parse(),
-                };
-                Literal::Int(value.map_err(|_| SyntaxError::offset(offset, "invalid int literal"))?)
+            Token::Int(digits) => parse_int(sign, &digits).ok_or("invalid int literal"),
+            Token::Uint(value) => Ok(Literal::Uint(value)),
+            Token::Double(value) => Ok(Literal::Double(if sign.is_empty() { value } else { -value })),
+            Token::Literal(literal) => Ok(literal),
+            Token::Invalid(_, reason) => Err(reason),
+            _ => {
+                let inner = self.expression(&[")"])?;
+                return self.tokens.expect(")", AFTER_PRIMARY).map(|()| inner);
             }
-            Token::Double(value) => Literal::Double(if negative { -value } else { value }),
-            _ => return Err(SyntaxError::Token(offset)),
         };
+        let literal = literal.map_err(|reason| SyntaxError::offset(offset, reason))?;
         Ok(self.node(offset, Expr::Literal(literal)))
     }
 
     /// A variable, or a function without a target.
     fn ident_or_call(&mut self, offset: usize, name: String) -> ParseResult {
         if RESERVED.contains(&name.as_str()) {
-            return Err(SyntaxError::offset(offset, format!("reserved identifier: {name}")));
+            self.tokens.errors.push(offset, format!("reserved identifier: {name}"));
         }
-        let Some(open) = self.take("(") else { return Ok(self.node(offset, Expr::Ident(name))) };
+        let Some(open) = self.tokens.take("(") else { return Ok(self.node(offset, Expr::Ident(name))) };
         let args = self.arguments()?;
         if name == "has" && args.len() == 1 {
             return macros::has(&mut macros::MacroBuilder { parser: self, offset: open }, args);
@@ -339,51 +363,69 @@ impl Parser {
         Ok(self.operation(open, &name, args))
     }
 
-    fn list(&mut self, offset: usize) -> ParseResult {
-        let mut items = Vec::new();
-        while self.take("]").is_none() {
-            let optional = self.take("?").is_some();
-            items.push(ListItem { value: self.expression()?, optional });
-            if self.take(",").is_none() {
-                self.expect("]")?;
+    /// Parses the rest of a list, map or message literal. `end` is its closing bracket and the comma, and `entry` is told
+    /// whether the entry is optional.
+    fn entries<T>(
+        &mut self,
+        first: Kinds,
+        end: Kinds,
+        entry: impl Fn(&mut Self, bool) -> ParseResult<T>,
+    ) -> ParseResult<Vec<T>> {
+        self.tokens.require(&[first, &["?"], end])?;
+        let begins_entry = |kind: &str| kind == "?" || first.contains(&kind);
+        let mut entries = Vec::new();
+        let mut has_more = begins_entry(self.tokens.kind(0));
+        while has_more {
+            let optional = self.tokens.take("?").is_some();
+            self.tokens.enter(end);
+            let result = entry(self, optional);
+            self.tokens.leave();
+            if let Err(SyntaxError::Reported) = result {
+                self.tokens.recover(end);
                 break;
             }
+            entries.push(result?);
+            has_more = begins_entry(self.tokens.kind(1)) && self.tokens.take(",").is_some();
         }
+        self.tokens.require(&[end])?;
+        self.tokens.take(",");
+        self.tokens.expect(end[0], AFTER_PRIMARY)?;
+        Ok(entries)
+    }
+
+    fn list(&mut self, offset: usize) -> ParseResult {
+        let items = self.entries(EXPRESSION, &["]", ","], |this, optional| {
+            Ok(ListItem { value: this.expression(&[OUTER])?, optional })
+        })?;
         Ok(self.node(offset, Expr::List(items)))
     }
 
     fn map(&mut self, offset: usize) -> ParseResult {
-        let mut entries = Vec::new();
-        while self.take("}").is_none() {
-            let optional = self.take("?").is_some();
-            let key = self.expression()?;
-            self.expect(":")?;
-            entries.push(MapEntry { key, value: self.expression()?, optional });
-            if self.take(",").is_none() {
-                self.expect("}")?;
-                break;
-            }
-        }
+        let entries = self.entries(EXPRESSION, &["}", ","], |this, optional| {
+            let key = this.expression(&[":"])?;
+            this.tokens.expect(":", EXPRESSION)?;
+            Ok(MapEntry { key, value: this.expression(&[OUTER])?, optional })
+        })?;
         Ok(self.node(offset, Expr::Map(entries)))
     }
 
     /// Parses the fields of a message literal.
     fn message(&mut self, name: String) -> ParseResult {
-        let offset = self.expect("{")?;
-        let (mut fields, mut labels) = (Vec::new(), Vec::new());
-        while self.take("}").is_none() {
-            let optional = self.take("?").is_some();
-            let Token::Ident(label) = self.advance().1 else { return Err(SyntaxError::Token(offset)) };
-            labels.push((label, optional));
-            self.expect(":")?;
-            fields.push(self.expression()?);
-            if self.take(",").is_none() {
-                self.expect("}")?;
-                break;
-            }
-        }
+        let offset = self.tokens.offset();
+        self.tokens.advance();
+        let entries = self.entries(FIELD, &["}", ","], |this, optional| {
+            let label = this.field_name(&[":"]);
+            this.tokens.expect(":", EXPRESSION)?;
+            Ok(((label, optional), this.expression(&[OUTER])?))
+        })?;
+        let (labels, fields) = entries.into_iter().unzip();
         Ok(self.node(offset, Expr::Struct(Struct { name, fields, labels })))
     }
+}
+
+fn parse_int(sign: &str, digits: &str) -> Option<Literal> {
+    let (digits, radix) = digits.strip_prefix("0x").map_or((digits, 10), |hex| (hex, 16));
+    i64::from_str_radix(&format!("{sign}{digits}"), radix).ok().map(Literal::Int)
 }
 
 /// Whether a function is an operator that makes the tree deeper; `&&` and `||` are balanced.
