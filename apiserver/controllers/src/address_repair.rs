@@ -26,7 +26,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until the front-end drains. It is safe to run on several front-ends, because only one create succeeds.
 pub async fn run(app: Arc<App>) {
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(Queue::new("ipaddresses"));
     let Ok((_, objects)) = app.resource_named("networking.k8s.io", "v1", "ipaddresses") else { return };
     let _open = queue.open();
     // The queue holds the deleted object as JSON, because its `parentRef` names the Service.

@@ -99,7 +99,7 @@ async fn create(
 
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(Queue::new("autoregister"));
     let _open = queue.open();
 
     let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };

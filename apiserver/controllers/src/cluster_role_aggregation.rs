@@ -49,7 +49,7 @@ impl ClusterRoleAggregationController {
     /// Creates the controller and subscribes it to ClusterRoles.
     pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
         let (_, roles) = app.resource_named(GROUP, "v1", "clusterroles")?;
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("ClusterRoleAggregator"));
         queue.follow(&roles, |_: Option<&Object>, _: Option<&Object>| Some(ALL.to_owned()));
         Ok(ClusterRoleAggregationController {
             client: Client::for_controller(app, "clusterrole-aggregation-controller"),

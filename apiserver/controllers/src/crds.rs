@@ -53,7 +53,7 @@ enum SyncError {
 pub async fn run(app: Arc<App>) {
     let app = &app;
     let Ok((_, resource)) = custom::crd_resource(app) else { return };
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(Queue::new("crd"));
     let _open = queue.open();
     let names = Arc::new(NameIndex::new(queue.clone()));
     resource.add_event_handler(names.clone());

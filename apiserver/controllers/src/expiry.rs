@@ -89,7 +89,7 @@ impl ExpiryController {
         propagation: &'static str,
     ) -> Result<Self, ApiError> {
         let (kind, objects) = app.resource_named(group, version, plural)?;
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new(format!("{plural}_cleaner")));
         queue
             .follow(&objects, |_: Option<&Object>, after: Option<&Object>| after.map(|object| object.key().to_owned()));
         Ok(ExpiryController {

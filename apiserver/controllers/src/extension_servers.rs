@@ -33,7 +33,7 @@ const RETRY_MIN: Duration = Duration::from_millis(250);
 const API_SERVICES: &str = "/";
 
 pub async fn run(app: Arc<App>) {
-    let queue = Arc::new(Queue::default());
+    let queue = Arc::new(Queue::new("RemoteAvailabilityController"));
     let _open = queue.open();
     let Ok((_, api_services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };
     queue.follow(&api_services, |_, _| Some(API_SERVICES.to_owned()));

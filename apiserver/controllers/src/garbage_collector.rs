@@ -159,7 +159,7 @@ fn choose_action(owners: &[OwnerState], has_dependents: bool) -> GcAction {
 impl GarbageCollector {
     /// Creates the collector and subscribes it to every resource, including those registered later.
     pub fn new(app: Arc<App>) -> Self {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("garbage_collector_attempt_to_delete"));
         let owners = Arc::new(OwnerGraph::new(queue.clone()));
         let index = owners.clone();
         app.store.add_event_handlers(move |resource| Some(index.observer_for(resource)));

@@ -47,7 +47,7 @@ impl Controller for NamespaceController {
 impl NamespaceController {
     /// Creates the controller and subscribes it to namespaces and to deletions inside terminating namespaces.
     pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("namespace"));
         let (_, namespaces) = app.resource_named("", "v1", "namespaces")?;
         queue.follow(&namespaces, |_: Option<&Object>, after: Option<&Object>| {
             after.filter(|namespace| namespace.deleting()).map(|namespace| namespace.name().to_owned())

@@ -38,7 +38,7 @@ pub struct PolicyStatusController {
 impl PolicyStatusController {
     pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
         let (_, policies) = app.resource_named("admissionregistration.k8s.io", "v1", "validatingadmissionpolicies")?;
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("validatingadmissionpolicy-status"));
         queue.follow(&policies, |_, after| after.map(|policy| policy.name().to_owned()));
         Ok(PolicyStatusController { app, policies, queue })
     }

@@ -1,23 +1,65 @@
 //! The controllers' work queue. Cache events add keys to it, but only while a controller is running.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, HashMap};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_cache::{Object, Observer, Resource};
+use metrics::{Counter, Gauge, Histogram};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// A deduplicating queue of keys.
-#[derive(Default)]
 pub struct Queue {
+    /// The `name` label of the queue's metrics.
+    name: String,
     /// `None` while the queue is closed, in which case added keys are dropped.
-    keys: Mutex<Option<BTreeSet<String>>>,
+    keys: Mutex<Option<Keys>>,
     added: Notify,
     /// When each delayed key is due.
     delayed: Mutex<HashMap<String, Instant>>,
+}
+
+/// The keys of an open queue, and its metrics. Upstream: `workqueue.queueMetrics`.
+struct Keys {
+    /// When each key was added.
+    waiting: BTreeMap<String, Instant>,
+    adds: Counter,
+    depth: Gauge,
+    durations: Histogram,
+}
+
+impl Keys {
+    fn new(name: &str) -> Self {
+        let labels = [("name", name.to_owned())];
+        Keys {
+            waiting: BTreeMap::new(),
+            adds: metrics::counter!("workqueue_adds_total", &labels),
+            depth: metrics::gauge!("workqueue_depth", &labels),
+            durations: metrics::histogram!("workqueue_queue_duration_seconds", &labels),
+        }
+    }
+
+    fn push(&mut self, key: &str) {
+        self.waiting.insert(key.to_owned(), Instant::now());
+        self.adds.increment(1);
+        self.depth.increment(1.0);
+    }
+
+    fn pop(&mut self) -> Option<String> {
+        let (key, added_at) = self.waiting.pop_first()?;
+        self.depth.decrement(1.0);
+        self.durations.record(added_at.elapsed());
+        Some(key)
+    }
+}
+
+impl Drop for Keys {
+    fn drop(&mut self) {
+        self.depth.decrement(self.waiting.len() as f64);
+    }
 }
 
 /// Keeps a queue open until dropped.
@@ -30,16 +72,21 @@ impl Drop for OpenGuard<'_> {
 }
 
 impl Queue {
+    /// Creates a closed queue.
+    pub fn new(name: impl Into<String>) -> Self {
+        Queue { name: name.into(), keys: Mutex::default(), added: Notify::new(), delayed: Mutex::default() }
+    }
+
     /// Starts accepting keys. The caller must then resync, because earlier changes were dropped.
     pub fn open(&self) -> OpenGuard<'_> {
-        *self.keys.lock() = Some(BTreeSet::new());
+        *self.keys.lock() = Some(Keys::new(&self.name));
         OpenGuard(self)
     }
 
     pub fn add(&self, key: &str) {
         let mut keys = self.keys.lock();
-        if let Some(waiting) = keys.as_mut().filter(|waiting| !waiting.contains(key)) {
-            waiting.insert(key.to_owned());
+        if let Some(open) = keys.as_mut().filter(|open| !open.waiting.contains_key(key)) {
+            open.push(key);
             drop(keys);
             self.added.notify_one();
         }
@@ -51,7 +98,7 @@ impl Queue {
             let mut added = pin!(self.added.notified());
             // Register before checking the queue, so that a concurrent `add` cannot be missed.
             added.as_mut().enable();
-            if let Some(key) = self.keys.lock().as_mut().and_then(BTreeSet::pop_first) {
+            if let Some(key) = self.keys.lock().as_mut().and_then(Keys::pop) {
                 return key;
             }
             added.await;
@@ -126,7 +173,7 @@ mod tests {
 
     #[tokio::test]
     async fn keys_are_deduplicated() {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("test"));
         queue.add("before");
         let _open = queue.open();
         for key in ["b", "a", "b"] {
@@ -142,9 +189,25 @@ mod tests {
         assert_eq!(waiting.await.unwrap(), "c");
     }
 
+    #[test]
+    fn metrics_follow_the_keys() {
+        let queue = Queue::new("test");
+        let text = kuorum_apiserver_core::monitoring::sample(|| {
+            let closed = queue.open();
+            queue.add("dropped");
+            drop(closed);
+            std::mem::forget(queue.open());
+            ["a", "b", "a", "c"].into_iter().for_each(|key| queue.add(key));
+            assert_eq!(futures_util::FutureExt::now_or_never(queue.next()).as_deref(), Some("a"));
+        });
+        for (name, value) in [("adds_total", 4), ("depth", 2), ("queue_duration_seconds_count", 1)] {
+            assert!(text.contains(&format!("workqueue_{name}{{name=\"test\"}} {value}\n")), "{name} in\n{text}");
+        }
+    }
+
     #[tokio::test]
     async fn delayed_keys_are_added() {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("test"));
         let _open = queue.open();
         queue.add_after("a".to_owned(), Duration::from_millis(1));
         assert_eq!(queue.next().await, "a");

@@ -63,7 +63,7 @@ impl Controller for ResourceQuotaController {
 impl ResourceQuotaController {
     /// Creates the controller and subscribes it to quotas and to all resources that they can track.
     pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("resource_quota_primary"));
         let (_, quotas) = app.resource_named("", "v1", "resourcequotas")?;
         queue.follow(&quotas, |before: Option<&Object>, after: Option<&Object>| {
             before.or(after).map(|quota| quota.namespace().to_owned())

@@ -39,7 +39,7 @@ impl RootCaPublisher {
     /// Creates the publisher and subscribes it to namespaces and ConfigMaps. Returns `None` if no CA is configured.
     pub fn new(app: Arc<App>) -> Result<Option<Self>, ApiError> {
         let Some(ca) = CaFile::new(&app) else { return Ok(None) };
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("root_ca_cert_publisher"));
         let (_, namespaces) = app.resource_named("", "v1", "namespaces")?;
         let (_, config_maps) = app.resource_named("", "v1", "configmaps")?;
         queue.follow(&namespaces, |_: Option<&Object>, after: Option<&Object>| {

@@ -49,7 +49,7 @@ impl TokenController {
         if issuer.is_none_or(|issuer| issuer.external_signer().is_some()) {
             return Ok(None);
         }
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("serviceaccount_tokens_secret"));
         let (_, secrets) = app.resource_named("", "v1", "secrets")?;
         let (_, accounts) = app.resource_named("", "v1", "serviceaccounts")?;
         queue.follow(&secrets, |_: Option<&Object>, after: Option<&Object>| {

@@ -33,7 +33,7 @@ impl Controller for ServiceAccountController {
 impl ServiceAccountController {
     /// Creates the controller and subscribes it to namespaces and ServiceAccounts.
     pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("serviceaccount"));
         let (_, namespaces) = app.resource_named("", "v1", "namespaces")?;
         let (_, accounts) = app.resource_named("", "v1", "serviceaccounts")?;
         queue.follow(&namespaces, |_: Option<&Object>, after: Option<&Object>| {

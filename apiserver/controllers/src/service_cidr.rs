@@ -54,7 +54,7 @@ impl ServiceCidrController {
     pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
         let (_, cidrs) = app.resource_named("networking.k8s.io", "v1", "servicecidrs")?;
         let (_, addresses) = app.resource_named("networking.k8s.io", "v1", "ipaddresses")?;
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("servicecidr"));
         queue.follow(&cidrs, |_: Option<&Object>, _: Option<&Object>| Some(ALL.to_owned()));
         let ranges = cidrs.clone();
         queue.follow(&addresses, move |_: Option<&Object>, after: Option<&Object>| {

@@ -75,7 +75,7 @@ impl Controller for StorageVersionMigrator {
 impl StorageVersionMigrator {
     /// Creates the controller and subscribes it to new migrations. Their spec is immutable, so updates need no sync.
     pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("storage-version-migrator-controller"));
         let kind = app.kinds.load().registry.group(RESOURCE.0).and_then(|group| group.kinds().first().cloned());
         let kind = kind.ok_or_else(|| ApiError::internal(format!("{} is not served", RESOURCE.0)))?;
         let (collection, migrations) = (collection_path(&kind, ""), app.resource(&kind)?);

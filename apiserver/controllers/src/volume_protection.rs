@@ -96,7 +96,7 @@ impl ProtectionController {
         uses: UsesFn,
     ) -> Result<Self, ApiError> {
         let (kind, objects) = app.resource_named(group, "v1", plural)?;
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new(format!("{plural}_protection")));
         let any_terminating = Arc::new(AtomicBool::default());
         let flag = any_terminating.clone();
         queue.follow(&objects, move |_: Option<&Object>, after: Option<&Object>| {

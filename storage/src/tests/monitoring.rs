@@ -80,6 +80,9 @@ async fn metrics_include_etcd_alert_series() {
         assert_eq!(value(&text, name), Some(expected), "{name} in\n{text}");
     }
     let positive = [
+        "etcd_network_client_grpc_received_bytes_total",
+        "etcd_network_client_grpc_sent_bytes_total",
+        r#"grpc_server_started_total{grpc_service="kuorum.v1.Store",grpc_method="Write",grpc_type="bidi_stream"}"#,
         "etcd_server_leader_changes_seen_total",
         "etcd_server_proposals_applied_total",
         "etcd_mvcc_db_total_size_in_bytes",

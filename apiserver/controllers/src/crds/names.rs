@@ -184,7 +184,7 @@ mod tests {
         let spec = ResourceSpec { prefix: "/registry/g/definitions/".into(), namespaced: false, fields: vec![] };
         let resource = store.register(spec);
         store.start();
-        let queue = Arc::new(Queue::default());
+        let queue = Arc::new(Queue::new("crd"));
         let _open = queue.open();
         let names = Arc::new(NameIndex::new(queue.clone()));
         resource.add_event_handler(names.clone());

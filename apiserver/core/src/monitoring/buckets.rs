@@ -26,6 +26,8 @@ const AUTHORIZER_DURATIONS: &[f64] = &[0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5,
 const MATCH_DURATIONS: &[f64] = &[0.001, 0.005, 0.01, 0.025, 0.1, 0.2, 0.25];
 /// Buckets for calls to the external signer, in seconds.
 const SIGNER_DURATIONS: &[f64] = &[0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
+/// Buckets for the time in a work queue, in seconds.
+const QUEUE_DURATIONS: &[f64] = &[1e-8, 1e-7, 1e-6, 1e-5, 1e-4, 0.001, 0.01, 0.1, 1.0, 10.0];
 
 /// Returns the upper bounds of a histogram's buckets, in ascending order.
 pub fn for_metric(name: &str) -> &'static [f64] {
@@ -35,6 +37,7 @@ pub fn for_metric(name: &str) -> &'static [f64] {
         "apiserver_authorization_webhook_duration_seconds" => AUTHORIZER_DURATIONS,
         "apiserver_authorization_match_condition_evaluation_seconds" => MATCH_DURATIONS,
         "apiserver_externaljwt_request_duration_seconds" => SIGNER_DURATIONS,
+        "workqueue_queue_duration_seconds" => QUEUE_DURATIONS,
         "apiserver_client_certificate_expiration_seconds" => CERTIFICATE_LIFETIMES,
         "apiserver_admission_step_admission_duration_seconds"
         | "apiserver_admission_controller_admission_duration_seconds" => ADMISSION_DURATIONS,
