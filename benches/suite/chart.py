@@ -14,17 +14,17 @@ class Panel(NamedTuple):
 
 
 PANELS = {
-    "cpu": Panel("CPU time per typical request", "traffic", "geometric mean"),
+    "cpu": Panel("CPU time per request", "traffic", "geometric mean"),
     "memory": Panel("Memory after those requests", "traffic", "memory afterwards (PSS), all processes"),
     "start": Panel("Start time in a test suite", "start", "median"),
     "crds": Panel("Memory with a Crossplane provider's CRDs", "crds", "memory (PSS) after reading OpenAPI v2"),
 }
 COLUMNS = {"kuorum": "kuorum", "peer": "kube-apiserver", "ratio": "ratio"}
 UNITS = {"µs": 1e-6, "ms": 1e-3, "s": 1, "MB": 1}
-CAPTION = "Shorter is better. All server processes count, including etcd. The CPU time is a geometric mean."
+CAPTION = "Shorter is better. All server processes count, including etcd. The CPU time is an unweighted geometric mean."
 
 MARGIN, PANEL_WIDTH, PANEL_HEIGHT, LABEL_WIDTH, BAR_WIDTH = 20, 400, 100, 114, 198
-WIDTH, HEIGHT = 2 * (MARGIN + PANEL_WIDTH), 2 * (MARGIN + PANEL_HEIGHT) + 10
+WIDTH, HEIGHT = 2 * (MARGIN + PANEL_WIDTH), 2 * (MARGIN + PANEL_HEIGHT) + 28
 # The chart has its own background, because a site's theme can differ from the browser's.
 STYLE = """
 text { font: 14px system-ui, Helvetica, Arial, sans-serif; fill: #1f2328 }
@@ -41,6 +41,12 @@ def magnitude(cell: str) -> float:
     return float(number.replace(",", "")) * UNITS[unit]
 
 
+def measured_with(results: Results) -> str:
+    """Names the binary and the peer of the panels, which are also the README's headlines."""
+    setups = (results.outcome(panel.step).setup for panel in PANELS.values())
+    return "; ".join(dict.fromkeys(setup.binary + setup.beside() for setup in setups))
+
+
 def text(x: float, y: float, words: str, style: str = "label") -> str:
     return f'<text class="{style}" x="{x:.0f}" y="{y:.0f}">{escape(words, quote=False)}</text>'
 
@@ -49,7 +55,7 @@ def draw(results: Results, panel: Panel, x: int, y: int) -> Iterator[str]:
     yield text(x, y + 14, panel.title, "title")
     ours, theirs, ratio = (results.cell(panel.step, panel.row, column) for column in COLUMNS.values())
     if not (ours and theirs):
-        yield text(x, y + 42, "Not measured for this release", "note")
+        yield text(x, y + 42, "The benchmark failed", "note")
         return
     scale = BAR_WIDTH / max(magnitude(ours), magnitude(theirs))
     # The ratio fits only beside a short bar.
@@ -72,4 +78,6 @@ def svg(results: Results) -> str:
     for index, panel in enumerate(PANELS.values()):
         row, column = divmod(index, 2)
         lines += draw(results, panel, MARGIN + column * (PANEL_WIDTH + MARGIN // 2), MARGIN + row * PANEL_HEIGHT)
-    return "\n".join([*lines, text(MARGIN, HEIGHT - MARGIN, CAPTION, "note"), "</svg>\n"])
+    binaries = f"Without audit or encryption at rest; {measured_with(results).replace('`', '')}."
+    lines += text(MARGIN, HEIGHT - MARGIN - 18, CAPTION, "note"), text(MARGIN, HEIGHT - MARGIN, binaries, "note")
+    return "\n".join([*lines, "</svg>\n"])

@@ -1,17 +1,16 @@
-"""Fills the manual's `<!-- figures: NAME -->…<!-- end -->` with the set-up, the results of a step, or one figure."""
+"""Fills the manual's `<!-- figures: NAME -->…<!-- end -->` with the results of a step, or with one figure."""
 
 import re
 from pathlib import Path
 
 from suite import chart
-from suite.results import Block, Failure, Results
+from suite.results import Block, Failure, Results, Setup
 from suite.steps import STEPS
 
 PAGES = "README.md", "docs/performance.md", "docs/reliability.md"
 CHART = "docs/images/comparison.svg"
 BEGIN, END = "<!-- figures:", "<!-- end -->"
 MARKED = re.compile(rf"{BEGIN} (\S+) -->(?:(?!{BEGIN}).)*?{END}", re.DOTALL)
-NOT_MEASURED = "This was not measured in this run."
 
 # The step, row and column of each figure that a sentence can quote.
 FIGURES = {
@@ -31,31 +30,35 @@ def markdown(block: Block) -> str:
     return "\n".join([header, "|---" * len(block[0]) + "|", *rows])
 
 
+def caption(setup: Setup) -> str:
+    processors = setup.machine.partition(",")[0]
+    return f"<sub>{setup.binary} at {setup.commit}{setup.beside()}; {processors}; {setup.date}</sub>"
+
+
 def blocks(results: Results, name: str) -> list[Block]:
-    if name == "setup":
-        rows = [list(part) for part in sorted(results.setup.items(), reverse=True)]
-        return [[["part", "in this run"], *rows] if rows else "Nothing was measured for this release."]
+    """A step without a result shows nothing, so its section has only the method."""
     if name not in STEPS:
         raise Failure(f"no step or figure is named {name}")
     if not (outcome := results.steps.get(name)):
-        return [NOT_MEASURED]
-    return [f"**This step failed:** {outcome.failure}.", *outcome.blocks] if outcome.failure else outcome.blocks
+        return []
+    failure = [f"**This step failed:** {outcome.failure}."] if outcome.failure else []
+    return [*failure, *outcome.blocks, caption(outcome.setup)]
 
 
 def torture_verdict(results: Results) -> str:
     """The claim is generated with its figure, so that no page makes it unless the step has passed."""
-    if "torture" not in results.steps:
-        return "was not run for this release"
     if results.cell("torture", "all", "violations") != "0":
-        return "**failed** for this release"
+        return "**failed**"
     return f"found no violation in {results.cell('torture', 'all', 'operations checked')} operations"
 
 
 def contents(results: Results, name: str) -> str:
     if name == "torture.verdict":
         return torture_verdict(results)
+    if name == "headlines.setup":
+        return chart.measured_with(results)
     if name in FIGURES:
-        return results.cell(*FIGURES[name]) or "(not measured)"
+        return results.cell(*FIGURES[name]) or "(the benchmark failed)"
     return "\n\n".join(["", *map(markdown, blocks(results, name)), ""])
 
 

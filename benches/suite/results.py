@@ -1,4 +1,4 @@
-"""The data file: what was measured with, and the tables and sentences of each step."""
+"""The data file: the tables and sentences of each step, and what it was measured with."""
 
 import fcntl
 import json
@@ -22,25 +22,38 @@ class Failure(Exception):
 
 
 @dataclass
+class Setup:
+    commit: str
+    # How the measured program was built, in Markdown.
+    binary: str
+    peer: str | None
+    machine: str
+    date: str
+    # The first 16 digits, for each server.
+    sha256: dict[str, str]
+
+    def beside(self) -> str:
+        return f" beside {self.peer}" if self.peer else ""
+
+
+@dataclass
 class Outcome:
     """A step that fails keeps what it has reported until then."""
 
+    setup: Setup
     blocks: list[Block] = field(default_factory=list)
     failure: str | None = None
 
 
 @dataclass
 class Results:
-    setup: dict[str, str] = field(default_factory=dict)
-    steps: dict[str, Outcome] = field(default_factory=dict)
+    steps: dict[str, Outcome]
 
     @staticmethod
     def load(root: Path) -> "Results":
         try:
-            data = json.loads((root / FILE).read_text())
-            return Results(data["setup"], {name: Outcome(**outcome) for name, outcome in data["steps"].items()})
-        except FileNotFoundError:
-            return Results()
+            steps = json.loads((root / FILE).read_text())["steps"]
+            return Results({name: Outcome(Setup(**step.pop("setup")), **step) for name, step in steps.items()})
         except (ValueError, KeyError, TypeError) as error:
             raise Failure(f"{FILE} is damaged: {error}") from error
 
@@ -49,16 +62,14 @@ class Results:
         partial.write_text(json.dumps(asdict(self), indent=1, ensure_ascii=False, sort_keys=True) + "\n")
         partial.replace(root / FILE)
 
-    def adopt(self, setup: dict[str, str]) -> None:
-        """Rejects another machine or binary than that of the earlier steps."""
-        for part, value in setup.items():
-            if self.setup.setdefault(part, value) != value:
-                raise Failure(f"{part} is {value}, but {FILE} is of {self.setup[part]}; delete it to begin a new run")
+    def outcome(self, step: str) -> Outcome:
+        if step not in self.steps:
+            raise Failure(f"the manual quotes the step {step}, but {FILE} has no result of it")
+        return self.steps[step]
 
     def cell(self, step: str, row: str, column: str) -> str | None:
-        """Returns a figure of a step that has passed."""
-        outcome = self.steps.get(step)
-        if not outcome or outcome.failure:
+        """Returns a figure of a step, unless the step has failed."""
+        if (outcome := self.outcome(step)).failure:
             return None
         for header, *rows in (block for block in outcome.blocks if isinstance(block, list)):
             for cells in rows:

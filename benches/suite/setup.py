@@ -1,21 +1,26 @@
-"""Identifies the machine and the servers, so that the steps of a run cannot mix several."""
+"""Describes what a step is measured with: the sources, the binary, the peer and the machine."""
 
+import argparse
 import hashlib
 import os
 import platform
 import re
 import shutil
+import time
 from collections.abc import Iterable
 from pathlib import Path
 
 from peer import APISERVER, ETCD
-from servers import KUORUM, run
+from servers import KUORUM, RELEASE, run
 
-SERVERS = {"kuorum": str(KUORUM), "kube-apiserver": APISERVER, "etcd": ETCD}
+from suite.results import FILE, ROOT, Setup
+
+PEER = {"kube-apiserver": APISERVER, "etcd": ETCD}
+SERVERS = {"kuorum": str(KUORUM), **PEER}
+BUILDS = {RELEASE / "kuorum": "`make build`", RELEASE.parent / "dist/kuorum": "`make dist`"}
 
 
 def machine() -> str:
-    """Machines of equal hardware and kernel count as one."""
     processors = Path("/proc/cpuinfo").read_text()
     model = [*re.findall(r"model name\s*: (.*)", processors), platform.machine()][0]
     cores = f"{len(os.sched_getaffinity(0))} {'virtual ' if 'hypervisor' in processors else ''}cores"
@@ -23,10 +28,35 @@ def machine() -> str:
     return f"{cores} ({model}), {memory:.0f} GiB, Linux {platform.release().partition('-')[0]}"
 
 
+def commit() -> str:
+    """Returns the checkout's commit. The files that `benches/figures` writes do not count as changes."""
+    changes = run("git", "-C", ROOT, "status", "--porcelain", "--", ":!docs", ":!README.md", f":!{FILE}")
+    return run("git", "-C", ROOT, "rev-parse", "--short=8", "HEAD").strip() + ("-dirty" if changes else "")
+
+
+def digest(name: str | Path) -> str:
+    return hashlib.sha256(Path(shutil.which(name) or name).read_bytes()).hexdigest()[:16]
+
+
+def version(name: str | Path) -> str:
+    return run(name, "--version").splitlines()[0]
+
+
 def program(name: str | Path) -> str:
-    digest = hashlib.sha256(Path(shutil.which(name) or name).read_bytes()).hexdigest()
-    return f"`{run(name, '--version').splitlines()[0]}`, SHA-256 `{digest[:16]}…`"
+    return f"`{version(name)}`, SHA-256 `{digest(name)}…`"
 
 
-def describe(needs: Iterable[str]) -> dict[str, str]:
-    return {"machine": machine()} | {name: program(SERVERS[name]) for name in needs if name in SERVERS}
+def digests(needs: Iterable[str]) -> dict[str, str]:
+    return {name: digest(SERVERS[name]) for name in needs if name in SERVERS}
+
+
+def describe(needs: list[str], binary: str, options: argparse.Namespace) -> Setup:
+    peers = [f"{name} {version(path).split()[-1].removeprefix('v')}" for name, path in PEER.items() if name in needs]
+    return Setup(
+        commit=options.commit or commit(),
+        binary=binary,
+        peer=" with ".join(peers) or None,
+        machine=machine(),
+        date=time.strftime("%F"),
+        sha256=digests(needs),
+    )

@@ -1,4 +1,4 @@
-"""The steps of a run, with the most important first, and what each needs."""
+"""The steps, with the most important first, and what each needs."""
 
 import argparse
 import shutil
@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from suite import performance, reliability
+from suite import performance, reliability, setup
 from suite.results import Block, Failure, Outcome
 from suite.runner import Runner, tool
 from suite.setup import SERVERS
@@ -19,18 +19,23 @@ class Step:
     measure: Measure
     # Servers, tools, and options by their flags.
     needs: list[str]
+    # How the measured program is built, if it is not KUORUM_BIN.
+    binary: str | None = None
 
     def missing(self, options: argparse.Namespace) -> list[str]:
-        return [need for need in self.needs if not is_given(need, options)]
+        needs = self.needs if self.binary else [*self.needs, "--binary"]
+        return [need for need in needs if not is_given(need, options)]
 
     def run(self, options: argparse.Namespace, logs: Path) -> Outcome:
-        outcome = Outcome()
+        outcome = Outcome(setup.describe(self.needs, self.binary or options.binary, options))
         try:
             with Runner(options, logs) as runner:
                 outcome.blocks.extend(self.measure(runner))
                 runner.check()
         except Failure as failure:
             outcome.failure = str(failure)
+        if setup.digests(self.needs) != outcome.setup.sha256:
+            raise Failure("a server's binary was replaced during the step")
         return outcome
 
 
@@ -46,6 +51,7 @@ def benchmark(command: str) -> Measure:
 
 ALONE = ["kuorum", "kuorum-load"]
 BESIDE_PEER = [*SERVERS, "kuorum-load"]
+TOOLS = "`benches/build-tools`"
 STEPS = {
     "start": Step(benchmark("start"), [*SERVERS]),
     "traffic": Step(benchmark("measure --peer --rows traffic"), BESIDE_PEER),
@@ -53,8 +59,8 @@ STEPS = {
     "failover": Step(reliability.failover, ["kuorum", "torture"]),
     "upgrade": Step(reliability.upgrade, ["kuorum", "torture", "kuorum-previous"]),
     "torture": Step(reliability.torture, ["kuorum", "torture"]),
-    "simulation": Step(reliability.simulation, ["simulate"]),
-    "fuzz": Step(reliability.fuzz, ["fuzz", "corpus"]),
+    "simulation": Step(reliability.simulation, ["simulate"], TOOLS),
+    "fuzz": Step(reliability.fuzz, ["fuzz", "corpus"], TOOLS),
     "stages": Step(benchmark("stages"), ALONE),
     "limits": Step(lambda runner: performance.limits(runner, runner.options.nodes), ALONE),
     "latency": Step(benchmark("measure --peer --rows latency"), BESIDE_PEER),
@@ -69,7 +75,7 @@ STEPS = {
     "fair-share": Step(benchmark("tenants --fair-share"), ALONE),
     "objects": Step(performance.objects, ALONE),
     "extensions": Step(benchmark("extensions"), ALONE),
-    "criterion": Step(performance.criterion, ["criterion"]),
-    "conformance": Step(reliability.conformance, ["e2e.test", "ginkgo", "--kubeconfig"]),
-    "build": Step(performance.build, ["--build-minutes"]),
+    "criterion": Step(performance.criterion, ["criterion"], TOOLS),
+    "conformance": Step(reliability.conformance, ["kuorum", "e2e.test", "ginkgo", "--kubeconfig"]),
+    "build": Step(performance.build, ["--build-minutes"], "`make build`"),
 }

@@ -50,7 +50,7 @@ class Debian11(InContainer):
         self.assert_serves()
         print(f"{time.monotonic() - started:.1f} s from the install script to kubectl's response")
 
-    def test_the_undo_of_the_readme(self):
+    def test_undo(self):
         self.inside("KUORUM_BASE_URL=http://127.0.0.1 sh /release/install.sh; kuorum dev &>log &")
         self.assert_serves()
         self.inside(f"{KUBECTL} create namespace shop; {KUBECTL} create deployment web --image=nginx -n shop")

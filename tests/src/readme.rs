@@ -1,4 +1,5 @@
-//! Runs the README's commands as a reader would type them, in a directory that stands for the checkout.
+//! Runs the first commands of the README and the manual as a reader would type them, in a directory that stands for the
+//! checkout.
 
 use std::os::unix::fs::symlink;
 use std::path::Path;
@@ -24,7 +25,7 @@ pub struct Terminal {
 }
 
 impl Terminal {
-    /// Creates a home directory with kuorum and kubectl, and the parts of a checkout that the README uses.
+    /// Creates a home directory with kuorum and kubectl, and the parts of a checkout that the commands use.
     pub fn new() -> Result<Self> {
         let root = tempfile::Builder::new().prefix("kuorum-readme-").tempdir()?;
         for directory in ["bin", "deploy"] {
@@ -32,20 +33,14 @@ impl Terminal {
         }
         symlink(paths::kuorum().canonicalize()?, root.path().join("bin/kuorum"))?;
         symlink(paths::repository().join("deploy/local"), root.path().join("deploy/local"))?;
-        let terminal = Self { root, exports: Vec::new() };
-        terminal.install(Kubectl::newest(Path::new("unused"))?.program())?;
-        Ok(terminal)
+        let kubectl = find_program(Kubectl::newest(Path::new("unused"))?.program())?;
+        symlink(kubectl, root.path().join("bin/kubectl"))?;
+        Ok(Self { root, exports: Vec::new() })
     }
 
     /// Returns the working directory, which is also the home directory.
     pub fn dir(&self) -> &Path {
         self.root.path()
-    }
-
-    /// Puts a program on the `PATH`.
-    pub fn install(&self, program: &Path) -> Result<()> {
-        let link = self.dir().join("bin").join(program.file_name().unwrap_or_default());
-        Ok(symlink(find_program(program)?, link)?)
     }
 
     /// Builds a shell command that has only the variables of a new terminal, and those exported since.
@@ -77,11 +72,13 @@ impl Terminal {
         lines.iter().map(|line| self.run(line)).collect()
     }
 
-    /// Runs the section "Undo" on the cluster that this terminal points at.
+    /// Follows the page "Undo" on the cluster that this terminal points at.
     pub fn undo(&mut self) -> Result<()> {
-        let [undo] = steps("Undo")?;
-        let output = self.run_all(&undo)?;
-        for expected in ["Continue?", "by kubectl-create", "MOST WRITTEN OBJECT"] {
+        let [mistake, recover, _] = runbook::steps("undo.md", "Recover a namespace")?;
+        let [history] = runbook::steps("undo.md", "The history of an object")?;
+        let [usage] = runbook::steps("undo.md", "Who fills the store")?;
+        let output = self.run_all(&[mistake, recover, history, usage].concat())?;
+        for expected in ["Continue?", "kubectl-create", "MOST WRITTEN OBJECT"] {
             ensure!(output.contains(expected), "no {expected:?} in {output}");
         }
         self.run("kubectl get deployment web -n shop").map(drop)

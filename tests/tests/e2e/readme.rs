@@ -1,15 +1,13 @@
-//! Runs the README's commands, on its ports, in a network namespace. `compose.rs` runs those that need Docker.
+//! Runs the first commands of the README and the manual, on their ports, in a network namespace. `compose.rs` runs
+//! those that need Docker.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 
-use anyhow::{Context, Result, ensure};
-use kuorum_tests::etcd::{self, Etcd};
+use anyhow::{Context, Result, bail, ensure};
 use kuorum_tests::process::Process;
 use kuorum_tests::readme::{Terminal, steps};
-use kuorum_tests::{isolated, wait};
-
-use crate::encryption::{KEY_1, write_encryption_config};
+use kuorum_tests::{isolated, paths, runbook, wait};
 
 /// Starts a command that does not end by itself, and waits until it has printed `text`.
 fn start(terminal: &Terminal, name: &str, line: &str, text: &str) -> Result<Process> {
@@ -21,11 +19,20 @@ fn start(terminal: &Terminal, name: &str, line: &str, text: &str) -> Result<Proc
     Ok(process)
 }
 
-/// Follows the section "Try it" from its second command. `tests/deployments/test_release.py` runs the first.
+/// Returns what a `make` command would run once the binary is built. That binary is the one on the terminal's `PATH`.
+fn recipe(terminal: &mut Terminal, line: &str) -> Result<String> {
+    let command = line.split('#').next().unwrap_or_default();
+    let flags = "--dry-run --no-print-directory --old-file=build BIN=kuorum";
+    terminal.run(&format!("{command} {flags} --directory '{}'", paths::repository().display()))
+}
+
+/// Follows the section "Try it". It does not execute the recipe of `make test`, which is what runs this test.
 fn try_it(terminal: &mut Terminal) -> Result<Process> {
-    let [first_terminal, second_terminal] = steps("Try it")?;
-    ensure!(first_terminal.len() == 2 && first_terminal[0].contains("/install.sh | sh"));
-    let dev = start(terminal, "dev.log", &first_terminal[1], "next:")?;
+    let [make, second_terminal] = steps("Try it")?;
+    let [run, test] = make.as_slice() else { bail!("expected two commands: {make:?}") };
+    ensure!(recipe(terminal, test)?.contains("deploy/scripts/test"));
+    let server = recipe(terminal, run)?;
+    let dev = start(terminal, "dev.log", server.trim_start_matches("exec "), "next:")?;
     terminal.run_all(&second_terminal)?;
     Ok(dev)
 }
@@ -59,12 +66,11 @@ fn undo_works_on_the_development_server() -> Result<()> {
 #[test]
 fn undo_works_on_a_standalone_server() -> Result<()> {
     isolated::run(|| {
-        let [lines] = steps("An API server without containers")?;
+        let [lines] = runbook::steps("../standalone.md", "# An API server without containers")?;
         let (server, set_up) = lines.split_last().context("no commands")?;
         let mut terminal = Terminal::new()?;
         terminal.run_all(set_up)?;
         let _server = start(&terminal, "standalone.log", server, "front-end is serving")?;
-        terminal.run("export KUBECONFIG=admin.kubeconfig")?;
         wait::until("readiness", || Ok(terminal.run("kubectl get --raw /readyz").ok()))?;
         terminal.undo()
     })
@@ -73,15 +79,10 @@ fn undo_works_on_a_standalone_server() -> Result<()> {
 #[test]
 fn undo_works_on_a_cluster_of_processes() -> Result<()> {
     isolated::run(|| {
-        let [_, without_docker] = steps("A cluster")?;
-        let [_, second_terminal] = steps("Try it")?;
-        let down = "deploy/local/down --dir ./kuorum-cluster";
         let mut terminal = Terminal::new()?;
-        // The reader has come here from "Try it".
-        terminal
-            .run_all(&second_terminal.into_iter().filter(|line| line.starts_with("export ")).collect::<Vec<_>>())?;
-        let result = terminal.run_all(&without_docker).and_then(|_| terminal.undo());
-        terminal.run(down)?;
+        terminal.run("export KUBECONFIG=$PWD/kuorum-cluster/kubeconfig")?;
+        let result = terminal.run("deploy/local/up").and_then(|_| terminal.undo());
+        terminal.run("deploy/local/down")?;
         result
     })
 }
@@ -111,31 +112,6 @@ fn snapshot_file_and_stopped_data_directory_have_the_history() -> Result<()> {
                 terminal.run("kubectl delete cm kept")?;
             }
         }
-        Ok(())
-    })
-}
-
-#[test]
-fn data_moves_to_etcd_and_back() -> Result<()> {
-    if !etcd::is_installed() {
-        return Ok(());
-    }
-    isolated::run(|| {
-        let [from_etcd, to_etcd] = steps("Moving from etcd, and back")?;
-        let mut terminal = Terminal::new()?;
-        let _dev = try_it(&mut terminal)?;
-        write_encryption_config(terminal.dir(), &format!("[{{aesgcm: {{keys: [{KEY_1}]}}}}, {{identity: {{}}}}]"))?;
-        terminal.run_all(&to_etcd)?;
-
-        let etcd = Etcd::restore(&terminal.dir().join("exported.db"))?;
-        terminal.install(etcd::etcdctl().get_program().as_ref())?;
-        terminal.run(&format!("export ETCDCTL_ENDPOINTS={} ETCDCTL_DIAL_TIMEOUT=60s", etcd.endpoint()))?;
-        for line in from_etcd {
-            terminal.run(&line.replace("/var/lib/kuorum", "imported"))?;
-        }
-        let history =
-            "kuorum ctl history deployment/web --backup imported --encryption-provider-config encryption.yaml";
-        ensure!(terminal.run(history)?.contains("kubectl-create"));
         Ok(())
     })
 }
