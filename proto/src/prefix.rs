@@ -1,5 +1,5 @@
 //! The key prefix of one Kubernetes cluster (`--etcd-prefix`), and the keys by which members, front-ends and `ctl`
-//! recognize a cluster and its state (`docs/decisions/0039-shared-store.md`).
+//! recognize a cluster and its state (`docs/decisions/shared-store.md`).
 
 use std::borrow::Borrow;
 use std::collections::BTreeSet;

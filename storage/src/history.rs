@@ -1,4 +1,4 @@
-//! Keeps histories apart (`docs/decisions/0032-history-identity.md`).
+//! Keeps histories apart (`docs/decisions/histories.md`).
 //!
 //! A history is one sequence of revisions, named by a random id in the replicated state. A restore begins a new history
 //! above all earlier revisions, and so does a store that a front-end finds to have gone back in time. `admit` checks a

@@ -1,5 +1,5 @@
 //! Limits on what the certificates of one prefix, a tenant, take of the resources that all front-ends share
-//! (`docs/decisions/0039-shared-store.md`). Each member counts for itself.
+//! (`docs/decisions/shared-store.md`). Each member counts for itself.
 
 mod call;
 mod prefix_restriction;

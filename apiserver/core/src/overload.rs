@@ -1,5 +1,5 @@
 //! Overload protection: API Priority and Fairness, or max-in-flight limits if that is disabled; limits on large
-//! responses; load shedding; and CPU isolation. `docs/decisions/0048-overload.md` tells how they work together.
+//! responses; load shedding; and CPU isolation. `docs/decisions/overload.md` tells how they work together.
 
 pub mod cpu_isolation;
 pub mod fairness;

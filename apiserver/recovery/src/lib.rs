@@ -1,5 +1,5 @@
 //! The history of an object, and the recovery of deleted objects through the Kubernetes API
-//! (`docs/decisions/0042-recovery-through-the-api.md`).
+//! (`docs/decisions/backup-and-undo.md`).
 //!
 //! - A [`Reader`] decodes the objects of one cluster from a [`Source`], which is the store's history or a backup.
 //! - [`history`] lists the versions of an object, masks them and compares them.

@@ -1,4 +1,4 @@
-//! Tracks the open connections, and drains them in steps. See `docs/decisions/0047-restarts.md`.
+//! Tracks the open connections, and drains them in steps. See `docs/decisions/overload.md`.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

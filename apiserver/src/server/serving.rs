@@ -1,5 +1,5 @@
 //! The life of the serving port: takeover from a predecessor, the accept loop, and graceful shutdown. See
-//! `docs/decisions/0047-restarts.md`.
+//! `docs/decisions/overload.md`.
 
 use std::net::SocketAddr;
 use std::pin::pin;

@@ -161,7 +161,7 @@ async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Res
     Ok(())
 }
 
-/// A restored history begins at the wall clock in microseconds; see `docs/decisions/0032-history-identity.md`.
+/// A restored history begins at the wall clock in microseconds; see `docs/decisions/histories.md`.
 fn is_from_later_history(revision: u64, current: u64, now: SystemTime) -> bool {
     const YEAR_2020: u64 = 1_577_836_800_000_000;
     const LEAD_MAX: u64 = 1_000_000;

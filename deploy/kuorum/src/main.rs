@@ -8,7 +8,7 @@ use std::process::ExitCode;
 /// The exit status of a process killed by SIGPIPE: 128 + 13.
 const EXIT_SIGPIPE: i32 = 141;
 
-/// RocksDB uses it too. `.cargo/config.toml` has its settings, and `docs/decisions/0045-jemalloc.md` the reasons.
+/// RocksDB uses it too. `.cargo/config.toml` has its settings, and `docs/decisions/build.md` the reasons.
 #[global_allocator]
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 

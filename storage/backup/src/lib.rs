@@ -1,4 +1,4 @@
-//! Continuous backups of the store (`docs/decisions/0041-continuous-backup.md`).
+//! Continuous backups of the store (`docs/decisions/backup-and-undo.md`).
 //!
 //! A *base* holds all keys at one revision, and a *segment* the changes between two moments. A *chain* is the segments
 //! of one history without a gap, with the bases that were taken meanwhile. `name` and `frame` define the files,

@@ -1,6 +1,6 @@
 //! Writes a RocksDB manifest that lists chosen table files, so that they can be read without the others.
 //!
-//! RocksDB's repair does the same, but is left out of the build (`docs/decisions/0027-rocksdb-in-few-pieces.md`). The
+//! RocksDB's repair does the same, but is left out of the build (`docs/decisions/build.md`). The
 //! format is that of existing databases, so later versions of RocksDB read it too.
 
 use std::fs;

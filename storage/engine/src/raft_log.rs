@@ -2,7 +2,7 @@
 //!
 //! Segments are zero-filled at creation and recycled once their entries are purged. An fsync therefore writes no file
 //! system metadata, which halves its latency and saves far more next to other writers
-//! (`docs/decisions/0021-raft-log-in-files.md`).
+//! (`docs/decisions/consensus.md`).
 //!
 //! Writes are atomic across a crash. A log that silently lost its tail must not be used, because the member would vote
 //! as if it had never seen entries that it acknowledged. Every record has a checksum, entries must be contiguous, and

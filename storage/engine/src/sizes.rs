@@ -1,5 +1,5 @@
 //! The sizes of RocksDB's buffers and levels, which follow the size of the data. None of them is part of the disk
-//! format. See `docs/decisions/0046-rocksdb-sized-from-the-data.md`.
+//! format. See `docs/decisions/storage.md`.
 
 /// Below this much data, memory matters more than compactions, which have little to rewrite.
 const LARGE_BYTES_MIN: u64 = 512 << 20;

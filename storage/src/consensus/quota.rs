@@ -1,5 +1,5 @@
 //! Enforces `--quota-backend-bytes` on the leader. The change log is compacted before a put is rejected, and the NOSPACE
-//! alarm is raised and cleared automatically (`docs/decisions/0035-quota-and-corruption.md`).
+//! alarm is raised and cleared automatically (`docs/decisions/storage.md`).
 
 use std::sync::Arc;
 use std::time::Duration;

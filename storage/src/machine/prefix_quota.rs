@@ -1,4 +1,4 @@
-//! Enforces `--prefix-quota-bytes` (`docs/decisions/0039-shared-store.md`). Every member counts what each prefix holds,
+//! Enforces `--prefix-quota-bytes` (`docs/decisions/shared-store.md`). Every member counts what each prefix holds,
 //! in memory: once when it loads a state, and then with each change that it applies. The leader checks puts against
 //! the counts before it proposes them.
 

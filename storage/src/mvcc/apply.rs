@@ -188,7 +188,7 @@ impl<'a> Applier<'a> {
     }
 
     /// Applies the changes under new revisions, and returns the last one. If they change nothing, that is the current
-    /// revision. See `docs/decisions/0049-revision-per-change.md`.
+    /// revision. See `docs/decisions/storage.md`.
     fn commit(&mut self, changes: Vec<Change>) -> Result<u64> {
         let (first_revision, is_consecutive) =
             (self.state.revision + 1, self.state.feature_level >= REVISION_PER_CHANGE_LEVEL);

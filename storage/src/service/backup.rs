@@ -1,4 +1,4 @@
-//! The `Backup` service: the read-only calls of a continuous backup (`docs/decisions/0041-continuous-backup.md`).
+//! The `Backup` service: the read-only calls of a continuous backup (`docs/decisions/backup-and-undo.md`).
 
 mod follow;
 mod registry;

@@ -1,5 +1,5 @@
 //! The `Prefixes` service: lists, saves, restores and drops the Kubernetes clusters that share the store
-//! (`docs/decisions/0039-shared-store.md`).
+//! (`docs/decisions/shared-store.md`).
 
 mod rewrite;
 mod scan;

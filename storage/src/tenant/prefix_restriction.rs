@@ -1,4 +1,4 @@
-//! Which requests a certificate permits that is confined to one key prefix (`docs/decisions/0039-shared-store.md`).
+//! Which requests a certificate permits that is confined to one key prefix (`docs/decisions/shared-store.md`).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Reads the key prefix to which a subject restricts its certificate (`docs/decisions/0039-shared-store.md`).
+//! Reads the key prefix to which a subject restricts its certificate (`docs/decisions/shared-store.md`).
 
 use kuorum_proto::Prefix;
 

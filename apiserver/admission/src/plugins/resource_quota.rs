@@ -3,7 +3,7 @@
 //! The added usage is written to each quota's status in the same transaction as the object, conditional on the quota's
 //! revision, so two front-ends cannot both consume the last unit. Within one front-end, a lock per namespace avoids
 //! conflict retries. Released usage is recalculated by the `resourcequota-controller`
-//! (`docs/decisions/0012-quota-charges.md`).
+//! (`docs/decisions/requests.md`).
 
 pub mod check;
 mod devices;

@@ -1,4 +1,4 @@
-//! Decides which history a front-end follows (`docs/decisions/0032-history-identity.md`).
+//! Decides which history a front-end follows (`docs/decisions/histories.md`).
 //!
 //! At the start, all members that respond must agree. Later, the front-end changes only to a successor: a history that
 //! a restore, or a store that went back in time, has begun in place of the one in the caches.

@@ -6,7 +6,7 @@
 //! its user were long on average. A few requests of such users may stay on the workers.
 //!
 //! Any other long poll stays on its worker, and the [`watchdog`] makes another worker take over.
-//! `docs/decisions/0031-cpu-isolation.md` gives the reasons.
+//! `docs/decisions/overload.md` gives the reasons.
 
 mod account;
 mod pool;

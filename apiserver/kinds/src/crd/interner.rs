@@ -2,7 +2,7 @@
 //!
 //! A descriptor's names are `&'static str`, so that built-in descriptors are constants and can be borrowed freely.
 //! Interning means that a repeated name, even from a recreated CRD, takes no more memory. Large data (schemas, rules,
-//! objects) is not in the descriptor and is freed with its CRD. See `docs/decisions/0022-custom-resources.md`.
+//! objects) is not in the descriptor and is freed with its CRD. See `docs/decisions/custom-resources.md`.
 
 use std::collections::HashSet;
 use std::hash::Hash;
