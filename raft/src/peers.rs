@@ -2,6 +2,7 @@
 //! leader's streams and snapshot transfers. It stays readable while the Raft core is blocked.
 
 pub(crate) mod announcements;
+pub(crate) mod byte_counters;
 mod commit_guard;
 pub(crate) mod leader_link;
 mod log_writes;

@@ -4,13 +4,14 @@ mod receiver;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
-use futures_util::{Stream, StreamExt};
+use futures_util::{Stream, StreamExt, TryStreamExt};
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_server::RaftServer};
 use openraft::{
     async_runtime::watch::WatchReceiver,
     raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest},
 };
+use prost::Message;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
@@ -20,6 +21,7 @@ use crate::{
     network::{MESSAGE_BYTES_MAX, header, id_from_wire, id_to_wire, snapshot, vote_from_wire, vote_to_wire},
     peers::{
         Peers,
+        byte_counters::ByteCounters,
         leader_link::{OpenStream, Streams},
     },
     ports::{self, DiskSpace, NodeId, PeerIdentity},
@@ -28,6 +30,7 @@ use crate::{
     types::{TypeConfig, Vote},
 };
 
+type AppendRequests = Pin<Box<dyn Stream<Item = Result<v1::AppendRequest, Status>> + Send>>;
 type AppendResponses = Pin<Box<dyn Stream<Item = Result<v1::AppendResponse, Status>> + Send>>;
 
 /// How long `LeaderLost` waits for this member's own evidence, which follows the sender's closely if the leader is gone.
@@ -70,8 +73,11 @@ impl RaftService {
     /// Accepts an append stream, and announces this member's release.
     fn announce(
         &self,
+        from: NodeId,
         responses: impl Stream<Item = Result<v1::AppendResponse, Status>> + Send + 'static,
     ) -> Response<AppendResponses> {
+        let counters = ByteCounters::new(from);
+        let responses = responses.inspect_ok(move |response| counters.record_sent(response.encoded_len()));
         let mut response = Response::<AppendResponses>::new(Box::pin(responses));
         self.release.announce(response.metadata_mut());
         response
@@ -179,7 +185,7 @@ fn append_from_wire(request: v1::AppendRequest, from: NodeId) -> Result<AppendEn
 
 /// Serves a stream that is marked with [`header::READS`], until this member stops.
 fn confirm_reads(
-    requests: Streaming<v1::AppendRequest>,
+    requests: AppendRequests,
     from: NodeId,
     peers: Arc<Peers>,
 ) -> impl Stream<Item = Result<v1::AppendResponse, Status>> {
@@ -194,7 +200,7 @@ fn confirm_reads(
 
 /// The requests of one append stream.
 struct IncomingAppends {
-    input: Streaming<v1::AppendRequest>,
+    input: AppendRequests,
     from: NodeId,
     peers: Arc<Peers>,
     /// Set by the first request, which names the leader's term.
@@ -203,7 +209,7 @@ struct IncomingAppends {
 
 impl IncomingAppends {
     async fn next(&mut self) -> Result<Option<AppendEntriesRequest<TypeConfig>>, Status> {
-        let Some(message) = self.input.message().await? else { return Ok(None) };
+        let Some(message) = self.input.try_next().await? else { return Ok(None) };
         let request = append_from_wire(message, self.from)?;
         let checked = self.peers.commit_guard.check(&request, &self.peers.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
@@ -226,13 +232,16 @@ impl v1::raft_server::Raft for RaftService {
         request: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let from = self.authenticate(&request)?;
-        if request.metadata().contains_key(header::READS) {
-            return Ok(self.announce(confirm_reads(request.into_inner(), from, self.peers.clone())));
+        let (is_for_reads, counters) = (request.metadata().contains_key(header::READS), ByteCounters::new(from));
+        let input =
+            request.into_inner().inspect_ok(move |request| counters.record_received(request.encoded_len())).boxed();
+        if is_for_reads {
+            return Ok(self.announce(from, confirm_reads(input, from, self.peers.clone())));
         }
         // The core's input stream cannot carry errors. It ends at an invalid message, and the error is sent after the
         // pending responses.
         let (rejected_tx, mut rejected) = tokio::sync::oneshot::channel();
-        let appends = IncomingAppends { input: request.into_inner(), from, peers: self.peers.clone(), open: None };
+        let appends = IncomingAppends { input, from, peers: self.peers.clone(), open: None };
         let requests = futures_util::stream::unfold((appends, rejected_tx), |(mut appends, rejected)| async move {
             match appends.next().await {
                 Ok(request) => Some((request?, (appends, rejected))),
@@ -258,7 +267,7 @@ impl v1::raft_server::Raft for RaftService {
         });
         let rejection =
             futures_util::stream::poll_fn(move |_| std::task::Poll::Ready(rejected.try_recv().ok().map(Err)));
-        Ok(self.announce(responses.chain(rejection)))
+        Ok(self.announce(from, responses.chain(rejection)))
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {

@@ -213,7 +213,7 @@ impl Peer {
             Traffic::Entries => self.transport.dedicated(self.id, &self.member),
             Traffic::Heartbeats | Traffic::Reads => self.transport.control(self.id, &self.member),
         };
-        let open = AppendStream::open(client?, |stream| {
+        let open = AppendStream::open(client?, self.id, |stream| {
             let mut request = self.transport.request(self.id, &self.member, stream);
             if self.traffic == Traffic::Reads {
                 request.metadata_mut().insert(header::READS, MetadataValue::from(1));

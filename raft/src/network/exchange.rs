@@ -39,7 +39,7 @@ use super::{
     vote_from_wire, vote_to_wire,
 };
 use crate::{
-    peers::{Peers, announcements::LevelError},
+    peers::{Peers, announcements::LevelError, byte_counters::ByteCounters},
     ports::NodeId,
     types::TypeConfig,
 };
@@ -100,6 +100,7 @@ impl PeerReporter {
 pub(super) struct AppendStream {
     requests: mpsc::Sender<v1::AppendRequest>,
     responses: Streaming<v1::AppendResponse>,
+    counters: ByteCounters,
     /// What the peer announced when it accepted the stream.
     pub(super) release: Release,
     /// Deadline of the oldest in-flight request.
@@ -115,17 +116,19 @@ impl AppendStream {
     /// If the connection fails or the peer rejects the stream.
     pub(super) async fn open(
         mut client: RaftClient<Channel>,
+        peer: NodeId,
         into_request: impl FnOnce(ReceiverStream<v1::AppendRequest>) -> Request<ReceiverStream<v1::AppendRequest>>,
     ) -> Result<Self, Status> {
         let (requests, outgoing) = mpsc::channel(APPEND_WINDOW);
         let responses = client.append(into_request(ReceiverStream::new(outgoing))).await?;
         let (release, responses) = (Release::from_metadata(responses.metadata()), responses.into_inner());
         let timer = || Box::pin(tokio::time::sleep(APPEND_TIMEOUT));
-        Ok(Self { requests, responses, release, deadline: timer(), pacing: timer() })
+        Ok(Self { requests, responses, counters: ByteCounters::new(peer), release, deadline: timer(), pacing: timer() })
     }
 
     /// Sends one request and waits for its response. After an error, the stream must not be used again.
     pub(super) async fn call(&mut self, request: v1::AppendRequest) -> Result<v1::AppendResponse, StreamError> {
+        self.counters.record_sent(request.encoded_len());
         self.requests.try_send(request).map_err(|_| StreamError::Closed)?;
         self.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
         poll_fn(|cx| self.poll_response(cx, true)).await
@@ -135,6 +138,7 @@ impl AppendStream {
     fn poll_response(&mut self, cx: &mut Context<'_>, awaited: bool) -> Poll<Result<v1::AppendResponse, StreamError>> {
         Poll::Ready(match self.responses.poll_next_unpin(cx) {
             Poll::Ready(Some(Ok(response))) if awaited => {
+                self.counters.record_received(response.encoded_len());
                 self.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
                 Ok(response)
             }
@@ -248,7 +252,9 @@ impl<'p, S> AppendSession<'p, S> {
             stream.deadline.as_mut().reset(now + APPEND_TIMEOUT);
         }
         let last_entry = request.entries.last().and_then(|entry| Some(entry.id?.index));
-        self.inflight.push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
+        let bytes = request.encoded_len();
+        self.inflight.push_back(InflightRequest { bytes, last_entry });
+        stream.counters.record_sent(bytes);
         // If this fails, the request gets no response, which ends the session.
         let _ = stream.requests.try_send(request);
     }

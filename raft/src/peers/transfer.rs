@@ -12,6 +12,7 @@ use std::{
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::byte_counters::ByteCounters;
 use crate::ports::NodeId;
 
 /// A failed transfer that is not retried for this long is dropped, because the receiver no longer needs it.
@@ -207,6 +208,10 @@ impl Attempt {
     /// Adds to the count of transferred bytes.
     pub(crate) fn add(&self, bytes: usize) {
         self.bytes_done.fetch_add(bytes as u64, Ordering::Relaxed);
+        match self.key {
+            (Direction::Sending, peer) => ByteCounters::new(peer).record_sent(bytes),
+            (Direction::Receiving, peer) => ByteCounters::new(peer).record_received(bytes),
+        }
     }
 
     pub(crate) fn bytes_done(&self) -> u64 {

@@ -108,3 +108,21 @@ async fn metrics_include_etcd_alert_series() {
     drop(stop);
     member.await.unwrap().unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn both_members_count_the_bytes_between_them() {
+    // The members run on this thread.
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _guard = metrics::set_default_local_recorder(&recorder);
+    let cluster = super::cluster::Cluster::start(2).await;
+    cluster.leader().await;
+    Client::new(cluster.front_end()).commit(vec![], vec![put("/a", &"1".repeat(100_000))]).await.unwrap();
+    let text = recorder.handle().render();
+    for name in ["etcd_network_peer_sent_bytes_total{To=", "etcd_network_peer_received_bytes_total{From="] {
+        let series = text.lines().filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());
+        let mut bytes: Vec<u64> = series.collect();
+        bytes.sort_unstable();
+        assert!(matches!(bytes[..], [1..100_000, 100_000..]), "{name} in\n{text}");
+    }
+    cluster.shutdown().await;
+}
