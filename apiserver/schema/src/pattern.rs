@@ -125,6 +125,8 @@ mod tests {
             (r"^\p{^L}$", "1", true),
             (r"(?i)^ä\w\B.$", "ÄAB", true),
             (r"^(?P<1>a)(?<1>b)(c)$", "abc", true),
+            (r"^(?)(?ii)a(?i-i:b)$", "Ab", true),
+            (r"^(?)(?ii)a(?i-i:b)$", "AB", false),
             (r"^\P{^L}\P{Cs}$", "a1", true),
             (r"^[^\x{D800}-\x{DFFF}\p{Cs}]+\x{D800}?$", "a😀", true),
             (r"^[a-\x{D800}][\x{DFFF}-\x{10FFFF}]$", "ä😀", true),

@@ -116,7 +116,7 @@ async fn both_members_count_the_bytes_between_them() {
     let _guard = metrics::set_default_local_recorder(&recorder);
     let cluster = super::cluster::Cluster::start(2).await;
     cluster.leader().await;
-    Client::new(cluster.front_end()).commit(vec![], vec![put("/a", &"1".repeat(100_000))]).await.unwrap();
+    Client::new(cluster.front_end()).commit(vec![], vec![put("/a", "1".repeat(100_000))]).await.unwrap();
     let text = recorder.handle().render();
     for name in ["etcd_network_peer_sent_bytes_total{To=", "etcd_network_peer_received_bytes_total{From="] {
         let series = text.lines().filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());

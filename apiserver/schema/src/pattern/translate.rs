@@ -35,10 +35,28 @@ fn push_literal(c: char, out: &mut String) -> usize {
 /// Translates the start of a group. Nothing reads captures, and Go allows more names for them, so they are dropped.
 fn translate_group(text: &str, out: &mut String) -> usize {
     let named = text.strip_prefix("(?P<").or(text.strip_prefix("(?<"));
-    let rest =
-        named.and_then(|name| name.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_').strip_prefix('>'));
-    out.push_str(if rest.is_none() && text.starts_with("(?") { "(" } else { "(?:" });
+    let is_word = |c: char| c.is_alphanumeric() || c == '_';
+    let rest = named.and_then(|name| name.trim_start_matches(is_word).strip_prefix('>'));
+    if rest.is_none() && text.starts_with("(?") {
+        return translate_flags(text, out);
+    }
+    out.push_str("(?:");
     rest.map_or(1, |rest| text.len() - rest.len())
+}
+
+/// Translates `(?flags`. In Go, flags may repeat or be absent.
+fn translate_flags(text: &str, out: &mut String) -> usize {
+    const FLAGS: &str = "imsU";
+    if text.starts_with("(?)") {
+        return 3;
+    }
+    let end = text.len() - text[2..].trim_start_matches(|c| c == '-' || FLAGS.contains(c)).len();
+    let (set, cleared) = text[2..end].split_once('-').unwrap_or((&text[2..end], ""));
+    out.push_str("(?");
+    out.extend(FLAGS.chars().filter(|flag| set.contains(*flag) && !cleared.contains(*flag)));
+    out.extend(text[2..end].contains('-').then_some('-'));
+    out.extend(FLAGS.chars().filter(|flag| cleared.contains(*flag)));
+    end
 }
 
 /// Returns the length of the escape at the start of `text`, if it denotes a surrogate.
