@@ -8,11 +8,11 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use aws_lc_rs::digest::{Context, SHA256, digest};
 use bytes::Bytes;
 use kuorum_proto::Prefix;
 use kuorum_raft::threads::spawn_blocking;
 use parking_lot::Mutex;
-use sha2::{Digest, Sha256};
 use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
 use tokio::time::Instant;
@@ -143,8 +143,10 @@ impl Tenant {
     /// Returns the id under which the client table knows a client, or `None` if the prefix has too many. The id depends
     /// on the prefix, so that no choice of `claimed` reaches the results of another prefix.
     pub fn client_id(&self, claimed: &[u8], now: Instant) -> Option<Bytes> {
-        let hash = Sha256::new().chain_update(Sha256::digest(self.prefix.as_bytes())).chain_update(claimed).finalize();
-        let id = Bytes::copy_from_slice(&hash[..CLIENT_ID_BYTES]);
+        let mut hash = Context::new(&SHA256);
+        hash.update(digest(&SHA256, self.prefix.as_bytes()).as_ref());
+        hash.update(claimed);
+        let id = Bytes::copy_from_slice(&hash.finish().as_ref()[..CLIENT_ID_BYTES]);
         let mut clients = self.clients.lock();
         if !clients.contains_key(&id) {
             clients.retain(|_, wrote| now.duration_since(*wrote) < CLIENT_IDLE);

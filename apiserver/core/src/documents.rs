@@ -9,10 +9,10 @@ pub mod openapi;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 
+use aws_lc_rs::digest::{Digest, SHA512, digest};
 use bytes::Bytes;
 use kuorum_kinds::registry::{Group, Registry};
 use kuorum_schema::features::Release;
-use sha2::{Digest, Sha512};
 
 /// The lazily built documents of one registry, as compact JSON.
 pub struct Documents {
@@ -121,10 +121,10 @@ pub fn etag(body: &[u8]) -> String {
 
 /// Returns the SHA-512 in uppercase hexadecimal, the format of document hashes.
 pub fn hash(body: &[u8]) -> String {
-    hex(&Sha512::digest(body))
+    hex(digest(&SHA512, body))
 }
 
 /// Upper-case hexadecimal digits.
-fn hex(digest: &[u8]) -> String {
-    digest.iter().map(|b| format!("{b:02X}")).collect()
+fn hex(digest: Digest) -> String {
+    digest.as_ref().iter().map(|b| format!("{b:02X}")).collect()
 }

@@ -1,17 +1,13 @@
 //! The ciphers for keys in the configuration file, in Kubernetes' layout: the nonce, then the ciphertext.
 
-use aes::{Aes128, Aes192, Aes256};
-use aes_gcm::aead::{Aead, Payload};
-use aes_gcm::{Aes128Gcm, Aes256Gcm, AesGcm};
-use cbc::cipher::block_padding::Pkcs7;
-use cbc::cipher::consts::U12;
-use cbc::cipher::{BlockModeDecrypt, BlockModeEncrypt, KeyIvInit};
+use aws_lc_rs::aead::{self, Aad, LessSafeKey, UnboundKey};
+use aws_lc_rs::cipher::{
+    self, DecryptionContext, EncryptionContext, PaddedBlockDecryptingKey, PaddedBlockEncryptingKey, UnboundCipherKey,
+};
 use crypto_secretbox::XSalsa20Poly1305;
-use crypto_secretbox::aead::{Aead as OldAead, KeyInit as OldKeyInit};
+use crypto_secretbox::aead::{Aead, KeyInit};
 
 use crate::nonce::Nonce;
-
-type Aes192Gcm = AesGcm<Aes192, U12>;
 
 /// Size of an AES block and of a CBC initialization vector.
 const BLOCK_LEN: usize = 16;
@@ -52,27 +48,17 @@ pub enum Cipher {
 }
 
 /// An AES key of any of its three lengths.
-pub enum CbcKey {
-    Aes128([u8; 16]),
-    Aes192([u8; 24]),
-    Aes256([u8; 32]),
+pub struct CbcKey {
+    encrypting: Box<PaddedBlockEncryptingKey>,
+    decrypting: Box<PaddedBlockDecryptingKey>,
 }
 
 /// AES-GCM with a 12-byte nonce.
-pub enum GcmKey {
-    Aes128(Box<Aes128Gcm>),
-    Aes192(Box<Aes192Gcm>),
-    Aes256(Box<Aes256Gcm>),
-}
+pub struct GcmKey(LessSafeKey);
 
 impl Cipher {
     pub fn cbc(key: &[u8]) -> Result<Self, CipherError> {
-        Ok(Cipher::Cbc(match key.len() {
-            16 => CbcKey::Aes128(array(key)?),
-            24 => CbcKey::Aes192(array(key)?),
-            32 => CbcKey::Aes256(array(key)?),
-            len => return Err(CipherError::KeySize(len)),
-        }))
+        CbcKey::new(key).map(Cipher::Cbc)
     }
 
     pub fn gcm(key: &[u8]) -> Result<Self, CipherError> {
@@ -123,27 +109,31 @@ impl Cipher {
 }
 
 impl CbcKey {
+    fn new(key: &[u8]) -> Result<Self, CipherError> {
+        let size = CipherError::KeySize(key.len());
+        let algorithm = match key.len() {
+            16 => &cipher::AES_128,
+            24 => &cipher::AES_192,
+            32 => &cipher::AES_256,
+            _ => return Err(size),
+        };
+        let unbound = || UnboundCipherKey::new(algorithm, key);
+        Ok(CbcKey {
+            encrypting: unbound().and_then(PaddedBlockEncryptingKey::cbc_pkcs7).map_err(|_| size)?.into(),
+            decrypting: unbound().and_then(PaddedBlockDecryptingKey::cbc_pkcs7).map_err(|_| size)?.into(),
+        })
+    }
+
     fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), CipherError> {
         let iv: [u8; BLOCK_LEN] = nonce.bytes();
-        let start = out.len() + BLOCK_LEN;
-        out.reserve(2 * BLOCK_LEN + plaintext.len());
+        let mut buffer = Vec::with_capacity(plaintext.len() + BLOCK_LEN);
+        buffer.extend_from_slice(plaintext);
+        let context = EncryptionContext::Iv128(iv.into());
+        self.encrypting.less_safe_encrypt(&mut buffer, context).map_err(|_| CipherError::Encrypt)?;
+        out.reserve(iv.len() + buffer.len());
         out.extend_from_slice(&iv);
-        out.extend_from_slice(plaintext);
-        // Padding is one to sixteen bytes.
-        out.resize(start + (plaintext.len() / BLOCK_LEN + 1) * BLOCK_LEN, 0);
-        let buffer = out.get_mut(start..).ok_or(CipherError::Encrypt)?;
-        let succeeded = match self {
-            CbcKey::Aes128(key) => cbc::Encryptor::<Aes128>::new(key.into(), &iv.into())
-                .encrypt_padded::<Pkcs7>(buffer, plaintext.len())
-                .is_ok(),
-            CbcKey::Aes192(key) => cbc::Encryptor::<Aes192>::new(key.into(), &iv.into())
-                .encrypt_padded::<Pkcs7>(buffer, plaintext.len())
-                .is_ok(),
-            CbcKey::Aes256(key) => cbc::Encryptor::<Aes256>::new(key.into(), &iv.into())
-                .encrypt_padded::<Pkcs7>(buffer, plaintext.len())
-                .is_ok(),
-        };
-        if succeeded { Ok(()) } else { Err(CipherError::Encrypt) }
+        out.extend_from_slice(&buffer);
+        Ok(())
     }
 
     fn decrypt(&self, ciphertext: &[u8]) -> Result<Vec<u8>, CipherError> {
@@ -152,32 +142,23 @@ impl CbcKey {
             return Err(CipherError::Block);
         }
         let mut buffer = ciphertext.to_vec();
-        let len = match self {
-            CbcKey::Aes128(key) => cbc::Decryptor::<Aes128>::new(key.into(), &iv.into())
-                .decrypt_padded::<Pkcs7>(&mut buffer)
-                .map(<[u8]>::len),
-            CbcKey::Aes192(key) => cbc::Decryptor::<Aes192>::new(key.into(), &iv.into())
-                .decrypt_padded::<Pkcs7>(&mut buffer)
-                .map(<[u8]>::len),
-            CbcKey::Aes256(key) => cbc::Decryptor::<Aes256>::new(key.into(), &iv.into())
-                .decrypt_padded::<Pkcs7>(&mut buffer)
-                .map(<[u8]>::len),
-        };
-        buffer.truncate(len.map_err(|_| CipherError::Padding)?);
+        let plaintext = self.decrypting.decrypt(&mut buffer, DecryptionContext::Iv128(iv.into()));
+        let len = plaintext.map_err(|_| CipherError::Padding)?.len();
+        buffer.truncate(len);
         Ok(buffer)
     }
 }
 
 impl GcmKey {
     pub fn new(key: &[u8]) -> Result<Self, CipherError> {
-        use aes_gcm::KeyInit;
-        let size = |_| CipherError::KeySize(key.len());
-        Ok(match key.len() {
-            16 => GcmKey::Aes128(Box::new(Aes128Gcm::new_from_slice(key).map_err(size)?)),
-            24 => GcmKey::Aes192(Box::new(Aes192Gcm::new_from_slice(key).map_err(size)?)),
-            32 => GcmKey::Aes256(Box::new(Aes256Gcm::new_from_slice(key).map_err(size)?)),
-            len => return Err(CipherError::KeySize(len)),
-        })
+        let size = CipherError::KeySize(key.len());
+        let algorithm = match key.len() {
+            16 => &aead::AES_128_GCM,
+            24 => &aead::AES_192_GCM,
+            32 => &aead::AES_256_GCM,
+            _ => return Err(size),
+        };
+        Ok(GcmKey(LessSafeKey::new(UnboundKey::new(algorithm, key).map_err(|_| size)?)))
     }
 
     pub(crate) fn encrypt(
@@ -188,28 +169,23 @@ impl GcmKey {
         out: &mut Vec<u8>,
     ) -> Result<(), CipherError> {
         let nonce: [u8; GCM_NONCE_LEN] = nonce.bytes();
-        let payload = Payload { msg: plaintext, aad };
-        let ciphertext = match self {
-            GcmKey::Aes128(key) => key.encrypt(&nonce.into(), payload),
-            GcmKey::Aes192(key) => key.encrypt(&nonce.into(), payload),
-            GcmKey::Aes256(key) => key.encrypt(&nonce.into(), payload),
-        }
-        .map_err(|_| CipherError::Encrypt)?;
-        out.reserve(nonce.len() + ciphertext.len());
+        out.reserve(nonce.len() + plaintext.len() + GCM_TAG_LEN);
         out.extend_from_slice(&nonce);
-        out.extend_from_slice(&ciphertext);
+        let start = out.len();
+        out.extend_from_slice(plaintext);
+        let nonce = aead::Nonce::assume_unique_for_key(nonce);
+        let tag = self.0.seal_in_place_separate_tag(nonce, Aad::from(aad), &mut out[start..]);
+        out.extend_from_slice(tag.map_err(|_| CipherError::Encrypt)?.as_ref());
         Ok(())
     }
 
     pub fn decrypt(&self, ciphertext: &[u8], aad: &[u8]) -> Result<Vec<u8>, CipherError> {
         let (nonce, ciphertext) = split::<GCM_NONCE_LEN>(ciphertext, GCM_TAG_LEN)?;
-        let payload = Payload { msg: ciphertext, aad };
-        match self {
-            GcmKey::Aes128(key) => key.decrypt(&nonce.into(), payload),
-            GcmKey::Aes192(key) => key.decrypt(&nonce.into(), payload),
-            GcmKey::Aes256(key) => key.decrypt(&nonce.into(), payload),
-        }
-        .map_err(|_| CipherError::Authentication)
+        let mut buffer = ciphertext.to_vec();
+        let plaintext = self.0.open_in_place(aead::Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut buffer);
+        let len = plaintext.map_err(|_| CipherError::Authentication)?.len();
+        buffer.truncate(len);
+        Ok(buffer)
     }
 }
 
@@ -219,10 +195,6 @@ fn split<const N: usize>(data: &[u8], rest_min: usize) -> Result<([u8; N], &[u8]
         Some((head, rest)) if rest.len() >= rest_min => Ok((*head, rest)),
         _ => Err(CipherError::Short),
     }
-}
-
-fn array<const N: usize>(key: &[u8]) -> Result<[u8; N], CipherError> {
-    key.try_into().map_err(|_| CipherError::KeySize(key.len()))
 }
 
 #[cfg(test)]

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
 use futures_util::future::join_all;
-use sha2::{Digest, Sha256};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -177,5 +177,6 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
 }
 
 fn digest(text: &[u8]) -> [u8; 32] {
-    Sha256::digest(text).into()
+    let hash = digest::digest(&SHA256, text);
+    std::array::from_fn(|index| hash.as_ref()[index])
 }

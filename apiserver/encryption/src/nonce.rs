@@ -1,8 +1,8 @@
 //! The bytes that make each encryption unique. Front-ends use random ones. An import derives them from the value, as SIV
 //! does, so that every member that imports the same file gets the same ciphertext.
 
-use hkdf::Hkdf;
-use sha2::{Digest, Sha256};
+use aws_lc_rs::digest::{Context, SHA256};
+use aws_lc_rs::hkdf::{HKDF_SHA256, Prk, Salt};
 
 /// Size of the longest nonce, which is secretbox's.
 const NONCE_LEN_MAX: usize = 24;
@@ -29,17 +29,19 @@ impl Nonce {
 ///
 /// A nonce repeats only for the same plaintext under the same store key, which reveals no more than that the value is
 /// unchanged. Without the key it cannot be predicted, as CBC requires.
-pub struct NonceKey(Hkdf<Sha256>);
+pub struct NonceKey(Prk);
 
 impl NonceKey {
     pub fn new(encryption_key: &[u8]) -> Self {
-        NonceKey(Hkdf::new(Some(b"kuorum synthetic nonce v1"), encryption_key))
+        NonceKey(Salt::new(HKDF_SHA256, b"kuorum synthetic nonce v1").extract(encryption_key))
     }
 
     pub fn derive(&self, plaintext: &[u8], store_key: &[u8]) -> Nonce {
         let length = (store_key.len() as u64).to_le_bytes();
-        let digest = Sha256::new().chain_update(length).chain_update(store_key).chain_update(plaintext).finalize();
-        Nonce { bytes: self.expand(b"nonce", &digest), info: self.expand(b"info", &digest) }
+        let mut hash = Context::new(&SHA256);
+        [&length, store_key, plaintext].into_iter().for_each(|part| hash.update(part));
+        let digest = hash.finish();
+        Nonce { bytes: self.expand(b"nonce", digest.as_ref()), info: self.expand(b"info", digest.as_ref()) }
     }
 
     /// Tells encryption keys apart without revealing them.
@@ -48,15 +50,24 @@ impl NonceKey {
     }
 
     fn expand<const N: usize>(&self, label: &[u8], digest: &[u8]) -> [u8; N] {
-        let mut output = [0; N];
-        self.0.expand_multi_info(&[label, digest], &mut output).expect("HKDF yields up to 8,160 bytes");
-        output
+        const { assert!(N <= 32) };
+        let (info, mut block) = ([label, digest], [0; 32]);
+        self.0.expand(&info, HKDF_SHA256).and_then(|key| key.fill(&mut block)).expect("HKDF yields a whole block");
+        std::array::from_fn(|index| block[index])
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Front-ends of different releases compare fingerprints, and members of different releases import the same file.
+    #[test]
+    fn fingerprints_and_synthetic_nonces_never_change() {
+        let key = NonceKey::new(b"key");
+        assert_eq!(u128::from_be_bytes(key.fingerprint()), 0xb69cc8e4_4d3c9625_0a7529ca_25853673);
+        assert_eq!(u128::from_be_bytes(key.derive(b"value", b"/a").bytes()), 0x248bdcb6_681bd5f6_6bae67de_926d3202);
+    }
 
     #[test]
     fn a_synthetic_nonce_depends_on_all_inputs_and_nothing_else() {

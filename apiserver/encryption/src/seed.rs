@@ -3,8 +3,7 @@
 //!
 //! One KMS call thus serves any number of writes, and no key encrypts two values.
 
-use hkdf::Hkdf;
-use sha2::Sha256;
+use aws_lc_rs::hmac;
 
 use crate::cipher::{CipherError, GcmKey};
 use crate::nonce::Nonce;
@@ -13,12 +12,15 @@ use crate::nonce::Nonce;
 pub const SEED_LEN: usize = 32;
 
 /// Key material that is stored encrypted by a KMS.
-pub struct Seed(Hkdf<Sha256>);
+pub struct Seed(Box<hmac::Key>);
 
 impl Seed {
     /// `seed` has at least [`SEED_LEN`] random bytes.
     pub fn new(seed: &[u8]) -> Result<Self, CipherError> {
-        Hkdf::from_prk(seed).map(Seed).map_err(|_| CipherError::KeySize(seed.len()))
+        if seed.len() < SEED_LEN {
+            return Err(CipherError::KeySize(seed.len()));
+        }
+        Ok(Seed(Box::new(hmac::Key::new(hmac::HMAC_SHA256, seed))))
     }
 
     pub fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], aad: &[u8], out: &mut Vec<u8>) -> Result<(), CipherError> {
@@ -31,10 +33,12 @@ impl Seed {
         self.derive_key(info)?.decrypt(ciphertext, aad)
     }
 
-    fn derive_key(&self, info: &[u8]) -> Result<GcmKey, CipherError> {
-        let mut key = [0; SEED_LEN];
-        self.0.expand(info, &mut key).map_err(|_| CipherError::Encrypt)?;
-        GcmKey::new(&key)
+    /// The first block of HKDF-Expand. aws-lc-rs' `Prk` would panic on a seed of more than 64 bytes.
+    fn derive_key(&self, info: &[u8; SEED_LEN]) -> Result<GcmKey, CipherError> {
+        let mut block = hmac::Context::with_key(&self.0);
+        block.update(info);
+        block.update(&[1]);
+        GcmKey::new(block.sign().as_ref())
     }
 }
 
@@ -51,6 +55,6 @@ mod tests {
         assert_eq!(seed.decrypt(&ciphertext, b"other").unwrap_err(), CipherError::Authentication);
         assert_eq!(seed.decrypt(&ciphertext[..20], b"key").unwrap_err(), CipherError::Short);
         assert!(Seed::new(&[8; SEED_LEN]).unwrap().decrypt(&ciphertext, b"key").is_err());
-        assert!(Seed::new(&[7; 16]).is_err());
+        assert!(Seed::new(&[7; 16]).is_err() && Seed::new(&[7; 200]).is_ok());
     }
 }

@@ -2,8 +2,8 @@
 
 use std::fmt;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
 
 use crate::config::ResourcePattern;
 use crate::transformers::{IDENTITY, Provider, Transformers, group_resource};
@@ -24,7 +24,7 @@ impl WriteKey {
     fn of(provider: &Provider) -> Option<Self> {
         let fingerprint = match provider {
             Provider::Keys { keys, .. } => {
-                u32::from_be_bytes(*Sha256::digest(keys.first()?.nonce_key.fingerprint()).first_chunk()?)
+                u32::from_be_bytes(*digest(&SHA256, &keys.first()?.nonce_key.fingerprint()).as_ref().first_chunk()?)
             }
             Provider::Identity | Provider::Kms { .. } => 0,
         };

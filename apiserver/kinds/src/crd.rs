@@ -11,13 +11,13 @@ pub(crate) mod json_path;
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
+use aws_lc_rs::digest::{Digest, SHA256, digest};
 use bytes::Bytes;
 use kuorum_schema::api::apiextensions_v1::{
     CustomResourceDefinition, CustomResourceDefinitionVersion as Version, JSONSchemaProps as Props,
 };
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Map, Schema, Value, codec, custom};
-use sha2::{Digest, Sha256};
 
 use self::columns::PrinterColumn;
 use self::interner::intern;
@@ -42,7 +42,7 @@ pub struct Crd {
 struct VersionSchema {
     name: &'static str,
     /// SHA-256 of what [`Crd::open_api`] depends on.
-    digest: [u8; 32],
+    digest: Digest,
     compiled: OnceLock<CompiledSchema>,
 }
 
@@ -60,7 +60,7 @@ impl Crd {
         let preserves_unknown_fields = crd.spec().preserve_unknown_fields();
         let version = |version: &Version| VersionSchema {
             name: intern(version.name()),
-            digest: Sha256::digest(format!("{preserves_unknown_fields}{}", **schema_of(version))).into(),
+            digest: digest(&SHA256, format!("{preserves_unknown_fields}{}", **schema_of(version)).as_bytes()),
             compiled: OnceLock::new(),
         };
         Arc::new(Crd {
@@ -96,11 +96,11 @@ impl Crd {
 
     /// Returns a digest of the schema of the version at `index`.
     pub fn digest(&self, index: usize) -> &[u8] {
-        self.versions.get(index).map_or(&[], |version| &version.digest)
+        self.versions.get(index).map_or(&[], |version| version.digest.as_ref())
     }
 
     pub(crate) fn has_one_schema(&self) -> bool {
-        self.versions.windows(2).all(|pair| pair[0].digest == pair[1].digest)
+        self.versions.windows(2).all(|pair| pair[0].digest.as_ref() == pair[1].digest.as_ref())
     }
 
     /// Returns the schema of the named version, if that version exists.

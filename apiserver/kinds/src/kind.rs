@@ -5,6 +5,7 @@ mod properties;
 
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::Value;
@@ -13,7 +14,6 @@ use kuorum_schema::features::Features;
 use kuorum_schema::value::name::{API_VERSION, KIND, METADATA, SPEC, STATUS};
 use kuorum_schema::value::{Key, Name};
 use kuorum_schema::{Schema, Verb, gated};
-use sha2::{Digest, Sha256};
 
 use self::crd_version::CrdVersion;
 use crate::crd::ObjectSchema;
@@ -96,8 +96,8 @@ impl Kind {
         }
         let (group, version, kind) = self.descriptor.storage_kind();
         let version = self.descriptor.hash_version.unwrap_or(version);
-        let digest = Sha256::digest(format!("{group}/{version}/{kind}"));
-        Some(STANDARD.encode(&digest[..8]))
+        let digest = digest(&SHA256, format!("{group}/{version}/{kind}").as_bytes());
+        Some(STANDARD.encode(&digest.as_ref()[..8]))
     }
 
     /// Returns the resource's name in messages, such as `pods` or `deployments.apps`.

@@ -29,7 +29,7 @@ pub enum TrustError {
 /// Builds a TLS configuration that trusts `roots` and presents `identity`, if any. Without `roots`, server certificates
 /// are not verified.
 pub fn client_config(roots: Option<Arc<Roots>>, identity: Option<Identity>) -> Result<ClientConfig, TrustError> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(kuorum_certificates::provider());
     let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?.dangerous();
     let builder = match roots {
         Some(roots) => builder.with_custom_certificate_verifier(Arc::new(TrustedServers(roots))),

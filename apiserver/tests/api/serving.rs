@@ -79,7 +79,7 @@ async fn only_configured_cipher_suites_are_negotiated() {
 
 #[tokio::test]
 async fn aes_128_is_chosen_unless_the_client_prefers_chacha() {
-    use rustls::crypto::ring::cipher_suite::{
+    use rustls::crypto::aws_lc_rs::cipher_suite::{
         TLS13_AES_128_GCM_SHA256 as AES_128, TLS13_AES_256_GCM_SHA384 as AES_256,
         TLS13_CHACHA20_POLY1305_SHA256 as CHACHA,
     };
@@ -88,7 +88,8 @@ async fn aes_128_is_chosen_unless_the_client_prefers_chacha() {
     for (cipher_suites, expected) in
         [(vec![AES_256, CHACHA, AES_128], AES_128), (vec![CHACHA, AES_128], CHACHA), (vec![AES_256], AES_256)]
     {
-        let provider = rustls::crypto::CryptoProvider { cipher_suites, ..rustls::crypto::ring::default_provider() };
+        let provider =
+            rustls::crypto::CryptoProvider { cipher_suites, ..rustls::crypto::aws_lc_rs::default_provider() };
         let connector =
             tokio_rustls::TlsConnector::from(Arc::new(pki.client_config_with(provider, &[&rustls::version::TLS13])));
         let socket = TcpStream::connect(running.address).await.unwrap();

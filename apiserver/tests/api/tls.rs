@@ -46,7 +46,7 @@ impl Pki {
 
     /// Returns a client TLS configuration that trusts this CA.
     pub fn client_config(&self, versions: &[&'static rustls::SupportedProtocolVersion]) -> rustls::ClientConfig {
-        self.client_config_with(rustls::crypto::ring::default_provider(), versions)
+        self.client_config_with(rustls::crypto::aws_lc_rs::default_provider(), versions)
     }
 
     pub fn client_config_with(
@@ -140,7 +140,7 @@ pub async fn dial(
 ) -> tokio_rustls::client::TlsStream<tokio::net::TcpStream> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(pki.ca.clone()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .unwrap()

@@ -87,7 +87,7 @@ fn bearer(token: &str) -> Result<HeaderValue> {
 }
 
 fn tls_config(roots: Arc<RootCertStore>, identity: Option<Identity>) -> Result<ClientConfig> {
-    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+    let builder = ClientConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots);
     let mut tls = match identity {

@@ -56,8 +56,8 @@ fn raise_file_limit() {
     let _ = getrlimit(RLIMIT_NOFILE).and_then(|(_, hard)| setrlimit(RLIMIT_NOFILE, hard, hard));
 }
 
-/// Installs `ring`, the only provider compiled in, as the process-wide rustls crypto provider.
+/// Installs the process-wide rustls crypto provider, which tonic uses.
 pub fn install_crypto() {
     // An error means that a provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = kuorum_certificates::provider().install_default();
 }

@@ -3,13 +3,15 @@
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::cipher_suite::{
+use rustls::crypto::aws_lc_rs::cipher_suite::{
     TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256, TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384,
     TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256, TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,
     TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384, TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256, TLS13_AES_128_GCM_SHA256,
     TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
 };
 use rustls::{ProtocolVersion, SupportedCipherSuite, SupportedProtocolVersion};
+
+use crate::provider::provider;
 
 /// TLS 1.2 suites. Names without a hash suffix are legacy aliases.
 const TLS12: &[(&str, SupportedCipherSuite)] = &[
@@ -70,7 +72,7 @@ impl Protocols {
         if versions.is_empty() {
             return Err("no suite is left for TLS 1.2, which is the only allowed version".into());
         }
-        let provider = Arc::new(CryptoProvider { cipher_suites, ..rustls::crypto::ring::default_provider() });
+        let provider = Arc::new(CryptoProvider { cipher_suites, ..provider() });
         Ok(Self { provider, versions })
     }
 }

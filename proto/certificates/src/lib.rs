@@ -9,7 +9,6 @@
 //! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
 // Encodings, algorithms and extensions.
-pub mod ciphers;
 mod error;
 pub mod expiry;
 mod host_name;
@@ -18,6 +17,10 @@ pub mod pem;
 mod policies;
 mod signature;
 mod subject_key;
+
+// TLS settings.
+pub mod ciphers;
+mod provider;
 
 // Certificates, bundles and requests.
 mod certificate;
@@ -32,6 +35,7 @@ pub mod tls;
 pub use certificate::{Purpose, Summary, check_syntax, summarize};
 pub use error::VerificationError;
 pub use identity::{Identity, IdentityError, identity};
+pub use provider::provider;
 pub use request::{RequestError, request_key, verify_request};
 pub use roots::{BundleError, Roots};
 pub use subject_key::{KeyError, SubjectKey};

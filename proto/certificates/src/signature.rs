@@ -1,10 +1,7 @@
 //! Public keys and signature verification for certificates, signing requests and TLS handshakes.
-//!
-//! `ring` handles the common algorithms. It lacks P-521, and SHA-512 with the smaller curves, so RustCrypto handles
-//! those.
 
-use ring::digest;
-use ring::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
+use aws_lc_rs::digest::{self, Digest};
+use aws_lc_rs::signature::{self as sig, UnparsedPublicKey, VerificationAlgorithm};
 use rustls::SignatureScheme;
 use x509_parser::prelude::FromDer;
 use x509_parser::public_key::RSAPublicKey;
@@ -17,6 +14,9 @@ use crate::error::VerificationError;
 const RSA_BITS_MIN: usize = 2048;
 const LEGACY_RSA_BITS_MIN: usize = 1024;
 const RSA_BITS_MAX: usize = 8192;
+
+/// The first byte of an uncompressed curve point, the only form that Go reads.
+pub const UNCOMPRESSED: u8 = 4;
 
 /// DER-encoded object identifiers.
 pub mod oid {
@@ -106,7 +106,7 @@ impl SigningAlgorithm {
 }
 
 /// Parses RSA-PSS parameters. The message and MGF1 must use the same hash, with a salt of the hash's length; this is
-/// the only form in common use and the only one that `ring` verifies.
+/// the only form in common use, and the only one that Go verifies.
 fn parse_pss(algorithm: &AlgorithmIdentifier<'_>) -> Option<SigningAlgorithm> {
     let parameters = RsaSsaPssParams::try_from(algorithm.parameters.as_ref()?).ok()?;
     let hash = Hash::from_oid(parameters.hash_algorithm()?.algorithm.as_bytes())?;
@@ -161,12 +161,16 @@ impl PublicKey {
             (KeyType::Rsa, SigningAlgorithm::Pss(Hash::Sha512)) => &sig::RSA_PSS_2048_8192_SHA512,
             (KeyType::P256, SigningAlgorithm::Ecdsa(Hash::Sha256)) => &sig::ECDSA_P256_SHA256_ASN1,
             (KeyType::P256, SigningAlgorithm::Ecdsa(Hash::Sha384)) => &sig::ECDSA_P256_SHA384_ASN1,
+            (KeyType::P256, SigningAlgorithm::Ecdsa(Hash::Sha512)) => &sig::ECDSA_P256_SHA512_ASN1,
             (KeyType::P384, SigningAlgorithm::Ecdsa(Hash::Sha256)) => &sig::ECDSA_P384_SHA256_ASN1,
             (KeyType::P384, SigningAlgorithm::Ecdsa(Hash::Sha384)) => &sig::ECDSA_P384_SHA384_ASN1,
+            (KeyType::P384, SigningAlgorithm::Ecdsa(Hash::Sha512)) => &sig::ECDSA_P384_SHA512_ASN1,
+            (KeyType::P521, SigningAlgorithm::Ecdsa(Hash::Sha256)) => &sig::ECDSA_P521_SHA256_ASN1,
+            (KeyType::P521, SigningAlgorithm::Ecdsa(Hash::Sha384)) => &sig::ECDSA_P521_SHA384_ASN1,
+            (KeyType::P521, SigningAlgorithm::Ecdsa(Hash::Sha512)) => &sig::ECDSA_P521_SHA512_ASN1,
             (KeyType::Ed25519, SigningAlgorithm::Ed25519) => &sig::ED25519,
             (_, SigningAlgorithm::Pkcs1(Hash::Sha1)) => return Err(VerificationError::InsecureAlgorithm("SHA1-RSA")),
             (_, SigningAlgorithm::Ecdsa(Hash::Sha1)) => return Err(VerificationError::InsecureAlgorithm("ECDSA-SHA1")),
-            (_, SigningAlgorithm::Ecdsa(hash)) => return self.verify_ecdsa(hash, message, signature),
             _ => return Err(VerificationError::UnknownAlgorithm),
         };
         self.check_size(RSA_BITS_MIN)?;
@@ -189,7 +193,7 @@ impl PublicKey {
             (KeyType::Rsa, SigningAlgorithm::Pkcs1(Hash::Sha512)) => {
                 &sig::RSA_PKCS1_1024_8192_SHA512_FOR_LEGACY_USE_ONLY
             }
-            (_, SigningAlgorithm::Ecdsa(Hash::Sha1)) => return self.verify_ecdsa(Hash::Sha1, message, signature),
+            (_, SigningAlgorithm::Ecdsa(Hash::Sha1)) => return self.verify_ecdsa_sha1(message, signature),
             _ => return self.verify(method, message, signature),
         };
         self.check_size(LEGACY_RSA_BITS_MIN)?;
@@ -202,7 +206,7 @@ impl PublicKey {
         Some(key.modulus.iter().skip_while(|byte| **byte == 0).count() * 8)
     }
 
-    /// Checks the RSA key size, which `ring` would otherwise report as a bad signature.
+    /// Checks the RSA key size, which aws-lc-rs would otherwise report as a bad signature.
     fn check_size(&self, min: usize) -> Result<(), VerificationError> {
         if self.kind != KeyType::Rsa {
             return Ok(());
@@ -226,23 +230,20 @@ impl PublicKey {
             .map_err(|_| VerificationError::BadSignature)
     }
 
-    fn verify_ecdsa(&self, hash: Hash, message: &[u8], signature: &[u8]) -> Result<(), VerificationError> {
-        use p521::ecdsa::signature::hazmat::PrehashVerifier;
-        let hash = digest::digest(hash.algorithm(), message);
-        macro_rules! verify {
-            ($curve:ident) => {{
-                let key = $curve::ecdsa::VerifyingKey::from_sec1_bytes(&self.bytes);
-                let signature = $curve::ecdsa::Signature::from_der(signature);
-                key.and_then(|key| key.verify_prehash(hash.as_ref(), &signature?))
-            }};
-        }
-        let result = match self.kind {
-            KeyType::P256 => verify!(p256),
-            KeyType::P384 => verify!(p384),
-            KeyType::P521 => verify!(p521),
+    /// aws-lc-rs does not have SHA-1 for every curve. ECDSA reads a digest as a number, so leading zeros make it one of
+    /// SHA-256.
+    fn verify_ecdsa_sha1(&self, message: &[u8], signature: &[u8]) -> Result<(), VerificationError> {
+        let algorithm = match self.kind {
+            KeyType::P256 => &sig::ECDSA_P256_SHA256_ASN1,
+            KeyType::P384 => &sig::ECDSA_P384_SHA256_ASN1,
+            KeyType::P521 => &sig::ECDSA_P521_SHA256_ASN1,
             KeyType::Rsa | KeyType::Ed25519 => return Err(VerificationError::UnknownAlgorithm),
         };
-        result.map_err(|_| VerificationError::BadSignature)
+        let zeros = [0; digest::SHA256_OUTPUT_LEN - digest::SHA1_OUTPUT_LEN];
+        let padded = [&zeros, digest::digest(Hash::Sha1.algorithm(), message).as_ref()].concat();
+        Digest::import_less_safe(&padded, &digest::SHA256)
+            .and_then(|digest| UnparsedPublicKey::new(algorithm, &self.bytes).verify_digest(&digest, signature))
+            .map_err(|_| VerificationError::BadSignature)
     }
 
     /// Verifies a TLS handshake signature. TLS 1.3 binds each curve to one hash and does not allow PKCS#1.

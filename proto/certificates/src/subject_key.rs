@@ -1,15 +1,10 @@
 //! The public key for which a certificate is requested, and the proof that the requester has the private key.
 
-use rsa::pkcs1::DecodeRsaPublicKey;
-use rsa::pss::Pss;
-use rsa::sha2::{Digest, Sha256};
+use aws_lc_rs::signature::{RSA_PSS_2048_8192_SHA256, RsaPssSaltLength, VerificationAlgorithm};
 use x509_parser::prelude::FromDer;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
-use crate::signature::{Hash, KeyType, PublicKey, SigningAlgorithm, oid};
-
-/// The first byte of an uncompressed curve point, the only form that Go reads.
-const UNCOMPRESSED: u8 = 4;
+use crate::signature::{Hash, KeyType, PublicKey, SigningAlgorithm, UNCOMPRESSED, oid};
 
 /// An Ed25519, RSA, P-256, P-384 or P-521 key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,11 +59,11 @@ impl SubjectKey {
         let algorithm = match self.0.kind {
             KeyType::Ed25519 => SigningAlgorithm::Ed25519,
             KeyType::P256 | KeyType::P384 | KeyType::P521 => SigningAlgorithm::Ecdsa(Hash::Sha256),
-            // Go signs with the longest salt that fits, and `ring` verifies only salts as long as the hash.
+            // Go signs with the longest salt that fits, or on request with one as long as the digest.
             KeyType::Rsa => {
-                let any_salt = Pss::<Sha256> { salt_len: None, ..Pss::new() };
-                let key = rsa::PublicKey::from_pkcs1_der(&self.0.bytes);
-                return key.is_ok_and(|key| key.verify(any_salt, &Sha256::digest(message), proof).is_ok());
+                let salts = [RsaPssSaltLength::Max, RsaPssSaltLength::Digest];
+                let algorithms = salts.map(|salt| RSA_PSS_2048_8192_SHA256.copy_with_pss_salt_length(salt));
+                return algorithms.iter().any(|pss| pss.verify_sig(&self.0.bytes, message, proof).is_ok());
             }
         };
         self.0.verify(algorithm, message, proof).is_ok()

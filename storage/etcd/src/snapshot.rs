@@ -13,8 +13,8 @@ use std::io::{self, Read};
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
+use aws_lc_rs::digest::{Context, Digest, SHA256};
 pub use reader::Reader;
-use ring::digest::{Context, Digest, SHA256};
 pub use writer::Writer;
 
 use crate::bolt;
@@ -42,7 +42,6 @@ fn starts_with_magic(file: &File) -> io::Result<bool> {
 }
 
 /// Hashes the first `length` bytes of a file.
-/// ring has assembly for processors without the SHA extensions, where the crate sha2 has none.
 fn sha256(file: &File, length: u64) -> io::Result<Digest> {
     const CHUNK_BYTES: usize = 256 << 10;
     let (mut hash, mut buffer) = (Context::new(&SHA256), vec![0; CHUNK_BYTES]);

@@ -4,8 +4,8 @@ use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
 use std::path::Path;
 
+use aws_lc_rs::digest::{self, SHA256};
 use kuorum_proto::release::SUPPORTED_LEVEL;
-use sha2::{Digest, Sha256};
 
 use super::{MAGIC, SnapshotInfo, etcd_padding};
 use crate::engine::{Error, Result};
@@ -19,8 +19,12 @@ const BUFFER_BYTES: usize = 256 << 10;
 /// Reads a snapshot file, checking every checksum. With a directory, its files are written there.
 pub(super) fn unpack(path: &Path, into: Option<&Path>) -> Result<SnapshotInfo> {
     let file = File::open(path).map_err(Error::io("open", path))?;
-    let mut source =
-        SnapshotReader { input: BufReader::with_capacity(BUFFER_BYTES, file), hash: Sha256::new(), offset: 0, path };
+    let mut source = SnapshotReader {
+        input: BufReader::with_capacity(BUFFER_BYTES, file),
+        hash: digest::Context::new(&SHA256),
+        offset: 0,
+        path,
+    };
     if source.bytes(8)? != MAGIC {
         return Err(Error::Corrupt(format!("{} is not a kuorum snapshot", path.display())));
     }
@@ -70,7 +74,7 @@ pub(super) fn unpack(path: &Path, into: Option<&Path>) -> Result<SnapshotInfo> {
 
 struct SnapshotReader<'a> {
     input: BufReader<File>,
-    hash: Sha256,
+    hash: digest::Context,
     offset: u64,
     path: &'a Path,
 }
@@ -100,7 +104,7 @@ impl SnapshotReader<'_> {
 
     /// Reads a hash of everything before it.
     fn verify_hash(&mut self) -> Result<()> {
-        let expected = self.hash.clone().finalize().to_vec();
+        let expected = self.hash.clone().finish().as_ref().to_vec();
         if self.bytes(expected.len())? == expected { Ok(()) } else { Err(self.corrupt("checksum")) }
     }
 

@@ -6,7 +6,7 @@ use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use sha2::{Digest, Sha256};
+use aws_lc_rs::digest::{self, SHA256};
 
 use super::{DatabaseFile, MAGIC, SnapshotInfo, database_files, describe};
 use crate::engine::{Error, Result};
@@ -18,9 +18,9 @@ pub struct SnapshotEncoder {
     revision: u64,
     segments: VecDeque<Segment>,
     /// Hash of everything before the trailer.
-    content_hash: Sha256,
+    content_hash: digest::Context,
     /// Hash of the whole file.
-    file_hash: Sha256,
+    file_hash: digest::Context,
     trailer: bool,
 }
 
@@ -67,8 +67,8 @@ impl SnapshotEncoder {
             directory,
             revision: 0,
             segments: VecDeque::new(),
-            content_hash: Sha256::new(),
-            file_hash: Sha256::new(),
+            content_hash: digest::Context::new(&SHA256),
+            file_hash: digest::Context::new(&SHA256),
             trailer: false,
         }
     }
@@ -107,12 +107,12 @@ impl SnapshotEncoder {
             Segment::Bytes(bytes) => bytes.get_ref().len() as u64,
             Segment::Pending { size, .. } | Segment::File { remaining: size, .. } => size + size_of::<u32>() as u64,
         };
-        self.segments.iter().map(size).sum::<u64>() + Sha256::output_size() as u64
+        self.segments.iter().map(size).sum::<u64>() + SHA256.output_len() as u64
     }
 
     /// SHA-256 of all bytes read so far.
     pub fn digest(&self) -> Vec<u8> {
-        self.file_hash.clone().finalize().to_vec()
+        self.file_hash.clone().finish().as_ref().to_vec()
     }
 }
 
@@ -123,7 +123,7 @@ impl Read for SnapshotEncoder {
                 None if self.trailer => return Ok(0),
                 None => {
                     self.trailer = true;
-                    let digest = self.content_hash.clone().finalize().to_vec();
+                    let digest = self.content_hash.clone().finish().as_ref().to_vec();
                     self.segments.push_back(Segment::Bytes(io::Cursor::new(digest)));
                     continue;
                 }

@@ -1,5 +1,6 @@
 //! etcd's API: members that are added without a name, etcd's errors, roles and maintenance.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use kuorum_etcd::api::alarm_request::Action;
 use kuorum_etcd::api::cluster_client::ClusterClient;
 use kuorum_etcd::api::kv_client::KvClient;
@@ -13,7 +14,6 @@ use kuorum_proto::v1;
 use kuorum_proto::v1::meet_response::Place;
 use kuorum_storage_testing::{Client, delete, put};
 use kuorum_test_support::wait::{until_some, until_true};
-use sha2::{Digest, Sha256};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
@@ -345,7 +345,7 @@ async fn a_snapshot_has_the_trailer_of_etcd() {
     }
     assert!(announced.iter().all(|length| *length == bytes.len()), "{announced:?}");
     let (content, hash) = bytes.split_at(bytes.len() - 32);
-    assert_eq!((content.len() % 512, hash), (0, Sha256::digest(content).as_slice()));
+    assert_eq!((content.len() % 512, hash), (0, digest(&SHA256, content).as_ref()));
 
     let status = |bytes: &[u8]| {
         let file = cluster.root.path().join("snapshot.db");

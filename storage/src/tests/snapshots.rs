@@ -82,8 +82,8 @@ pub(super) async fn save(cluster: &Cluster, name: &str, file: &std::path::Path) 
         bytes.extend_from_slice(&chunk.data);
         digest = (!chunk.sha256.is_empty()).then_some(chunk.sha256);
     }
-    let expected = <sha2::Sha256 as sha2::Digest>::digest(&bytes);
-    assert_eq!(digest.expect("the last chunk has the checksum"), expected.as_slice());
+    let expected = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &bytes);
+    assert_eq!(digest.expect("the last chunk has the checksum"), expected.as_ref());
     std::fs::write(file, bytes).unwrap();
 }
 

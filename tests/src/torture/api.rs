@@ -82,7 +82,7 @@ impl Api {
         roots.add(CertificateDer::from_pem_file(pki.join("ca.crt")).context("ca.crt")?)?;
         let certificate = CertificateDer::from_pem_file(pki.join("admin.crt")).context("admin.crt")?;
         let key = PrivateKeyDer::from_pem_file(pki.join("admin.key")).context("admin.key")?;
-        let provider = std::sync::Arc::new(rustls::crypto::ring::default_provider());
+        let provider = std::sync::Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let tls = rustls::ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots)

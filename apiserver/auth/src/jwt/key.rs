@@ -1,15 +1,13 @@
 //! Public keys: parsing from PEM and JWK, conversion to JWK, and signature verification.
 
+use aws_lc_rs::digest::{SHA256, digest};
+use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
+use aws_lc_rs::signature::{self as sig, ParsedPublicKey, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kuorum_certificates::pem::sections;
 use kuorum_schema::der;
 use kuorum_schema::{Value, json};
-use p521::ecdsa::signature::Verifier;
-use p521::pkcs8::der::Encode;
-use p521::pkcs8::der::asn1::{AnyRef, BitStringRef, ObjectIdentifier, UintRef};
-use p521::pkcs8::spki::{self, AlgorithmIdentifierRef, SubjectPublicKeyInfoRef};
-use ring::signature::{self as sig, RsaPublicKeyComponents, UnparsedPublicKey};
 use rustls_pki_types::pem::SectionKind;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
@@ -50,19 +48,11 @@ enum Material {
 
 impl Material {
     /// Encodes the key as a DER SubjectPublicKeyInfo.
-    fn to_spki(&self) -> spki::Result<Vec<u8>> {
-        let oid = |bytes| ObjectIdentifier::from_bytes(bytes).map_err(|_| spki::Error::KeyMalformed);
-        let encode = |algorithm, parameters: AnyRef<'_>, key: &[u8]| {
-            let algorithm = AlgorithmIdentifierRef { oid: algorithm, parameters: Some(parameters) };
-            SubjectPublicKeyInfoRef { algorithm, subject_public_key: BitStringRef::from_bytes(key)? }.to_der()
-        };
-        Ok(match self {
-            Material::Rsa { n, e } => {
-                let integers = vec![UintRef::new(n)?, UintRef::new(e)?];
-                encode(oid(der::OID_RSA)?, AnyRef::NULL, &integers.to_der()?)?
-            }
-            Material::Ec { curve, point } => encode(oid(der::OID_EC)?, AnyRef::from(&oid(curve.oid())?), point)?,
-        })
+    fn to_spki(&self) -> Option<PublicKeyX509Der<'static>> {
+        match self {
+            Material::Rsa { n, e } => RsaPublicKeyComponents { n, e }.as_der().ok(),
+            Material::Ec { curve, point } => ParsedPublicKey::new(curve.verification(), point).ok()?.as_der().ok(),
+        }
     }
 }
 
@@ -83,11 +73,19 @@ impl Curve {
         }
     }
 
-    fn oid(self) -> &'static [u8] {
+    fn verification(self) -> &'static sig::EcdsaVerificationAlgorithm {
         match self {
-            Curve::P256 => der::OID_P256,
-            Curve::P384 => der::OID_P384,
-            Curve::P521 => der::OID_P521,
+            Curve::P256 => &sig::ECDSA_P256_SHA256_FIXED,
+            Curve::P384 => &sig::ECDSA_P384_SHA384_FIXED,
+            Curve::P521 => &sig::ECDSA_P521_SHA512_FIXED,
+        }
+    }
+
+    pub(super) fn signing(self) -> &'static sig::EcdsaSigningAlgorithm {
+        match self {
+            Curve::P256 => &sig::ECDSA_P256_SHA256_FIXED_SIGNING,
+            Curve::P384 => &sig::ECDSA_P384_SHA384_FIXED_SIGNING,
+            Curve::P521 => &sig::ECDSA_P521_SHA512_FIXED_SIGNING,
         }
     }
 
@@ -141,8 +139,8 @@ impl PublicKey {
 
     /// Derives the key ID as kube-apiserver does, from the SHA-256 of the key's DER. Upstream: `keyIDFromPublicKey`.
     fn with_id(material: Material) -> Result<Self, KeyError> {
-        let info = material.to_spki().map_err(|e| KeyError::Unusable(e.to_string()))?;
-        let id = super::base64url(ring::digest::digest(&ring::digest::SHA256, &info).as_ref());
+        let info = material.to_spki().ok_or_else(|| KeyError::Unusable("invalid public key".to_owned()))?;
+        let id = super::base64url(digest(&SHA256, info.as_ref()).as_ref());
         Ok(PublicKey { id, material })
     }
 
@@ -243,26 +241,15 @@ impl PublicKey {
                     "PS512" => &sig::RSA_PSS_2048_8192_SHA512,
                     _ => return Err(VerifyError::Algorithm),
                 };
-                RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).ok()
+                RsaPublicKeyComponents { n, e }.verify(parameters, message, signature)
             }
             Material::Ec { curve, .. } if curve.algorithm() != algorithm => return Err(VerifyError::Algorithm),
-            Material::Ec { curve: Curve::P256, point } => {
-                UnparsedPublicKey::new(&sig::ECDSA_P256_SHA256_FIXED, point).verify(message, signature).ok()
+            Material::Ec { curve, point } => {
+                UnparsedPublicKey::new(curve.verification(), point).verify(message, signature)
             }
-            Material::Ec { curve: Curve::P384, point } => {
-                UnparsedPublicKey::new(&sig::ECDSA_P384_SHA384_FIXED, point).verify(message, signature).ok()
-            }
-            Material::Ec { curve: Curve::P521, point } => verify_p521(point, message, signature),
         };
-        result.ok_or(VerifyError::Signature)
+        result.map_err(|_| VerifyError::Signature)
     }
-}
-
-/// Verifies an ES512 signature, which `ring` does not support.
-fn verify_p521(point: &[u8], message: &[u8], signature: &[u8]) -> Option<()> {
-    let key = p521::ecdsa::VerifyingKey::from_sec1_bytes(point).ok()?;
-    let signature = p521::ecdsa::Signature::from_slice(signature).ok()?;
-    key.verify(message, &signature).ok()
 }
 
 /// Returns every public key in a PEM file, from public keys, certificates and private keys. A block that is unusable is

@@ -66,7 +66,7 @@ fn the_key_id_matches_kube_apiserver() {
         RSA_PUBLIC.as_bytes(),
     )
     .unwrap();
-    let digest = ring::digest::digest(&ring::digest::SHA256, &der);
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &der);
     assert_eq!(public(RSA_PUBLIC).id(), base64url(digest.as_ref()));
 }
 
@@ -75,11 +75,11 @@ fn only_the_keys_algorithms_are_accepted() {
     let claims = json!({"sub": "system:admin"});
     let (rsa, p256) = (public(RSA_PUBLIC), public(P256_PUBLIC));
     // Algorithm confusion: an HMAC keyed with the public key, which anyone can compute.
-    let secret = ring::hmac::Key::new(ring::hmac::HMAC_SHA256, RSA_PUBLIC.as_bytes());
+    let secret = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, RSA_PUBLIC.as_bytes());
     let header = json!({"alg": "HS256", "kid": rsa.id()});
     let unsigned = token(&header, &claims, b"");
     let signed = unsigned.trim_end_matches('.');
-    let tag = ring::hmac::sign(&secret, signed.as_bytes());
+    let tag = aws_lc_rs::hmac::sign(&secret, signed.as_bytes());
     let confused = token(&header, &claims, tag.as_ref());
     assert_eq!(Jwt::parse(&confused).unwrap().verify(&rsa), Err(VerifyError::Algorithm));
     for algorithm in ["none", "None", "", "HS256", "HS512", "ES256", "EdDSA"] {

@@ -1,8 +1,8 @@
 //! Derives a user from an X.509 client certificate.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use kuorum_auth::authn::CREDENTIAL_ID;
 use rustls_pki_types::CertificateDer;
-use sha2::{Digest, Sha256};
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::x509::AttributeTypeAndValue;
@@ -28,12 +28,12 @@ impl Subject {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|e| e.to_string())?;
         let subject = parsed.subject();
         let uids = subject.iter_attributes().filter(|a| a.attr_type().to_id_string() == UID_OID).map(decode_string);
-        let digest = Sha256::digest(certificate.as_ref());
+        let digest = digest(&SHA256, certificate);
         Ok(Subject {
             common_name: decode_all(subject.iter_common_name())?.pop().unwrap_or_default(),
             organizations: decode_all(subject.iter_organization())?,
             uids: uids.collect(),
-            credential_id: digest.iter().fold("X509SHA256=".to_owned(), |mut id, byte| {
+            credential_id: digest.as_ref().iter().fold("X509SHA256=".to_owned(), |mut id, byte| {
                 use std::fmt::Write;
                 // Writing to a string cannot fail.
                 let _ = write!(id, "{byte:02x}");

@@ -6,11 +6,11 @@
 use std::io::{Read, Write};
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, Digest, SHA512, digest};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
 use flate2::write::DeflateEncoder;
 use flate2::{Compression, Crc};
-use sha2::{Digest, Sha512};
 
 use crate::documents::{hash, hex};
 
@@ -54,18 +54,14 @@ pub struct CompressedPart {
     /// Complete deflate blocks, none of which is final.
     blocks: Vec<u8>,
     crc: Crc,
-    digest: [u8; 64],
+    digest: Digest,
 }
 
 impl CompressedPart {
     pub fn new(text: &[u8]) -> Self {
         let mut crc = Crc::new();
         crc.update(text);
-        CompressedPart {
-            blocks: deflate_blocks(text, Compression::default()),
-            crc,
-            digest: Sha512::digest(text).into(),
-        }
+        CompressedPart { blocks: deflate_blocks(text, Compression::default()), crc, digest: digest(&SHA512, text) }
     }
 }
 
@@ -97,9 +93,9 @@ fn join(parts: &[&CompressedPart]) -> Bytes {
 
 /// Returns a hash of the parts' content.
 pub fn hash_parts(parts: &[&CompressedPart]) -> Arc<str> {
-    let mut digest = Sha512::new();
-    parts.iter().for_each(|part| digest.update(part.digest));
-    hex(&digest.finalize()).into()
+    let mut digest = Context::new(&SHA512);
+    parts.iter().for_each(|part| digest.update(part.digest.as_ref()));
+    hex(digest.finish()).into()
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::{Arc, OnceLock};
 
+use aws_lc_rs::digest::{Context, SHA512};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Group, Registry};
@@ -14,7 +15,6 @@ use kuorum_schema::json;
 use kuorum_schema::openapi::{self, Builder, CustomSchema, Encoding, v2_frame};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
-use sha2::{Digest, Sha512};
 
 use super::compressed::{CompressedPart, Document, hash_parts};
 use crate::documents::{git_version, hex};
@@ -318,15 +318,15 @@ impl V3Source<'_> {
                 self.document.get(Encoding::Json, |encoding| Document::json(&self.build(encoding, descriptions)));
             return json.hash.clone();
         }
-        let mut digest = Sha512::new();
-        digest.update(git_version(descriptions.features.release()));
-        digest.update(option_env!("KUORUM_GIT_COMMIT").unwrap_or_default());
+        let mut digest = Context::new(&SHA512);
+        digest.update(git_version(descriptions.features.release()).as_bytes());
+        digest.update(option_env!("KUORUM_GIT_COMMIT").unwrap_or_default().as_bytes());
         for kind in self.kinds() {
-            digest.update(format!("{:?}", resource(kind)));
+            digest.update(format!("{:?}", resource(kind)).as_bytes());
             let version = kind.custom.as_ref();
             digest.update(version.map_or(&[][..], |version| version.crd.digest(version.index)));
         }
-        hex(&digest.finalize()).into()
+        hex(digest.finish()).into()
     }
 }
 

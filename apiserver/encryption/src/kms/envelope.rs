@@ -1,8 +1,8 @@
 //! The envelope of a value: the encrypted seed, with the key ID and annotations that the plugin needs to decrypt it.
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 use prost::Message;
-use sha2::{Digest, Sha256};
 
 use super::proto::{DecryptRequest, EncryptResponse, EncryptedDekSourceType, EncryptedObject};
 
@@ -84,9 +84,9 @@ impl Envelope {
 
     /// Returns the cache key of the encrypted seed: a hash of everything that is sent to the plugin.
     pub fn id(&self) -> [u8; 32] {
-        let mut hash = Sha256::new();
+        let mut hash = Context::new(&SHA256);
         let mut part = |bytes: &[u8]| {
-            hash.update((bytes.len() as u64).to_le_bytes());
+            hash.update(&(bytes.len() as u64).to_le_bytes());
             hash.update(bytes);
         };
         part(&self.0.encrypted_dek_source_type.to_le_bytes());
@@ -96,7 +96,8 @@ impl Envelope {
             part(key.as_bytes());
             part(value);
         }
-        hash.finalize().into()
+        let hash = hash.finish();
+        std::array::from_fn(|index| hash.as_ref()[index])
     }
 }
 

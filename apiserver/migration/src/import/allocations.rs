@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::net::IpAddr;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use kuorum_cache::value;
 use kuorum_encryption::ReencryptError;
@@ -16,7 +17,6 @@ use kuorum_kinds::builtin::core_v1::service::allocations::{
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_proto::Record;
 use kuorum_schema::Value;
-use sha2::{Digest, Sha256};
 
 use crate::conversion::{Converted, Error, Output, unreadable};
 use crate::keys;
@@ -87,8 +87,8 @@ impl Allocations {
 
 /// Builds an IPAddress whose UID and creation time derive from its Service, so that every import agrees on them.
 fn ip_address(address: IpAddr, service: &Value) -> Value {
-    let digest = Sha256::digest(format!("{}/{address}", object_meta(service).uid()));
-    let uid = uuid::Builder::from_custom_bytes(std::array::from_fn(|index| digest[index])).into_uuid();
+    let digest = digest(&SHA256, format!("{}/{address}", object_meta(service).uid()).as_bytes());
+    let uid = uuid::Builder::from_custom_bytes(std::array::from_fn(|index| digest.as_ref()[index])).into_uuid();
     let mut object = ip_address_object(address, parent_ref(service));
     object["metadata"]["uid"] = uid.to_string().into();
     object_meta_mut(&mut object).creation_timestamp_mut().copy_from(object_meta(service));

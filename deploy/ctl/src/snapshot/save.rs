@@ -4,6 +4,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
+use aws_lc_rs::digest::{self, SHA256};
 use clap::Args;
 use kuorum_platform::files::{AtomicFile, MODE_SECRET, parent_of};
 use kuorum_proto::Prefix;
@@ -12,7 +13,6 @@ use kuorum_proto::v1::{LocalLog, LogId, PrefixRequest, SnapshotChunk, SnapshotRe
 use kuorum_storage::engine;
 use kuorum_storage::snapshot::{Builder, LocalSnapshot, Loss};
 use serde_json::{Value, json};
-use sha2::{Digest, Sha256};
 use tonic::{Code, Status, Streaming};
 
 use super::loss;
@@ -270,7 +270,7 @@ impl Download {
         let Self { endpoint, first: mut chunk, mut rest, timeout } = self;
         let revision = Some(chunk.revision).filter(|revision| *revision != 0);
         let local_log = chunk.local_log;
-        let (mut digest, mut size) = (Sha256::new(), 0_u64);
+        let (mut digest, mut size) = (digest::Context::new(&SHA256), 0_u64);
         loop {
             ensure!(chunk.offset == size, "{endpoint}: a snapshot chunk is missing at byte {size}");
             ensure!(
@@ -286,7 +286,7 @@ impl Download {
             let next = timeout.next(&mut rest).await.map_err(|status| rpc_error(&endpoint, status))?;
             chunk = next.with_context(|| format!("{endpoint}: the snapshot ended early, after {size} bytes"))?;
         }
-        ensure!(digest.finalize()[..] == chunk.sha256[..], "{endpoint}: snapshot digest mismatch");
+        ensure!(*digest.finish().as_ref() == chunk.sha256[..], "{endpoint}: snapshot digest mismatch");
         Ok(Saved { source: ("endpoint", endpoint), size, revision, local_log, loss: None })
     }
 }

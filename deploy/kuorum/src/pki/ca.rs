@@ -6,9 +6,8 @@ use anyhow::{Context, Result, ensure};
 use kuorum_certificates::{Purpose, Roots};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, RsaKeySize,
 };
-use rsa::pkcs8::{EncodePrivateKey, EncodePublicKey, LineEnding};
 use time::{Duration, OffsetDateTime};
 
 use super::bundle::{Bundle, PublicKey};
@@ -121,15 +120,13 @@ impl CertificateAuthority {
 }
 
 /// The size of the service account signing key, as in kubeadm. All token verifiers accept it.
-const TOKEN_KEY_BITS: usize = 2048;
+const TOKEN_KEY_SIZE: RsaKeySize = RsaKeySize::_2048;
 
 /// Generates a service account signing key and returns its private and public PEM. It is RSA, because some token
 /// verifiers support nothing else.
 pub fn generate_token_key_pair() -> Result<(String, String)> {
-    let key = rsa::PrivateKey::new(&mut rand::rng(), TOKEN_KEY_BITS).context("generate an RSA key")?;
-    let private = key.to_pkcs8_pem(LineEnding::LF).context("encode an RSA key")?;
-    let public = key.to_public_key().to_public_key_pem(LineEnding::LF).context("encode an RSA key")?;
-    Ok((private.to_string(), public))
+    let key = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, TOKEN_KEY_SIZE).context("generate an RSA key")?;
+    Ok((key.serialize_pem(), key.public_key_pem()))
 }
 
 fn new_key() -> Result<KeyPair> {

@@ -1,8 +1,11 @@
 //! Builds certificates byte by byte, including invalid ones that normal tools would not produce.
 
-use p521::ecdsa::signature::hazmat::PrehashSigner;
+use std::sync::Arc;
+
+use aws_lc_rs::agreement::{self, PrivateKey};
+use aws_lc_rs::digest::{self, Digest};
+use aws_lc_rs::signature::{self as sig, EcdsaKeyPair, EcdsaSigningAlgorithm, KeyPair};
 use rustls_pki_types::CertificateDer;
-use sha2::{Digest, Sha256, Sha384, Sha512};
 
 /// The fixed Unix time of all tests.
 pub const NOW: i64 = 1_800_000_000;
@@ -38,51 +41,41 @@ pub enum Hash {
     Sha512,
 }
 
-#[derive(Clone)]
-enum Secret {
-    P256(p256::ecdsa::SigningKey),
-    P384(p384::ecdsa::SigningKey),
-    P521(p521::ecdsa::SigningKey),
-}
-
 /// A private key and the hash that it signs with.
 #[derive(Clone)]
-pub struct Key(Secret, Hash);
+pub struct Key {
+    pair: Arc<EcdsaKeyPair>,
+    curve: &'static [u8],
+    /// The only hash for which aws-lc-rs signs with this curve.
+    usual: &'static digest::Algorithm,
+    hash: Hash,
+}
 
 impl Key {
     pub fn p256(seed: u8, hash: Hash) -> Self {
-        Key(Secret::P256(p256::ecdsa::SigningKey::from_slice(&[seed; 32]).unwrap()), hash)
+        let pair = key_pair(&agreement::ECDH_P256, &sig::ECDSA_P256_SHA256_ASN1_SIGNING, &[seed; 32]);
+        Key { pair, curve: &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07], usual: &digest::SHA256, hash }
     }
 
     pub fn p384(seed: u8, hash: Hash) -> Self {
-        Key(Secret::P384(p384::ecdsa::SigningKey::from_slice(&[seed; 48]).unwrap()), hash)
+        let pair = key_pair(&agreement::ECDH_P384, &sig::ECDSA_P384_SHA384_ASN1_SIGNING, &[seed; 48]);
+        Key { pair, curve: &[0x2b, 0x81, 0x04, 0x00, 0x22], usual: &digest::SHA384, hash }
     }
 
     pub fn p521(seed: u8, hash: Hash) -> Self {
         let secret = [&[0][..], &[seed; 65]].concat();
-        Key(Secret::P521(p521::ecdsa::SigningKey::from_slice(&secret).unwrap()), hash)
+        let pair = key_pair(&agreement::ECDH_P521, &sig::ECDSA_P521_SHA512_ASN1_SIGNING, &secret);
+        Key { pair, curve: &[0x2b, 0x81, 0x04, 0x00, 0x23], usual: &digest::SHA512, hash }
     }
 
     fn public(&self) -> Vec<u8> {
-        let (curve, point): (&[u8], Vec<u8>) = match &self.0 {
-            Secret::P256(key) => {
-                let point = key.verifying_key().to_sec1_point(false);
-                (&[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07], point.as_bytes().to_vec())
-            }
-            Secret::P384(key) => {
-                (&[0x2b, 0x81, 0x04, 0x00, 0x22], key.verifying_key().to_sec1_point(false).as_bytes().to_vec())
-            }
-            Secret::P521(key) => {
-                (&[0x2b, 0x81, 0x04, 0x00, 0x23], key.verifying_key().to_sec1_point(false).as_bytes().to_vec())
-            }
-        };
         let ec = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
-        let algorithm = der(SEQUENCE, &[&der(OID, &[&ec]), &der(OID, &[curve])]);
-        der(SEQUENCE, &[&algorithm, &der(BIT_STRING, &[&[0], &point])])
+        let algorithm = der(SEQUENCE, &[&der(OID, &[&ec]), &der(OID, &[self.curve])]);
+        der(SEQUENCE, &[&algorithm, &der(BIT_STRING, &[&[0], self.pair.public_key().as_ref()])])
     }
 
     fn algorithm(&self) -> Vec<u8> {
-        let last = match self.1 {
+        let last = match self.hash {
             Hash::Sha256 => 2,
             Hash::Sha384 => 3,
             Hash::Sha512 => 4,
@@ -91,26 +84,26 @@ impl Key {
     }
 
     fn sign(&self, message: &[u8]) -> Vec<u8> {
-        let hash = match self.1 {
-            Hash::Sha256 => Sha256::digest(message).to_vec(),
-            Hash::Sha384 => Sha384::digest(message).to_vec(),
-            Hash::Sha512 => Sha512::digest(message).to_vec(),
+        let algorithm = match self.hash {
+            Hash::Sha256 => &digest::SHA256,
+            Hash::Sha384 => &digest::SHA384,
+            Hash::Sha512 => &digest::SHA512,
         };
-        match &self.0 {
-            Secret::P256(key) => {
-                let signature: p256::ecdsa::Signature = key.sign_prehash(&hash).unwrap();
-                signature.to_der().as_bytes().to_vec()
-            }
-            Secret::P384(key) => {
-                let signature: p384::ecdsa::Signature = key.sign_prehash(&hash).unwrap();
-                signature.to_der().as_bytes().to_vec()
-            }
-            Secret::P521(key) => {
-                let signature: p521::ecdsa::Signature = key.sign_prehash(&hash).unwrap();
-                signature.to_der().as_bytes().to_vec()
-            }
-        }
+        // ECDSA reads a digest as a number, and drops the end of one that is too long.
+        let (hash, length) = (digest::digest(algorithm, message), self.usual.output_len());
+        let padded = [&vec![0; length.saturating_sub(algorithm.output_len())][..], hash.as_ref()].concat();
+        let digest = Digest::import_less_safe(&padded[..length], self.usual).unwrap();
+        self.pair.sign_digest(&digest).unwrap().as_ref().to_vec()
     }
+}
+
+fn key_pair(
+    curve: &'static agreement::Algorithm,
+    algorithm: &'static EcdsaSigningAlgorithm,
+    secret: &[u8],
+) -> Arc<EcdsaKeyPair> {
+    let public = PrivateKey::from_private_key(curve, secret).unwrap().compute_public_key().unwrap();
+    Arc::new(EcdsaKeyPair::from_private_key_and_public_key(algorithm, secret, public.as_ref()).unwrap())
 }
 
 /// The contents of a certificate. [`template`] returns a plain version 3 one without extensions.

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use aws_lc_rs::digest::{Context, SHA256};
 use kuorum_schema::{Value, text, yaml};
-use sha2::{Digest, Sha256};
 
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 
@@ -33,8 +33,12 @@ impl Files {
         if self.0.is_empty() {
             return String::new();
         }
-        let digest = self.0.iter().fold(Sha256::new(), |hash, (_, data)| hash.chain_update(data).chain_update([0]));
-        digest.finalize().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+        let mut hash = Context::new(&SHA256);
+        for (_, data) in &self.0 {
+            hash.update(data);
+            hash.update(&[0]);
+        }
+        hash.finish().as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
     }
 }
 

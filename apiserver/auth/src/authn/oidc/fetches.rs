@@ -3,10 +3,10 @@
 
 use std::time::{Duration, UNIX_EPOCH};
 
+use aws_lc_rs::digest::{SHA256, digest};
 use kuorum_schema::Value;
 use metrics::gauge;
 use parking_lot::Mutex;
-use ring::digest::{SHA256, digest};
 
 #[derive(Default)]
 pub struct Fetches(Mutex<Latest>);

@@ -2,10 +2,10 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use kuorum_schema::json;
 use parking_lot::Mutex as Lock;
-use ring::rand::SystemRandom;
-use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use tokio::net::{UnixListener, UnixStream};
 use tokio_stream::wrappers::UnixListenerStream;
 use tonic::transport::{Endpoint, Uri};
@@ -57,7 +57,7 @@ impl ExternalJwtSigner for MockSigner {
         let header = base64url(header.to_string().as_bytes());
         let signed = format!("{header}.{}", request.into_inner().claims);
         let random = SystemRandom::new();
-        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &private, &random).unwrap();
+        let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, &private).unwrap();
         let signature = base64url(pair.sign(&random, signed.as_bytes()).unwrap().as_ref());
         Ok(Response::new(proto::SignJwtResponse { header, signature }))
     }

@@ -1,0 +1,83 @@
+//! The cryptography of every TLS connection: aws-lc-rs, with the key exchanges that Go offers.
+
+use aws_lc_rs::agreement::{self, ECDH_P521, PrivateKey, PublicKey, UnparsedPublicKey};
+use rustls::crypto::{ActiveKeyExchange, CryptoProvider, GetRandomFailed, SharedSecret, SupportedKxGroup};
+use rustls::{Error, NamedGroup, PeerMisbehaved};
+
+use crate::signature::UNCOMPRESSED;
+
+/// Returns rustls' default provider, which prefers the post-quantum X25519MLKEM768, and adds P-521.
+pub fn provider() -> CryptoProvider {
+    let mut provider = rustls::crypto::aws_lc_rs::default_provider();
+    provider.kx_groups.push(&P521);
+    provider
+}
+
+/// A TLS 1.2 server may use a P-521 certificate only if its client offers this group.
+#[derive(Debug)]
+struct P521;
+
+impl SupportedKxGroup for P521 {
+    fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
+        let private = PrivateKey::generate(&ECDH_P521).map_err(|_| GetRandomFailed)?;
+        let public = private.compute_public_key().map_err(|_| GetRandomFailed)?;
+        Ok(Box::new(P521Exchange { private, public }))
+    }
+
+    fn name(&self) -> NamedGroup {
+        NamedGroup::secp521r1
+    }
+}
+
+struct P521Exchange {
+    private: PrivateKey,
+    public: PublicKey,
+}
+
+impl ActiveKeyExchange for P521Exchange {
+    fn complete(self: Box<Self>, peer: &[u8]) -> Result<SharedSecret, Error> {
+        let invalid = Error::from(PeerMisbehaved::InvalidKeyShare);
+        // aws-lc-rs also reads encodings that TLS forbids.
+        if peer.first() != Some(&UNCOMPRESSED) {
+            return Err(invalid);
+        }
+        agreement::agree(&self.private, UnparsedPublicKey::new(&ECDH_P521, peer), invalid, |secret| Ok(secret.into()))
+    }
+
+    fn pub_key(&self) -> &[u8] {
+        self.public.as_ref()
+    }
+
+    fn group(&self) -> NamedGroup {
+        NamedGroup::secp521r1
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_groups_are_those_of_go() {
+        use NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1, secp521r1};
+        let groups: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
+        assert_eq!(groups, [X25519MLKEM768, X25519, secp256r1, secp384r1, secp521r1]);
+    }
+
+    #[test]
+    fn both_sides_of_a_p521_exchange_get_the_same_secret() {
+        let client = P521.start().unwrap();
+        let server = P521.start_and_complete(client.pub_key()).unwrap();
+        assert_eq!(client.complete(&server.pub_key).unwrap().secret_bytes(), server.secret.secret_bytes());
+    }
+
+    #[test]
+    fn a_p521_share_must_be_an_uncompressed_point_on_the_curve() {
+        let point = P521.start().unwrap().pub_key().to_vec();
+        let compressed = [&[2 + point[132] % 2], &point[1..67]].concat();
+        let off_the_curve = [&point[..132], &[point[132] ^ 1]].concat();
+        for share in [&[][..], &compressed, &off_the_curve] {
+            assert!(P521.start_and_complete(share).is_err(), "{share:?}");
+        }
+    }
+}
