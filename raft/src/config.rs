@@ -97,15 +97,14 @@ impl NodeConfig {
             snapshot_policy: openraft::SnapshotPolicy::Never, // the monitor triggers snapshots by entries and by bytes
             // The monitor also triggers purges, because it tracks which followers still need the log.
             max_in_snapshot_log_to_keep: u64::MAX,
-            replication_lag_threshold: self.keep_entries,
             // Replicate while the local fsync still runs.
             broadcast_submitted_on_append: Some(true),
             enable_pre_vote: Some(true),
             // A leader connected only to a minority would otherwise keep those members from electing a new leader.
             quorum_loss_probe_interval: Some(2 * lease),
-            // A restarted leader must be elected again, because its commit index is not synced to disk.
+            // A restarted leader would campaign without a pre-vote, and could depose its successor.
             enable_leader_restore: Some(false),
-            backoff: "50ms 100ms 200ms ...1s".into(),
+            backoff: Some("50ms 100ms 200ms ...1s".into()),
             ..openraft::Config::default()
         };
         config.validate().map_err(|e| ConfigError(e.to_string()))

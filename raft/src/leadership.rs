@@ -2,4 +2,3 @@
 
 pub(crate) mod disk_stall;
 pub(crate) mod failover;
-pub(crate) mod step_down;

@@ -10,7 +10,6 @@
 
 // The interfaces to the host and its runtime.
 pub mod ports;
-mod runtime;
 mod shutdown_log;
 pub mod threads;
 

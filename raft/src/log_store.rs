@@ -304,8 +304,8 @@ impl RaftLogReader<TypeConfig> for LogReader {
         if start >= end || entries.first().is_some_and(|entry| entry.log_id.index == start) {
             return Ok(entries);
         }
-        // A replication task that is being closed may ask for entries that the core has removed or replaced since. Its
-        // range no longer exists, and an error would stop the member.
+        // A replication task that is being closed may ask for entries that the core has truncated or replaced since.
+        // Its range no longer exists, and an error would stop the member.
         let may_be_removed = !self.contains(start) || self.appended_bytes() != appended_bytes;
         if may_be_removed { Ok(Vec::new()) } else { Err(missing(start)) }
     }

@@ -6,7 +6,7 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use kuorum_proto::CommandResult;
 use openraft::{
     RaftSnapshotBuilder,
-    storage::{ApplyResponder, EntryResponder, RaftStateMachine, Snapshot},
+    storage::{ApplyResponder, EntryResponder, RaftStateMachine},
 };
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -17,7 +17,7 @@ use crate::{
     ports::{self, LogEntry, Payload, SnapshotBuild, StateMachine},
     snapshot::{SnapshotDir, SnapshotStore},
     threads::{blocking, catch_panic},
-    types::{LogId, SnapshotMeta, StoredMembership, TypeConfig},
+    types::{LogId, Snapshot, SnapshotMeta, StoredMembership, TypeConfig},
 };
 
 /// Maximum entries per apply batch, enough to amortize the cost of a call.
@@ -146,7 +146,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
     }
 }
 
-type SmSnapshot = Snapshot<crate::types::LeaderId, ports::NodeId, ports::Member, Arc<SnapshotDir>>;
+type SmSnapshot = Snapshot<Arc<SnapshotDir>>;
 
 /// Sends each waiting proposer its command's response, or `None` for other entry types.
 fn send_responses(

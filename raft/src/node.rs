@@ -201,7 +201,7 @@ impl Node {
         Box::pin(async move {
             self.inner.stopping.store(true, Ordering::Relaxed);
             crate::shutdown_log::begin_shutdown();
-            if let Err(error) = self.inner.raft.shutdown().await {
+            if let Err(error) = self.inner.raft.try_shutdown().await {
                 tracing::warn!("raft core failed while shutting down: {error}");
             }
             let monitor = self.inner.monitor.lock().take();

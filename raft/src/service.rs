@@ -9,7 +9,7 @@ use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_server::RaftServer};
 use openraft::{
     async_runtime::watch::WatchReceiver,
-    raft::{AppendEntriesRequest, StreamAppendError, TransferLeaderRequest, VoteRequest},
+    raft::{AppendEntriesRequest, AppendError, TransferLeaderRequest, VoteRequest},
 };
 use prost::Message;
 use tokio::time::Instant;
@@ -17,6 +17,7 @@ use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
 use self::receiver::SnapshotReceiver;
 use crate::{
+    core_state,
     machine::Raft,
     network::{MESSAGE_BYTES_MAX, header, id_from_wire, id_to_wire, snapshot, vote_from_wire, vote_to_wire},
     peers::{
@@ -253,8 +254,8 @@ impl v1::raft_server::Raft for RaftService {
         });
         let responses = self.raft.stream_append(requests).map(|response| match response {
             Ok(Ok(last)) => Ok(AppendResult::Matched(v1::append_response::Matched { last: last.map(id_to_wire) })),
-            Ok(Err(StreamAppendError::Conflict(id))) => Ok(AppendResult::Conflict(id_to_wire(id))),
-            Ok(Err(StreamAppendError::HigherVote(vote))) => Ok(AppendResult::HigherVote(vote_to_wire(vote))),
+            Ok(Err(AppendError::Conflict { log_id, hint: _ })) => Ok(AppendResult::Conflict(id_to_wire(log_id))),
+            Ok(Err(AppendError::HigherVote(vote))) => Ok(AppendResult::HigherVote(vote_to_wire(vote))),
             Err(fatal) => Err(stopped(fatal)),
         });
         let peers = self.peers.clone();
@@ -273,11 +274,12 @@ impl v1::raft_server::Raft for RaftService {
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
         let from = self.authenticate(&request)?;
         let message = request.into_inner();
-        let rpc = VoteRequest {
-            vote: sender_vote(message.vote, from)?,
-            last_log_id: message.last.map(id_from_wire),
-            leadership_transfer: message.leader_transfer,
-        };
+        let mut rpc = VoteRequest::new(sender_vote(message.vote, from)?, message.last.map(id_from_wire));
+        if message.leader_transfer {
+            // The message does not say which leader has asked for the election, and release 0.3 could not. openraft
+            // needs that only to protect reads under a lease, so the transfer overrides the lease of any leader.
+            rpc.leadership_transfer_from = core_state::read(&self.raft, |state| *state.vote_ref()).await;
+        }
         let response = if message.pre { self.raft.pre_vote(rpc).await } else { self.raft.vote(rpc).await };
         let response = response.map_err(stopped)?;
         Ok(Response::new(v1::VoteResponse {

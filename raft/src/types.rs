@@ -38,9 +38,11 @@ impl RaftTypeConfig for TypeConfig {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = openraft::ChangeMembers<NodeId, Member>;
     type Payload = Payload;
     type Entry = Entry;
-    type AsyncRuntime = crate::runtime::RaftRuntime;
+    type AsyncRuntime = openraft_rt_tokio::TokioRuntime;
     type Responder<T>
         = impls::ProgressResponder<Self, T>
     where
@@ -56,11 +58,12 @@ impl RaftTypeConfig for TypeConfig {
 pub type LeaderId = impls::leader_id_adv::LeaderId<u64, NodeId>;
 pub type Vote = openraft::Vote<LeaderId>;
 pub type LogId = openraft::LogId<LeaderId>;
-pub type Payload = EntryPayload<Command, NodeId, Member>;
+pub type Payload = EntryPayload<Command, Membership>;
 pub type Entry = openraft::Entry<LeaderId, Payload>;
 pub type Membership = openraft::Membership<NodeId, Member>;
-pub type StoredMembership = openraft::StoredMembership<LeaderId, NodeId, Member>;
-pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, NodeId, Member>;
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub type Snapshot<Data> = openraft::Snapshot<LeaderId, Membership, Data>;
 pub type IoFlushed = openraft::storage::IOFlushed<TypeConfig>;
 
 impl From<ports::LogId> for LogId {

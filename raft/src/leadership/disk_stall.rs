@@ -1,11 +1,10 @@
 //! Detects a disk that has stopped completing writes to the log, and a state machine that has stopped applying entries.
 //! A leader with either hands over, whatever the cause.
 
-use std::{sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 use tokio::{sync::watch, time::MissedTickBehavior};
 
-use super::step_down::begin_transfer;
 use crate::{
     machine::Raft,
     peers::Peers,
@@ -53,6 +52,8 @@ impl DiskWatchdog {
         let mut checks = tokio::time::interval(self.election_timeout / CHECKS_PER_TIMEOUT);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut write, mut write_alone, mut apply_alone) = (Wait::default(), Wait::default(), Wait::default());
+        // Where the log has ended at each check of the last election timeout.
+        let mut log_ends = VecDeque::from([None; CHECKS_PER_TIMEOUT as usize]);
         loop {
             checks.tick().await;
             // A write that waits for free space is reported as a full disk.
@@ -60,7 +61,8 @@ impl DiskWatchdog {
             self.report(write.observe(oldest) >= STALL_CHECKS);
 
             // Only the time counts in which the other voters have kept up.
-            let successor = self.successor();
+            log_ends.push_back(self.status.borrow().last_log_index);
+            let successor = self.successor(log_ends.pop_front().flatten());
             let write_checks = write_alone.observe(successor.and(oldest));
             let apply_checks = apply_alone.observe(successor.and(self.next_to_apply()));
             let reason = match write_checks >= STALL_CHECKS {
@@ -71,8 +73,8 @@ impl DiskWatchdog {
                 (write_alone.checks, apply_alone.checks) = (0, 0);
                 tracing::warn!("this member is transferring leadership: {reason}");
                 // A core that is blocked on the disk sends no heartbeats, which ends its leadership too.
-                let transfer = begin_transfer(&self.raft, to, self.election_timeout);
-                let _ = tokio::time::timeout(self.election_timeout, transfer).await;
+                let trigger = self.raft.trigger();
+                let _ = tokio::time::timeout(self.election_timeout, trigger.transfer_leader(to)).await;
             }
         }
     }
@@ -97,14 +99,15 @@ impl DiskWatchdog {
         }
     }
 
-    /// Returns the next leader, if this member leads and the other voters can commit without it. A follower responds
-    /// only after its fsync, so a cluster whose disks are all slow keeps its leader.
-    fn successor(&self) -> Option<NodeId> {
+    /// Returns the next leader, if this member leads and the other voters can commit without it. They must have
+    /// synced the entries up to index `due`, so a cluster whose disks are all slow keeps its leader.
+    fn successor(&self, due: Option<u64>) -> Option<NodeId> {
         let status = self.status.borrow();
         let membership = &status.membership.membership;
         let keeps_up = |id: NodeId| {
             let responded_at = self.peers.last_response_at(id).filter(|_| id != status.id && membership.is_voter(id));
-            responded_at.is_some_and(|responded_at| responded_at.elapsed() < self.election_timeout)
+            let synced = status.replication.get(&id).copied().flatten().map(|entry| entry.index);
+            synced >= due && responded_at.is_some_and(|responded_at| responded_at.elapsed() < self.election_timeout)
         };
         if status.leader != Some(status.id) || !membership.is_quorum(keeps_up) {
             return None;

@@ -73,10 +73,7 @@ impl SnapshotTrigger {
         self.low_disk_since = (disk_space != DiskSpace::Sufficient).then(|| self.low_disk_since.unwrap_or(now));
         let is_disk_low = self.low_disk_since.is_some_and(|since| now.duration_since(since) >= LOW_DISK_DELAY);
         let enough = appended_bytes - self.bytes_at_last >= policy.bytes || (is_disk_low && old);
-        // The log no longer continues from the snapshot: the member crashed between installing a snapshot and building
-        // its own.
-        let has_gap = status.purged > status.snapshot;
-        let needed = entries >= policy.entries || has_gap || (entries > 0 && enough);
+        let needed = entries >= policy.entries || (entries > 0 && enough);
         let waiting = self.requested.is_some_and(|requested| now.duration_since(requested) < SNAPSHOT_RETRY);
         let due = needed && !waiting;
         if due {
@@ -160,15 +157,6 @@ mod tests {
         );
         assert!(!snapshots.due(&policy, &at(159, Some(60)), 2199, DiskSpace::Sufficient, start + SNAPSHOT_RETRY));
         assert!(snapshots.due(&policy, &at(160, Some(60)), 2199, DiskSpace::Sufficient, start + SNAPSHOT_RETRY));
-    }
-
-    #[test]
-    fn snapshot_older_than_purged_index_is_rebuilt() {
-        let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
-        let id = |index| Some(ports::LogId { term: 1, node_id: 1, index });
-        let status = |snapshot| Status { applied: id(70), purged: id(70), snapshot: id(snapshot), ..Status::default() };
-        assert!(SnapshotTrigger::default().due(&policy, &status(60), 0, DiskSpace::Sufficient, Instant::now()));
-        assert!(!SnapshotTrigger::default().due(&policy, &status(70), 0, DiskSpace::Sufficient, Instant::now()));
     }
 
     #[test]

@@ -6,15 +6,14 @@ use futures_util::Stream;
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, raft_client::RaftClient};
 use openraft::{
-    RaftNetworkFactory, RaftNetworkV2,
+    RaftNetworkFactory,
     base::{BoxFuture, BoxStream},
     errors::{RPCError, ReplicationClosed, StreamingError, Unreachable},
-    network::RPCOption,
+    network::{Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption},
     raft::{
-        AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendError, StreamAppendResult,
-        TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
-    storage::Snapshot,
 };
 use parking_lot::Mutex;
 use tokio::{sync::watch, time::Instant};
@@ -30,15 +29,15 @@ use crate::{
     config::NodeConfig,
     peers::{Peers, transfer::Direction},
     ports::{Connector, Member, NodeId, RequestMetadata, SnapshotVerifier},
-    runtime::RPC_TIMEOUT,
     snapshot::SnapshotDir,
-    types::{LeaderId, TypeConfig, Vote},
+    types::{Snapshot, TypeConfig, Vote},
 };
 
 /// Timeout for a follower to accept a stream or acknowledge an append. Longer than any fsync on a healthy disk.
 pub(super) const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
-/// The pause after a stream could not be opened. openraft's backoff delays only the requests on an open stream, so a
-/// peer that refuses connections would be dialed in a busy loop.
+/// Timeout for a vote or a leadership transfer. A later response is useless, because an election has happened by then.
+const RPC_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a stream for reads could not be opened. Every read would otherwise dial a peer that is down.
 const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 /// The pause between appends to a follower whose log has gone back. openraft would repeat them in a busy loop.
 const REVERTED_PAUSE: Duration = Duration::from_millis(500);
@@ -151,7 +150,7 @@ pub(crate) struct Peer {
     traffic: Traffic,
     /// The append stream, while it is idle.
     stream: Option<AppendStream>,
-    /// When the stream may be opened again, if the last attempt failed.
+    /// When the stream for reads may be opened again, if the last attempt failed.
     reopen_at: Option<Instant>,
 }
 
@@ -175,7 +174,12 @@ impl Peer {
 
     /// Returns whether the peer responds that it has voted for no newer leader than `vote`.
     pub(crate) async fn confirms(&mut self, vote: Vote) -> bool {
-        let Ok(mut stream) = self.take_or_open_stream().await else { return false };
+        if let Some(reopen_at) = self.reopen_at {
+            tokio::time::sleep_until(reopen_at).await;
+        }
+        let opened = self.take_or_open_stream().await;
+        self.reopen_at = opened.is_err().then(|| Instant::now() + REOPEN_PAUSE);
+        let Ok(mut stream) = opened else { return false };
         let request = v1::AppendRequest { vote: Some(vote_to_wire(vote)), ..v1::AppendRequest::default() };
         let response = stream.call(request).await.map(|response| response.result);
         let confirms = matches!(response, Ok(Some(v1::append_response::Result::Matched(_))));
@@ -196,16 +200,10 @@ impl Peer {
         if let Some(stream) = self.stream.take().filter(AppendStream::is_open) {
             return Ok(stream);
         }
-        if let Some(reopen_at) = self.reopen_at {
-            tokio::time::sleep_until(reopen_at).await;
-        }
-        let announcements = self.transport.peers.announcements.clone();
         // Boxed, because every read would otherwise allocate room for it.
-        let opened = Box::pin(self.open_stream())
-            .await
-            .and_then(|stream| Ok(announcements.admit(&stream.release).map(|()| stream)?));
-        self.reopen_at = opened.is_err().then(|| Instant::now() + REOPEN_PAUSE);
-        opened
+        let stream = Box::pin(self.open_stream()).await?;
+        self.transport.peers.announcements.admit(&stream.release)?;
+        Ok(stream)
     }
 
     async fn open_stream(&mut self) -> Result<AppendStream, StreamError> {
@@ -233,7 +231,7 @@ impl Peer {
             vote: Some(vote_to_wire(rpc.vote)),
             last: rpc.last_log_id.map(id_to_wire),
             pre,
-            leader_transfer: rpc.leadership_transfer,
+            leader_transfer: rpc.leadership_transfer_from.is_some(),
         };
         let mut client = self.control()?;
         let response = client.vote(self.transport.request(self.id, &self.member, message));
@@ -254,28 +252,14 @@ pub(crate) async fn with_timeout<T>(
     }
 }
 
-impl RaftNetworkV2<TypeConfig> for Peer {
-    type SnapshotData = Arc<SnapshotDir>;
-
-    async fn append_entries(
-        &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
-        option: RPCOption,
-    ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        use futures_util::StreamExt;
-        let last = rpc.entries.last().map(|entry| entry.log_id).or(rpc.prev_log_id);
-        let input = Box::pin(futures_util::stream::once(async { rpc }));
-        let mut responses = self.stream_append(input, option).await?;
-        match responses.next().await {
-            None => Err(unreachable("no response")),
-            Some(Err(error)) => Err(error),
-            Some(Ok(Ok(matched))) if matched == last => Ok(AppendEntriesResponse::Success),
-            Some(Ok(Ok(matched))) => Ok(AppendEntriesResponse::PartialSuccess(matched)),
-            Some(Ok(Err(StreamAppendError::Conflict(_)))) => Ok(AppendEntriesResponse::Conflict),
-            Some(Ok(Err(StreamAppendError::HigherVote(vote)))) => Ok(AppendEntriesResponse::HigherVote(vote)),
-        }
+impl NetBackoff<TypeConfig> for Peer {
+    /// The backoff of [`NodeConfig`] applies.
+    fn backoff(&self) -> Option<Backoff> {
+        None
     }
+}
 
+impl NetStreamAppend<TypeConfig> for Peer {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
@@ -299,7 +283,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             Ok(responses)
         })
     }
+}
 
+impl NetVote<TypeConfig> for Peer {
     async fn vote(
         &mut self,
         rpc: VoteRequest<TypeConfig>,
@@ -315,11 +301,15 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
         self.request_vote(rpc, true).await
     }
+}
+
+impl NetSnapshot<TypeConfig> for Peer {
+    type SnapshotData = Arc<SnapshotDir>;
 
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<LeaderId, NodeId, Member, Arc<SnapshotDir>>,
+        snapshot: Snapshot<Arc<SnapshotDir>>,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
@@ -359,7 +349,9 @@ impl RaftNetworkV2<TypeConfig> for Peer {
             }
         }
     }
+}
 
+impl NetTransferLeader<TypeConfig> for Peer {
     async fn transfer_leader(
         &mut self,
         req: TransferLeaderRequest<TypeConfig>,
@@ -377,4 +369,4 @@ impl RaftNetworkV2<TypeConfig> for Peer {
     }
 }
 
-type AppendResponses<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
+type AppendResponses<'s> = BoxStream<'s, Result<AppendResult<TypeConfig>, RPCError<TypeConfig>>>;

@@ -21,7 +21,7 @@ use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_client::RaftClient};
 use openraft::{
     errors::RPCError,
-    raft::{AppendEntriesRequest, StreamAppendError, StreamAppendResult},
+    raft::{AppendEntriesRequest, AppendError},
 };
 use prost::Message;
 use tokio::{
@@ -260,7 +260,7 @@ impl<'p, S> AppendSession<'p, S> {
     }
 }
 
-type AppendOutcome = Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>;
+type AppendOutcome = Result<openraft::raft::AppendResult<TypeConfig>, RPCError<TypeConfig>>;
 
 impl<S> Stream for AppendSession<'_, S>
 where
@@ -317,10 +317,10 @@ fn request_to_wire(request: AppendEntriesRequest<TypeConfig>) -> v1::AppendReque
 fn response_from_wire(response: v1::AppendResponse) -> AppendOutcome {
     match response.result {
         Some(AppendResult::Matched(matched)) => Ok(Ok(matched.last.map(id_from_wire))),
-        Some(AppendResult::Conflict(id)) => Ok(Err(StreamAppendError::Conflict(id_from_wire(id)))),
+        Some(AppendResult::Conflict(id)) => Ok(Err(AppendError::Conflict { log_id: id_from_wire(id), hint: None })),
         Some(AppendResult::HigherVote(vote)) => {
             let vote = vote_from_wire(Some(vote)).map_err(unreachable)?;
-            Ok(Err(StreamAppendError::HigherVote(vote)))
+            Ok(Err(AppendError::HigherVote(vote)))
         }
         None => Err(unreachable("empty append response")),
     }

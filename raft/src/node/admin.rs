@@ -16,7 +16,6 @@ pub use liveness::Unavailable;
 
 use crate::{
     error::AdminError,
-    leadership::step_down::begin_transfer,
     node::Node,
     ports::{LogId, Member, Membership, NodeId},
 };
@@ -41,21 +40,11 @@ impl Node {
     pub fn initialize(&self, members: BTreeMap<NodeId, Member>) -> BoxFuture<'_, Result<(), AdminError>> {
         Box::pin(async move {
             match self.raft().initialize(members).await {
-                Ok(()) => self.first_entry_synced().await,
-                Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
+                Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Ok(()),
                 Err(RaftError::APIError(error)) => Err(AdminError::Rejected(error.to_string())),
                 Err(RaftError::Fatal(_)) => Err(AdminError::Stopped),
             }
         })
-    }
-
-    /// openraft responds to `initialize` before the entry is synced. A vote for a later term is synced after it.
-    async fn first_entry_synced(&self) -> Result<(), AdminError> {
-        let mut synced = self.raft().watch_log_progress();
-        while !synced.get().is_some_and(|point| point.last_log_id.is_some() || point.vote.leader_id.term > 0) {
-            synced.changed().await.map_err(|_| AdminError::Stopped)?;
-        }
-        Ok(())
     }
 
     /// Adds a learner. Returns once the membership contains it.
@@ -164,7 +153,7 @@ impl Node {
             None => self.peers().best_successor(followers),
         };
         let to = to.ok_or_else(|| AdminError::Rejected("no eligible voter to transfer leadership to".into()))?;
-        begin_transfer(self.raft(), to, self.config().election_timeout_max).await?;
+        self.raft().trigger().transfer_leader(to).await.map_err(|_| AdminError::Stopped)?;
 
         // The status names the new leader even if the Raft core is blocked on a stalled disk.
         let mut status = self.status();

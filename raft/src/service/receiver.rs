@@ -5,8 +5,7 @@ use std::sync::Arc;
 use kuorum_proto::v1::{self, RaftSnapshotChunk};
 use openraft::{
     async_runtime::watch::WatchReceiver,
-    raft::{AppendEntriesRequest, AppendEntriesResponse},
-    storage::Snapshot,
+    raft::{AppendEntriesRequest, AppendError},
 };
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tonic::{Status, Streaming};
@@ -21,7 +20,7 @@ use crate::{
     },
     ports::{LogId, NodeId, SnapshotVerifier},
     snapshot::{SnapshotDir, SnapshotStore},
-    types::Vote,
+    types::{Snapshot, Vote},
 };
 
 /// A member's snapshot receiver. Clones share state.
@@ -69,16 +68,20 @@ impl SnapshotReceiver {
         header: snapshot::SnapshotHeader,
         stream: Streaming<RaftSnapshotChunk>,
     ) -> Result<Vote, Status> {
+        let prev_log_id = header.meta.last_log_id;
         let local_vote = self.install_if_needed(sender, vote, header, stream).await?;
         if local_vote > vote {
             return Ok(local_vote);
         }
         // Entries are committed and applied before they are synced, and the leader takes the response to mean that
-        // they are on this disk. The pinned openraft responds to a heartbeat only after all earlier writes.
-        let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
+        // they are on this disk. openraft responds to a heartbeat once the log is synced up to its `prev_log_id`.
+        let heartbeat = AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit: None };
         match self.0.raft.append_entries(heartbeat).await.map_err(stopped)? {
-            AppendEntriesResponse::HigherVote(higher) => Ok(higher),
-            _ => Ok(vote),
+            Ok(_) => Ok(vote),
+            Err(AppendError::HigherVote(higher)) => Ok(higher),
+            Err(AppendError::Conflict { .. }) => {
+                Err(Status::aborted("its log does not have the snapshot's last entry"))
+            }
         }
     }
 

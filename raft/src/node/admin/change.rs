@@ -1,8 +1,4 @@
-//! Proposes membership entries: one change at a time, and only by a leader that has committed an entry of its own term.
-//!
-//! Without that barrier, two leaders can commit memberships whose quorums do not intersect. The pinned openraft does not
-//! enforce it in `change_membership`, so every membership entry must go through this module
-//! (`docs/decisions/0001-raft.md`).
+//! Proposes membership entries, one change at a time, and completes the changes that an earlier leader has left.
 
 use std::collections::BTreeSet;
 
@@ -18,7 +14,7 @@ use crate::{
     node::Node,
     ports::{Member, Membership, NodeId},
     status::{Status, leader_of},
-    types::{LeaderId, LogId, TypeConfig},
+    types::{LogId, TypeConfig},
 };
 
 /// Changes a membership, or rejects the change.
@@ -26,7 +22,6 @@ type Edit<'a> = Box<dyn FnOnce(&mut Membership) -> Result<(), AdminError> + Send
 
 /// The committed state on which a leader bases a change.
 struct Base {
-    leader: LeaderId,
     membership: Membership,
     membership_log_id: Option<LogId>,
 }
@@ -88,7 +83,7 @@ impl Node {
         }
     }
 
-    /// Waits for the barrier and, if the membership is joint, completes that change.
+    /// Waits until openraft accepts a change and, if the membership is joint, completes that one.
     async fn uniform_base(&self) -> Result<Base, AdminError> {
         loop {
             let base = self.wait_for_metrics(committed_base).await??;
@@ -99,16 +94,11 @@ impl Node {
         }
     }
 
-    /// Commits `target`, through a joint configuration if the voters change.
+    /// Commits `target`, through a joint configuration if an old and a new quorum could be disjoint.
     async fn propose_membership(&self, base: &Base, target: Membership) -> Result<(), AdminError> {
-        // The Raft core checks these when it appends the entry, so the barrier cannot lapse in between. openraft keeps
-        // the first one for the entry that leaves the joint configuration.
-        let preconditions = [
-            Precondition::CommittedLeaderId { committed_leader_id: base.leader },
-            Precondition::LastMembershipLogId { last_membership_log_id: base.membership_log_id },
-        ];
+        let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id: base.membership_log_id }];
         let removes_self = !target.members.contains_key(&self.id());
-        let written = self.raft().change_membership_if(transition(&base.membership, target), false, preconditions);
+        let written = self.raft().change_membership_if(transition(&base.membership, target), false, unchanged);
         let index = tokio::select! {
             biased;
             written = written => written.map_err(admin_error)?.log_id.index,
@@ -120,14 +110,15 @@ impl Node {
         Ok(())
     }
 
-    /// A removed leader that steps down before it has applied its last entry never hears of that entry again. Its
-    /// removal is certain nonetheless: it appended the entry after the joint configuration was committed.
+    /// A removed leader that steps down before it has applied its last entry never hears of that entry again. Unless
+    /// it has seen the entry committed, only the next leader knows the outcome.
     async fn removed_and_deposed(&self) -> Result<(), AdminError> {
         let mut status = self.status();
         let is_gone = |status: &Status| {
             status.leader != Some(status.id) && !status.membership.membership.members.contains_key(&status.id)
         };
-        status.wait_for(is_gone).await.map(drop).map_err(|_| AdminError::Stopped)
+        let status = status.wait_for(is_gone).await.map_err(|_| AdminError::Stopped)?;
+        if status.committed >= status.membership.log_id { Ok(()) } else { Err(AdminError::NotLeader(None)) }
     }
 
     /// Waits until `check` returns a value.
@@ -147,6 +138,7 @@ impl Node {
 }
 
 /// Returns the base for a change once the leader has committed an entry of its own, and the membership in effect.
+/// openraft rejects a change until then.
 fn committed_base(metrics: &RaftMetrics<TypeConfig>) -> Option<Result<Base, AdminError>> {
     let stored = &metrics.membership_config;
     if metrics.current_leader != Some(metrics.id) {
@@ -160,7 +152,7 @@ fn committed_base(metrics: &RaftMetrics<TypeConfig>) -> Option<Result<Base, Admi
     let (leader, committed, membership_log_id) = (metrics.vote.leader_id, metrics.cluster_committed?, *stored.log_id());
     // Several leaders can share a term, so the whole leader id must match.
     let is_ready = committed.leader_id == leader && membership_log_id <= Some(committed);
-    is_ready.then(|| Ok(Base { leader, membership: stored.membership().clone().into(), membership_log_id }))
+    is_ready.then(|| Ok(Base { membership: stored.membership().clone().into(), membership_log_id }))
 }
 
 fn transition(current: &Membership, mut target: Membership) -> ChangeMembers<NodeId, Member> {
