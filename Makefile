@@ -38,7 +38,8 @@ install: build ## Copy the binary to PREFIX/bin: /usr/local if that is writable,
 	@[ "$$(command -v kuorum)" -ef "$(INSTALL_DIR)/kuorum" ] || echo 'Put it on the PATH with: export PATH="$(INSTALL_DIR):$$PATH"'
 
 .PHONY: dist
-dist: setup-build ## An optimised binary as .deb, tarball and images, in DIST (deploy/out/dist)
+dist: ## An optimised binary as .deb, tarball and images, in DIST (deploy/out/dist)
+	@deploy/scripts/setup package
 	deploy/package/compile
 	deploy/package/build $(DIST_BIN) $(or $(DIST),deploy/out/dist)
 	@if docker version >/dev/null 2>&1; then KUORUM_BIN=$(DIST_BIN) deploy/docker/build --kubeadm; \
@@ -76,7 +77,7 @@ check: setup-build setup-check ## Check formatting, dependency rules, lints and 
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
 	deploy/scripts/deny
 	deploy/scripts/lint-scripts
-	cargo clippy --release --workspace --all-targets -- -D warnings
+	cargo clippy --release --workspace --all-targets --test e2e -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
 
 .PHONY: check-macos
@@ -87,7 +88,7 @@ check-macos: setup-build ## Type-check the product for macOS
 fix: setup-build ## Format the code and apply clippy's automatic fixes
 	cargo fmt --all
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml
-	cargo clippy --release --workspace --all-targets --fix --allow-dirty --allow-staged
+	cargo clippy --release --workspace --all-targets --test e2e --fix --allow-dirty --allow-staged
 
 .PHONY: docs
 docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics) and the catalog's descriptions

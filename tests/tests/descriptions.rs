@@ -25,10 +25,11 @@ macro_rules! describe {
 fn descriptions_are_current() {
     let path = paths::repository().join("apiserver/schema/catalog/descriptions.json");
     let json = serde_json::to_string_pretty(&descriptions()).unwrap() + "\n";
-    if std::env::var_os("KUORUM_UPDATE_DOCS").is_some_and(|value| value == "1") {
-        fs::write(&path, &json).unwrap();
-    }
     let is_current = fs::read_to_string(&path).is_ok_and(|stored| stored == json);
+    // Writing the same content would make Cargo recompile almost every crate.
+    if !is_current && std::env::var_os("KUORUM_UPDATE_DOCS").is_some_and(|value| value == "1") {
+        return fs::write(&path, &json).unwrap();
+    }
     assert!(is_current, "{} is stale; run `make docs`", path.display());
 }
 
