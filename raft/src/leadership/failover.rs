@@ -3,7 +3,7 @@
 //! A follower has *lost* its leader when all append streams from it are closed and it refuses a new connection. The
 //! follower then asks the other voters, in a pre-vote that changes no state. If a quorum has lost the leader, each on
 //! its own evidence, the most up-to-date of them starts an election that overrides the leader's lease. In every other
-//! case the election timeout applies. See `docs/decisions/0034-fast-failover.md`.
+//! case the election timeout applies. See `docs/decisions/consensus.md`.
 
 use std::{collections::BTreeMap, error::Error, io, sync::Arc, time::Duration};
 
