@@ -122,7 +122,7 @@ async fn both_members_count_the_bytes_between_them() {
         let series = text.lines().filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());
         let mut bytes: Vec<u64> = series.collect();
         bytes.sort_unstable();
-        assert!(matches!(bytes[..], [1..100_000, 100_000..]), "{name} in\n{text}");
+        assert!(matches!(bytes[..], [1..100_000, 100_000..=u64::MAX]), "{name} in\n{text}");
     }
     cluster.shutdown().await;
 }

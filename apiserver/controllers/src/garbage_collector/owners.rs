@@ -267,7 +267,7 @@ mod tests {
 
     #[test]
     fn a_deletion_is_remembered_only_while_the_owner_has_dependents() {
-        let graph = OwnerGraph::new(Arc::default());
+        let graph = OwnerGraph::new(Arc::new(Queue::new("test")));
         let key: Arc<str> = "/secrets/shop/a".into();
         graph.links.lock().set(&key, links(&[("owner", true)]));
         for uid in ["owner", "childless"] {
