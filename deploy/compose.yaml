@@ -1,7 +1,9 @@
 # Three store members, two front-ends and a load balancer:
 #
-#   deploy/docker/build && docker compose -f deploy/compose.yaml up -d
+#   docker compose -f deploy/compose.yaml up --wait
 #   kubectl --kubeconfig deploy/out/kubeconfig get namespaces
+#
+# `up` compiles the image if it is missing. deploy/docker/build makes it from a binary that is already built.
 #
 # `kuorum ctl` works on the host, through the Unix sockets of the service `ctl-proxy`, and in every store's container,
 # with the member's own certificate:
@@ -15,16 +17,38 @@
 # KUORUM_PORT (6443) is the load balancer's port on the host, KUORUM_OUT (deploy/out) is the directory for the
 # kubeconfig, and KUORUM_IMAGE (kuorum:latest) is the image.
 
+# `up --wait` fails as soon as a service is unhealthy, and in some versions if its health check is disabled.
+x-check: &check
+  interval: 2s
+  timeout: 2s
+  retries: 15
+  start_period: 2m
+
+x-pki: &pki
+  image: ${KUORUM_IMAGE:-kuorum:latest}
+  user: "0:0"
+  network_mode: none
+  environment:
+    KUORUM_PORT: ${KUORUM_PORT:-6443}
+    KUORUM_SAN: ${KUORUM_SAN:-}
+  volumes:
+    - ./docker/pki-init:/pki-init:ro
+    - pki:/pki
+    - certs-store-1:/certs/store-1
+    - certs-store-2:/certs/store-2
+    - certs-store-3:/certs/store-3
+    - certs-apiserver:/certs/apiserver
+    - certs-backup:/certs/backup
+    - ${KUORUM_OUT:-./out}:/out
+
 x-store: &store
   image: ${KUORUM_IMAGE:-kuorum:latest}
   restart: unless-stopped
   depends_on:
     pki: {condition: service_completed_successfully}
   healthcheck:
+    <<: *check
     test: ["CMD", "kuorum", "probe", "http://127.0.0.1:2381/health"]
-    interval: 2s
-    timeout: 2s
-    retries: 15
   stop_grace_period: 15s
 
 x-store-flags: &store-flags
@@ -78,30 +102,16 @@ x-apiserver: &apiserver
     KUORUM_ENABLE_ADMISSION_PLUGINS: NodeRestriction
   command: ["apiserver"]
   healthcheck:
+    <<: *check
     test: ["CMD", "kuorum", "probe", "--cacert", "/certs/ca.crt", "https://127.0.0.1:6443/readyz"]
-    interval: 2s
-    timeout: 2s
-    retries: 15
   stop_grace_period: 90s
 
 services:
-  pki: &pki
-    image: ${KUORUM_IMAGE:-kuorum:latest}
-    user: "0:0"
-    network_mode: none
+  # Only this service has `build`, so that the image is built once. `up --wait` accepts its exit, because others wait for it.
+  pki:
+    <<: *pki
+    build: {context: .., dockerfile: deploy/docker/Dockerfile}
     entrypoint: ["/bin/sh", "/pki-init"]
-    environment:
-      KUORUM_PORT: ${KUORUM_PORT:-6443}
-      KUORUM_SAN: ${KUORUM_SAN:-}
-    volumes:
-      - ./docker/pki-init:/pki-init:ro
-      - pki:/pki
-      - certs-store-1:/certs/store-1
-      - certs-store-2:/certs/store-2
-      - certs-store-3:/certs/store-3
-      - certs-apiserver:/certs/apiserver
-      - certs-backup:/certs/backup
-      - ${KUORUM_OUT:-./out}:/out
     healthcheck: {disable: true}
 
   # It begins with a renewal, because a reboot restarts this service but not `pki`.
@@ -110,7 +120,13 @@ services:
     restart: unless-stopped
     depends_on:
       pki: {condition: service_completed_successfully}
-    entrypoint: ["/bin/sh", "-c", "trap exit TERM; while :; do sh /pki-init; sleep 1d & wait; done"]
+    entrypoint:
+      - /bin/sh
+      - -c
+      - trap exit TERM; while :; do rm -f /run/renewed; sh /pki-init && touch /run/renewed; sleep 1d & wait; done
+    healthcheck:
+      <<: *check
+      test: ["CMD", "test", "-e", "/run/renewed"]
 
   store-1:
     <<: *store
@@ -139,7 +155,10 @@ services:
       KUORUM_CERT: /certs/backup.crt
       KUORUM_KEY: /certs/backup.key
     volumes: ["certs-backup:/certs:ro", "backup:/data"]
-    healthcheck: {disable: true}
+    # The backup exits if it cannot continue. `up --wait` must not wait for the first base of a large store.
+    healthcheck:
+      <<: *check
+      test: ["CMD", "test", "-w", "/data"]
 
   # The profile keeps `up` from starting this service.
   snapshot:
@@ -171,19 +190,24 @@ services:
   haproxy:
     image: ${HAPROXY_IMAGE:-haproxy:2.6}
     restart: unless-stopped
+    # It does not wait for their health, because it must also start while one is down or the store has no quorum.
+    depends_on: [apiserver-1, apiserver-2]
     entrypoint: ["haproxy", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
     ports:
       - "127.0.0.1:${KUORUM_PORT:-6443}:6443"
     volumes:
       - ./docker/haproxy.cfg:/usr/local/etc/haproxy/haproxy.cfg:ro
+    # The image has no HTTP client.
+    healthcheck:
+      <<: *check
+      test: ["CMD", "bash", "-c", "exec <>/dev/tcp/127.0.0.1/8404 && printf 'GET /readyz HTTP/1.0\\r\\n\\r\\n' >&0 && grep -q '^HTTP/1.. 200'"]
 
   ctl-proxy:
     image: ${HAPROXY_IMAGE:-haproxy:2.6}
     restart: unless-stopped
     # The directory of the sockets belongs to the host's user.
     user: "0:0"
-    depends_on:
-      pki: {condition: service_completed_successfully}
+    depends_on: [store-1, store-2, store-3]
     entrypoint: ["haproxy", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
     stop_signal: SIGKILL
     volumes:

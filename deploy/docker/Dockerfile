@@ -1,5 +1,6 @@
 # The kuorum image. `docker build -f deploy/docker/Dockerfile -t kuorum .` in the repository's root compiles in a
-# container, from nothing; deploy/docker/build takes the binary that `make build` has made.
+# container, from nothing; `--build-arg PROFILE=dist` adds link-time optimization, and takes longer.
+# deploy/docker/build takes the binary that `make build` has made.
 #
 # Where no image can be pulled, deploy/docker/make-base-images makes the base images under these names.
 
@@ -25,13 +26,17 @@ STOPSIGNAL SIGTERM
 EXPOSE 6443 2379 2380
 
 FROM rust:1-bookworm AS build
+# RocksDB's bindings need libclang, and clang compiles RocksDB faster than g++.
 RUN apt-get update \
- && apt-get install -y --no-install-recommends clang libclang-dev cmake mold ccache pkg-config \
+ && apt-get install -y --no-install-recommends clang libclang-dev \
  && rm -rf /var/lib/apt/lists/*
 WORKDIR /src
 COPY . .
-RUN cargo build --profile dist --locked -p kuorum --target-dir /target \
- && strip --strip-debug /target/dist/kuorum
+ARG PROFILE=release
+# There is no cache mount, because the classic builder rejects it.
+RUN cargo build --profile "$PROFILE" --locked -p kuorum --target-dir /target \
+ && strip --strip-debug -o /kuorum "/target/$PROFILE/kuorum" \
+ && rm -rf /target
 
 FROM base
-COPY --from=build /target/dist/kuorum /usr/local/bin/kuorum
+COPY --from=build /kuorum /usr/local/bin/kuorum

@@ -1,23 +1,24 @@
 //! Runs `deploy/compose.yaml` on the local Docker engine under a unique project name.
 
-use std::path::PathBuf;
+use std::env;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use tempfile::TempDir;
 
 use crate::ports::Ports;
+use crate::readme::Terminal;
 use crate::{paths, script, wait};
 
-/// A running Compose project, which is removed with its volumes when dropped.
+/// A Compose project, which is removed with its volumes when dropped.
 pub struct Compose {
+    /// A terminal in which `docker compose -f deploy/compose.yaml` refers to this project.
+    pub terminal: Terminal,
     project: String,
-    ports: Ports,
-    out: TempDir,
-    program: Vec<String>,
+    _ports: Ports,
 }
 
-/// Returns the reason why Docker Compose is unavailable, or `None` if it is available.
+/// Returns the reason why Docker is unavailable, or `None` if it is available.
 pub fn unavailable_reason() -> Option<String> {
     match Command::new("docker").args(["version", "--format", "{{.Server.Version}}"]).output() {
         Err(error) => Some(format!("no docker command ({error})")),
@@ -25,26 +26,25 @@ pub fn unavailable_reason() -> Option<String> {
             let text = String::from_utf8_lossy(&output.stderr);
             Some(format!("Docker engine is unreachable ({})", text.lines().next().unwrap_or_default()))
         }
-        Ok(_) if compose_program().is_none() => {
-            Some("neither `docker compose` nor docker-compose is installed".to_owned())
-        }
         Ok(_) => None,
     }
 }
 
-fn compose_program() -> Option<Vec<String>> {
-    for words in [vec!["docker", "compose"], vec!["docker-compose"]] {
-        let version = Command::new(words[0]).args(&words[1..]).arg("version").output();
-        if version.is_ok_and(|output| output.status.success()) {
-            return Some(words.into_iter().map(str::to_owned).collect());
-        }
-    }
-    None
+/// Returns a configuration directory with which `docker compose` works: the user's, or that of the test tools.
+fn docker_config() -> Result<PathBuf> {
+    let home = env::var_os("HOME").unwrap_or_default();
+    let own = env::var_os("DOCKER_CONFIG").map_or_else(|| Path::new(&home).join(".docker"), PathBuf::from);
+    let has_compose = |config: &PathBuf| {
+        let version = Command::new("docker").args(["compose", "version"]).env("DOCKER_CONFIG", config).output();
+        version.is_ok_and(|output| output.status.success())
+    };
+    let found = [own, paths::tools().join("compose")].into_iter().find(has_compose);
+    found.context("`docker compose` is missing; run deploy/scripts/setup test")
 }
 
 impl Compose {
-    /// Builds the images, starts the cluster and waits until a front-end is ready behind the load balancer.
-    pub fn up() -> Result<Self> {
+    /// Builds the image from the binary under test, and prepares a checkout without `deploy/out`. It starts nothing.
+    pub fn prepare() -> Result<Self> {
         let deploy = paths::repository().join("deploy");
         // Pull the base images if possible. Without a registry, build them locally under the same names.
         if !["debian:bookworm-slim", "haproxy:2.6"].iter().all(|image| find_or_pull_image(image)) {
@@ -53,17 +53,19 @@ impl Compose {
         let mut build = Command::new(deploy.join("docker/build"));
         script::run("deploy/docker/build", build.env("KUORUM_BIN", paths::kuorum()))?;
 
-        let out = tempfile::Builder::new().prefix("kuorum-compose-").tempdir()?;
+        let mut terminal = Terminal::new()?;
+        // These are copies, because `deploy/out` gets the owner of the checkout.
+        terminal.run(&format!("cp -r '{0}/compose.yaml' '{0}/docker' deploy", deploy.display()))?;
+        for name in ["DOCKER_HOST", "DOCKER_CONTEXT", "KUORUM_IMAGE"] {
+            if let Ok(value) = env::var(name) {
+                terminal.run(&format!("export {name}='{value}'"))?;
+            }
+        }
         let project = format!("kuorumtest{}", std::process::id());
-        let compose =
-            Self { project, ports: Ports::reserve()?, out, program: compose_program().context("docker compose")? };
-        compose.run(&["up", "-d"])?;
-        let url = format!("https://127.0.0.1:{}/readyz", compose.ports.base);
-        wait::until("a ready front-end behind the load balancer", || {
-            let output = Command::new("curl").args(["-sfk", "-m", "2", &url]).output()?;
-            Ok(output.status.success().then_some(()))
-        })?;
-        Ok(compose)
+        let ports = Ports::reserve()?;
+        terminal.run(&format!("export DOCKER_CONFIG='{}'", docker_config()?.display()))?;
+        terminal.run(&format!("export COMPOSE_PROJECT_NAME={project} KUORUM_PORT={}", ports.base))?;
+        Ok(Self { terminal, project, _ports: ports })
     }
 
     /// Runs `docker compose` on this project.
@@ -72,19 +74,15 @@ impl Compose {
     }
 
     fn command(&self) -> Command {
-        let mut command = Command::new(&self.program[0]);
-        command
-            .args(&self.program[1..])
-            .args(["-p", &self.project, "-f"])
-            .arg(paths::repository().join("deploy/compose.yaml"))
-            .env("KUORUM_PORT", self.ports.base.to_string())
-            .env("KUORUM_OUT", self.out.path());
+        let mut command = self.terminal.command(r#"exec docker compose -f deploy/compose.yaml "$@""#);
+        // The first argument of `bash -c` is `$0`.
+        command.arg("bash");
         command
     }
 
     /// Returns the kubeconfig that points at the load balancer.
     pub fn kubeconfig(&self) -> PathBuf {
-        self.out.path().join("kubeconfig")
+        self.terminal.dir().join("deploy/out/kubeconfig")
     }
 
     /// The id of a service's container.
@@ -107,8 +105,8 @@ impl Compose {
 
     /// Runs `kuorum ctl -w json` with the operator's certificate in a container on the cluster's network.
     pub fn ctl(&self, arguments: &[&str]) -> Result<serde_json::Value> {
-        let operator = format!("{}:/operator:ro", self.out.path().join("operator").display());
-        let image = std::env::var("KUORUM_IMAGE").unwrap_or_else(|_| "kuorum:latest".to_owned());
+        let operator = format!("{}:/operator:ro", self.terminal.dir().join("deploy/out/operator").display());
+        let image = env::var("KUORUM_IMAGE").unwrap_or_else(|_| "kuorum:latest".to_owned());
         let mut docker = Command::new("docker");
         docker.args(["run", "--rm", "--user", "0", "--network", &self.network(), "-v", &operator, &image, "ctl"]);
         docker.args(["--cacert=/operator/ca.crt", "--cert=/operator/operator.crt", "--key=/operator/operator.key"]);
@@ -140,7 +138,7 @@ fn find_or_pull_image(image: &str) -> bool {
 
 impl Drop for Compose {
     fn drop(&mut self) {
-        if std::thread::panicking() || std::env::var_os("KUORUM_KEEP").is_some() {
+        if std::thread::panicking() || env::var_os("KUORUM_KEEP").is_some() {
             let _ = self.run(&["ps", "-a"]);
             let _ = self.run(&["logs", "--no-color", "--tail", "15"]);
         }

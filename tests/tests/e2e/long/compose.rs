@@ -25,8 +25,8 @@ fn compose_cluster_survives_faults() -> Result<()> {
         return Ok(());
     }
     let _machine = lock_machine();
-    let cluster = Compose::up()?;
-    let result = run_faults(&cluster);
+    let mut cluster = Compose::prepare()?;
+    let result = follow_the_readme(&mut cluster.terminal).and_then(|()| run_faults(&cluster));
     if result.is_err() {
         let _ = cluster.run(&["ps"]);
         let _ = cluster.run(&["logs", "--no-color", "--tail", "20"]);
@@ -39,7 +39,6 @@ fn run_faults(cluster: &Compose) -> Result<()> {
     let mode = std::os::unix::fs::PermissionsExt::mode(&std::fs::metadata(cluster.kubeconfig())?.permissions());
     ensure!(mode & 0o777 == 0o600, "the kubeconfig is readable by others: {mode:o}");
 
-    follow_the_readme(cluster)?;
     let mut acknowledged: Vec<String> = Vec::new();
     for name in ["platform.yaml", "web-app.yaml", "data.yaml"] {
         let file: PathBuf = paths::repository().join("tests/manifests").join(name);
@@ -88,13 +87,11 @@ fn run_faults(cluster: &Compose) -> Result<()> {
     Ok(())
 }
 
-/// Runs the README's commands that follow `up`, with the binary on the host.
-fn follow_the_readme(cluster: &Compose) -> Result<()> {
-    let [with_docker, _] = readme::steps("A cluster")?;
-    ensure!(with_docker[0].contains("deploy/docker/build") && with_docker[1].contains("-f deploy/compose.yaml up -d"));
-    let mut terminal = Terminal::new()?;
-    std::os::unix::fs::symlink(cluster.kubeconfig().with_file_name(""), terminal.dir().join("deploy/out"))?;
-    terminal.run_all(&with_docker[2..])?;
+/// Starts the cluster with the README's commands. Nothing else waits before the first kubectl.
+fn follow_the_readme(terminal: &mut Terminal) -> Result<()> {
+    let [block] = readme::steps("Run the cluster")?;
+    let output = terminal.run_all(&block)?;
+    ensure!(output.contains("kube-system"), "kubectl has listed no namespaces: {output}");
     wait::until("all members through the proxy", || Ok(terminal.run("kuorum ctl health --cluster").ok()))?;
     terminal.undo()?;
     terminal.run("kubectl delete namespace shop").map(drop)
