@@ -35,7 +35,47 @@ UNUSUAL = [
     "certificates.generate=false",
     "jobs.tolerations[0].operator=Exists",
     "priorityClassName=high",
+    "apiserver.service.nodePort=30443",
 ]
+COMPONENTS = "store", "apiserver", "backup", "jobs"
+LOAD_BALANCER = {
+    "type": "LoadBalancer",
+    "externalTrafficPolicy": "Local",
+    "loadBalancerClass": "example.com/balancer",
+    "loadBalancerIP": "192.0.2.1",
+    "loadBalancerSourceRanges": ["192.0.2.0/24", "2001:db8::/32"],
+}
+
+
+def container_values(name):
+    return {
+        "extraEnv": [{"name": "EXTRA", "value": name}],
+        "extraEnvFrom": [{"secretRef": {"name": name}}],
+        "extraVolumeMounts": [{"name": "extra", "mountPath": f"/{name}"}],
+    }
+
+
+def pod_values(name):
+    security = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
+    return container_values(name) | {
+        "extraContainers": [{"name": "last", "image": name, "securityContext": security}],
+        "extraInitContainers": [{"name": "first", "image": name, "securityContext": security}],
+        "extraVolumes": [{"name": "extra", "secret": {"secretName": name}}],
+        "podLabels": {"own": name},
+        "podAnnotations": {"own": name},
+    }
+
+
+def extended():
+    """Renders the chart with every value that extends it."""
+    values = {name: pod_values(name) for name in COMPONENTS} | {"sidecar": container_values("sidecar")}
+    values["apiserver"]["service"] = LOAD_BALANCER | {"nodePort": 30443, "labels": {"own": "service"}}
+    values["commonLabels"] = {"team": "1", "own": "common"}
+    return run(HELM, "template", "kuorum", CHART, "--namespace=default", "--values=-", input=json.dumps(values))
+
+
+def objects(manifests):
+    return list(filter(None, yaml.safe_load_all(manifests)))
 
 
 def template(*settings, release="kuorum", code=0):
@@ -44,8 +84,7 @@ def template(*settings, release="kuorum", code=0):
 
 
 def find(manifests, kind, name=""):
-    objects = filter(None, yaml.safe_load_all(manifests))
-    return next(found for found in objects if found["kind"] == kind and name in found["metadata"]["name"])
+    return next(found for found in objects(manifests) if found["kind"] == kind and name in found["metadata"]["name"])
 
 
 def pod(manifests, kind, name=""):
@@ -62,9 +101,12 @@ class Helm(Case):
     def setUp(self):
         super().setUp()
         self.secrets = {}
+        self.store_config = {}
         (self.assets / "kuorum").symlink_to(KUORUM)
 
-    def secret_files(self, volume):
+    def volume_files(self, volume):
+        if "configMap" in volume:
+            return self.store_config
         if "secret" in volume:
             return self.secrets.get(volume["secret"]["secretName"], {})
         sources = [source["secret"] for source in volume.get("projected", {}).get("sources", [])]
@@ -76,7 +118,7 @@ class Helm(Case):
         for mount in container["volumeMounts"]:
             directory = self.dir / name / Path(mount["mountPath"]).name
             directory.mkdir(parents=True, exist_ok=True)
-            for path, content in self.secret_files(volumes.get(mount["name"], {})).items():
+            for path, content in self.volume_files(volumes.get(mount["name"], {})).items():
                 (directory / path).parent.mkdir(exist_ok=True)
                 (directory / path).write_bytes(content)
         variables = {variable["name"]: variable.get("value", "") for variable in container.get("env", [])}
@@ -151,7 +193,8 @@ class Helm(Case):
         kubectl += ["--server=https://127.0.0.1:6443", "--warnings-as-errors"]
         until("the default namespace", lambda: succeeds(*kubectl, "get", "namespace", "default"))
         run(*kubectl, "label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted")
-        for text in template(), template(*UNUSUAL, release="x" * 37), (self.dir / "job/work/secrets.yaml").read_text():
+        secrets = (self.dir / "job/work/secrets.yaml").read_text()
+        for text in template(), template(*UNUSUAL, release="x" * 37), extended(), secrets:
             run(*kubectl, "create", "--dry-run=server", "--validate=strict", "-f-", input=text)
 
     def test_certificates_change_only_for_a_reason(self):
@@ -164,6 +207,54 @@ class Helm(Case):
         self.assertEqual([files.get("ca.crt") for files in self.secrets.values()], authorities)
         del self.secrets["kuorum-pki"]
         self.assertIn("would lock out", self.issue(code=1))
+
+    def test_an_existing_store_gets_new_authorities_only_on_request(self):
+        self.store_config["initial-cluster-state"] = b"existing"
+        self.assertIn("would lock out", self.issue(code=1))
+        run("tar", "-cf", self.dir / "empty.tar", "-T", "/dev/null")
+        self.secrets["kuorum-pki"] = {"archive.tar": (self.dir / "empty.tar").read_bytes()}
+        self.assertIn("kuorum-serving", self.issue())
+
+    def test_argo_cd_prunes_no_state_and_sees_no_drift(self):
+        manifests = template()
+        self.assertEqual(template(), manifests)
+        self.assertNotIn("helm.sh/hook", manifests)
+        self.issue("commonLabels.team=a")
+        secrets = objects((self.dir / "job/work/secrets.yaml").read_text())
+        self.assertEqual({secret["metadata"]["labels"]["team"] for secret in secrets}, {"a"})
+        for kept in *secrets, find(manifests, "ConfigMap"), find(manifests, "PersistentVolumeClaim"):
+            annotations = kept["metadata"]["annotations"]
+            self.assertEqual(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false")
+            self.assertEqual(annotations["argocd.argoproj.io/compare-options"], "IgnoreExtraneous")
+
+    def test_every_pod_takes_extra_values(self):
+        workloads = [found["spec"] for found in objects(extended()) if found["apiVersion"] in ("apps/v1", "batch/v1")]
+        self.assertEqual(len(workloads), 6)
+        for workload in workloads:
+            job = workload["jobTemplate"]["spec"] if "jobTemplate" in workload else workload
+            metadata, spec = job["template"]["metadata"], job["template"]["spec"]
+            name = metadata["labels"]["app.kubernetes.io/component"]
+            values = pod_values(name)
+            self.assertLessEqual({"team": "1", "own": name}.items(), metadata["labels"].items())
+            self.assertEqual(metadata["annotations"], values["podAnnotations"])
+            self.assertEqual(spec["volumes"][-1:], values["extraVolumes"])
+            first, *own, last = spec["initContainers"] + spec["containers"]
+            self.assertEqual([first, last], values["extraInitContainers"] + values["extraContainers"])
+            for container in own:
+                added = [container[field][-1:] for field in ("env", "envFrom", "volumeMounts")]
+                expected = container_values("sidecar" if container["name"] == "sidecar" else name)
+                self.assertEqual(added, list(expected.values()))
+
+    def test_labels_change_no_selector_and_the_service_takes_its_fields(self):
+        manifests = extended()
+        for plain, labeled in zip(objects(template()), objects(manifests), strict=True):
+            self.assertEqual(labeled["metadata"]["labels"]["team"], "1")
+            for field in "selector", "volumeClaimTemplates":
+                self.assertEqual(labeled.get("spec", {}).get(field), plain.get("spec", {}).get(field))
+        service = find(manifests, "Service")
+        self.assertLessEqual(LOAD_BALANCER.items(), service["spec"].items())
+        self.assertEqual(service["spec"]["ports"][0]["nodePort"], 30443)
+        self.assertEqual(service["metadata"]["labels"]["own"], "service")
 
     def test_a_ca_is_replaced_in_phases(self):
         store = {name for name in self.issue() if name.startswith("kuorum-store-")}
@@ -212,6 +303,11 @@ class Helm(Case):
             "store.flags.bootstrap-with-majority=true",
             "apiserver.flags.secure-port=1",
             "apiserver.flags.--profiling=false",
+            "apiserver.service.nodePort=30443",
+            "apiserver.service.loadBalancerIP=192.0.2.1",
+            "apiserver.podLabels.pod-template-hash=x",
+            "jobs.extraVolume=x",
+            "sidecar.nodeSelector=x",
             "image.repository=kuorum:1",
             "backup.s3.url=s3://bucket",
             "backup.flags.take-over=true",
@@ -220,6 +316,8 @@ class Helm(Case):
         ]:
             with self.subTest(setting):
                 self.assertIn(setting.split("=")[0].split(".")[-1], template(setting, code=1))
+        self.assertIn("which the chart sets", template("store.extraEnv[0].name=KUORUM_INITIAL_CLUSTER_STATE", code=1))
+        self.assertIn("commonLabels", template(r"commonLabels.app\.kubernetes\.io/name=x", code=1))
         self.assertIn("another release name", template(release="x" * 38, code=1))
 
 

@@ -8,6 +8,8 @@ image:
 # The Jobs write their results with this image, whose entrypoint must be kubectl.
 kubectlImage: registry.k8s.io/kubectl:v1.34.3
 imagePullSecrets: []
+# Labels for all objects and pods, except the members' claims. Labels that selectors use are rejected.
+commonLabels: {}
 
 store:
   # 1, 3 or 5. It is fixed after the installation, as is the volume.
@@ -27,6 +29,16 @@ store:
   nodeSelector: {}
   tolerations: []
   podAnnotations: {}
+  # `apiserver`, `backup` and `jobs` also take the following values, in the format of a pod's spec.
+  podLabels: {}
+  extraContainers: []
+  # These start before the chart's own. One with `restartPolicy: Always` is a sidecar, which lets a Job complete.
+  extraInitContainers: []
+  extraVolumes: []
+  # These apply to the chart's own containers. `sidecar` takes them separately.
+  extraEnv: []
+  extraEnvFrom: []
+  extraVolumeMounts: []
 
 apiserver:
   replicas: 2
@@ -43,6 +55,14 @@ apiserver:
     type: ClusterIP
     port: 443
     annotations: {}
+    labels: {}
+    # For the types NodePort and LoadBalancer. With 0, Kubernetes chooses the port.
+    nodePort: 0
+    externalTrafficPolicy: ""
+    # For the type LoadBalancer.
+    loadBalancerClass: ""
+    loadBalancerIP: ""
+    loadBalancerSourceRanges: []
   antiAffinity: preferred
   resources:
     requests: {cpu: 100m, memory: 256Mi}

@@ -8,8 +8,9 @@ cd /kuorum/work/pki
 
 if [ -e /kuorum/pki/archive.tar ]; then
     tar -xf /kuorum/pki/archive.tar
-elif [ -e /kuorum/serving/ca.crt ]; then
-    echo "The Secret $NAME-serving exists without $NAME-pki, and new CAs would lock out every client." >&2
+elif [ -e /kuorum/store/initial-cluster-state ] || [ -e /kuorum/serving/ca.crt ]; then
+    # The store's ConfigMap records its first start, and remains even if all Secrets are deleted.
+    echo "The store or its certificates exist without the Secret $NAME-pki, and new CAs would lock out every client." >&2
     echo "Restore $NAME-pki, or set certificates.generate=false." >&2
     exit 1
 fi
@@ -43,7 +44,8 @@ tar -cf ../archive.tar -- *
 
 # secret NAME KEY=FILE...
 secret() {
-    printf -- '---\napiVersion: v1\nkind: Secret\nmetadata: {name: %s, labels: %s}\ndata:\n' "$1" "$LABELS"
+    printf -- '---\napiVersion: v1\nkind: Secret\nmetadata: {name: %s, labels: %s, annotations: %s}\ndata:\n' \
+        "$1" "$LABELS" "$ANNOTATIONS"
     shift
     for entry; do
         content=$(base64 -w0 "${entry#*=}")

@@ -20,35 +20,28 @@
   value: {{ range $i, $member := include "kuorum.members" . | splitList " " }}{{ if $i }},{{ end }}{{ $member }}=https://{{ $member }}:2380{{ end }}
 {{- end }}
 
-{{/* Takes (list $ COMPONENT), as the next three templates do. Those read the values under that key. */}}
-{{- define "kuorum.labels" -}}
+{{/* Takes (list $ COMPONENT). */}}
+{{- define "kuorum.selector" -}}
 {app.kubernetes.io/name: kuorum, app.kubernetes.io/instance: {{ (first .).Release.Name | quote }}, app.kubernetes.io/component: {{ last . }}}
 {{- end }}
 
-{{/* The start of a pod template, which the caller continues within `spec`. */}}
-{{- define "kuorum.pod" -}}
-{{- $values := (first .).Values }}
-{{- $own := get $values (last .) -}}
-metadata:
-  labels: {{ include "kuorum.labels" . }}
-  {{- with $own.podAnnotations }}
-  annotations: {{ toJson . }}
-  {{- end }}
-spec:
-  automountServiceAccountToken: {{ eq (last .) "jobs" }}
-  # kuorum could take the variables of a Service named kuorum-… for flags.
-  enableServiceLinks: false
-  securityContext: {{ toJson $values.podSecurityContext }}
-  {{- range $field, $value := merge (pick $values "imagePullSecrets" "priorityClassName") (pick $own "nodeSelector" "tolerations") }}
-  {{- if $value }}
-  {{ $field }}: {{ toJson $value }}
-  {{- end }}
-  {{- end }}
+{{/* Takes (list $ COMPONENT), and optionally further labels. The selector's own labels take precedence. */}}
+{{- define "kuorum.labels" -}}
+{{- $labels := deepCopy ((first .).Values.commonLabels | default dict) }}
+{{- range append (slice . 2) (include "kuorum.selector" (slice . 0 2) | fromYaml) }}
+{{- $labels = mergeOverwrite $labels (. | default dict) }}
+{{- end }}
+{{- toJson $labels }}
 {{- end }}
 
-{{/* Spreads a component's pods over nodes and zones. */}}
+{{/* The annotations of an object that must outlive the release. Argo CD would prune it once the chart does not render it. */}}
+{{- define "kuorum.keep" -}}
+{helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false", argocd.argoproj.io/compare-options: IgnoreExtraneous}
+{{- end }}
+
+{{/* Takes (list $ COMPONENT), and spreads its pods over nodes and zones. */}}
 {{- define "kuorum.spread" -}}
-{{- $selector := printf "labelSelector: {matchLabels: %s}" (include "kuorum.labels" .) -}}
+{{- $selector := printf "labelSelector: {matchLabels: %s}" (include "kuorum.selector" .) -}}
 affinity:
   podAntiAffinity:
     {{- if eq (get (first .).Values (last .)).antiAffinity "required" }}
@@ -67,16 +60,6 @@ topologySpreadConstraints:
     maxSkew: 1
     whenUnsatisfiable: ScheduleAnyway
     {{ $selector }}
-{{- end }}
-
-{{/* What all containers have in common. */}}
-{{- define "kuorum.container" -}}
-resources: {{ (get (first .).Values (last .)).resources | default dict | toJson }}
-terminationMessagePolicy: FallbackToLogsOnError
-securityContext:
-  allowPrivilegeEscalation: false
-  readOnlyRootFilesystem: true
-  capabilities: {drop: [ALL]}
 {{- end }}
 
 {{- define "kuorum.image" -}}

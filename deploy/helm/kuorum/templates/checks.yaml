@@ -13,6 +13,15 @@
 {{- end }}
 {{- end }}
 
+{{- $service := .Values.apiserver.service }}
+{{- range $field, $value := $service }}
+{{- if and $value (hasPrefix "loadBalancer" $field) (ne $service.type "LoadBalancer") }}
+{{- fail (printf "apiserver.service.%s needs the type LoadBalancer" $field) }}
+{{- else if and $value (has $field (list "nodePort" "externalTrafficPolicy")) (eq $service.type "ClusterIP") }}
+{{- fail (printf "apiserver.service.%s needs the type NodePort or LoadBalancer" $field) }}
+{{- end }}
+{{- end }}
+
 {{- if ne (empty .Values.backup.s3.url) (empty .Values.backup.s3.secretName) }}
 {{- fail "backup.s3.url and backup.s3.secretName must be set together" }}
 {{- end }}
@@ -21,6 +30,7 @@
 {{- fail "backup.flags.take-over would apply at every restart; docs/helm.md shows how to take over a location once" }}
 {{- end }}
 
+{{- /* `lookup` finds nothing under Argo CD, so it may only reject an upgrade, and never change a manifest. */}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (print $name "-store") }}
 {{- $members := get (first .spec.volumeClaimTemplates).metadata.annotations "kuorum/members" | int }}
 {{- if ne $members (int $.Values.store.replicas) }}

@@ -8,5 +8,5 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{ include "kuorum.labels" (list $ .) }}
+    matchLabels: {{ include "kuorum.selector" (list $ .) }}
 {{- end }}

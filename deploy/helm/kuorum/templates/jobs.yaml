@@ -1,8 +1,8 @@
 {{- $name := include "kuorum.name" . }}
 {{- $labels := include "kuorum.labels" (list . "jobs") }}
-{{- $pods := dict "setup" (include "kuorum.setupPod" .) }}
+{{- $specs := dict "setup" (include "kuorum.setupSpec" .) }}
 {{- if .Values.certificates.generate }}
-{{- $_ := set $pods "certs" (include "kuorum.certsPod" (list . "issue")) -}}
+{{- $_ := set $specs "certs" (include "kuorum.certsSpec" (list . "issue")) -}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:
@@ -15,9 +15,10 @@ spec:
   jobTemplate:
     spec:
       template:
-        {{- include "kuorum.certsPod" (list . "renew") | nindent 8 }}
+        {{- include "kuorum.pod" (list . "jobs" (include "kuorum.certsSpec" (list . "renew"))) | nindent 8 }}
 {{- end }}
-{{- range $job, $pod := $pods }}
+{{- range $job, $spec := $specs }}
+{{- $pod := include "kuorum.pod" (list $ "jobs" $spec) }}
 ---
 apiVersion: batch/v1
 kind: Job

@@ -1,16 +1,15 @@
 {{- if .Values.serviceMonitor.enabled }}
 {{- range list "store" "apiserver" }}
 {{- $name := printf "%s-%s" (include "kuorum.name" $) . }}
-{{- $labels := include "kuorum.labels" (list $ .) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: ServiceMonitor
 metadata:
   name: {{ $name }}
-  labels: {{ merge (fromYaml $labels) $.Values.serviceMonitor.labels | toJson }}
+  labels: {{ include "kuorum.labels" (list $ . $.Values.serviceMonitor.labels) }}
 spec:
   selector:
-    matchLabels: {{ $labels }}
+    matchLabels: {{ include "kuorum.selector" (list $ .) }}
   endpoints:
     - port: https
       scheme: https

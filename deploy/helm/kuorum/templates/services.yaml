@@ -1,17 +1,22 @@
-{{- $name := include "kuorum.name" . -}}
+{{- $name := include "kuorum.name" . }}
+{{- $service := .Values.apiserver.service -}}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
-  labels: {{ include "kuorum.labels" (list . "apiserver") }}
-  {{- with .Values.apiserver.service.annotations }}
+  labels: {{ include "kuorum.labels" (list . "apiserver" $service.labels) }}
+  {{- with $service.annotations }}
   annotations: {{ toJson . }}
   {{- end }}
 spec:
-  type: {{ .Values.apiserver.service.type }}
-  selector: {{ include "kuorum.labels" (list . "apiserver") }}
+  {{- range $field, $value := omit $service "port" "nodePort" "labels" "annotations" }}
+  {{- if $value }}
+  {{ $field }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+  selector: {{ include "kuorum.selector" (list . "apiserver") }}
   ports:
-    - {name: https, port: {{ .Values.apiserver.service.port }}, targetPort: https}
+    - {name: https, port: {{ $service.port }}, targetPort: https{{ with $service.nodePort }}, nodePort: {{ . }}{{ end }}}
 ---
 apiVersion: v1
 kind: Service
@@ -20,7 +25,7 @@ metadata:
   labels: {{ include "kuorum.labels" (list . "store") }}
 spec:
   clusterIP: None
-  selector: {{ include "kuorum.labels" (list . "store") }}
+  selector: {{ include "kuorum.selector" (list . "store") }}
   ports:
     - {name: https, port: 2379, targetPort: client}
 {{- range include "kuorum.members" . | splitList " " }}
