@@ -1,4 +1,4 @@
-# A static pod that replaces kubeadm's kube-apiserver.yaml. deploy/kubeadm/install fills in the upper-case placeholders.
+# A static pod that replaces kubeadm's kube-apiserver.yaml. deploy/kubeadm/install fills in the placeholders, and adds CA directories.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -99,6 +99,20 @@ class Kubeadm(Case):
         (container,) = yaml.safe_load(patched)["spec"]["containers"]
         self.assertEqual((container["image"], container["command"][-2:]), (image, ["--reported-version", REPLACED]))
 
+    def test_the_ca_directories_of_the_host_are_mounted(self):
+        for name in "etcd/server", "etcd/peer", "apiserver", "apiserver-etcd-client":
+            path = self.dir / f"cp-1/etc/kubernetes/pki/{name}.crt"
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.touch()
+        fedora = ["/etc/pki/ca-trust", "/etc/pki/tls/certs"]
+        for path in fedora:
+            (self.dir / f"cp-1{path}").mkdir(parents=True)
+        self.install("cp-1")
+        spec = self.manifest("cp-1", "kube-apiserver")["spec"]
+        mounts = {mount["name"]: mount["mountPath"] for mount in spec["containers"][0]["volumeMounts"] if mount["readOnly"]}
+        self.assertEqual(mounts, {volume["name"]: volume["hostPath"]["path"] for volume in spec["volumes"]})
+        self.assertCountEqual(mounts.values(), ["/etc/kubernetes/pki", "/etc/ssl/certs", *fedora])
+
     def test_refusals(self):
         self.assertIn("not among", self.install("other", code=1))
         self.assertIn("kubeadm init phase certs", self.install("cp-1", code=1))
