@@ -18,7 +18,7 @@ done
 INSTALL_OLD_LAYOUT = r"""
 dpkg-deb --raw-extract /dist/*.deb /tmp/old
 cd /tmp/old
-rm -r usr/lib/kuorum
+rm -r usr/lib/kuorum usr/lib/sysusers.d DEBIAN/md5sums DEBIAN/postrm
 sed -i '/^ExecStartPre=/d; s/^Type=.*/Type=exec/; s/^User=.*/User=kuorum/' usr/lib/systemd/system/*
 printf '#!/bin/sh\nuseradd --system --user-group --home-dir /var/lib/kuorum kuorum; systemctl daemon-reload\n' >DEBIAN/postinst
 dpkg-deb -Znone --build . /tmp/old.deb
@@ -160,6 +160,21 @@ class Package(unittest.TestCase):
 
         inside("dpkg --purge kuorum; test -e /var/lib/kuorum/store-1/MEMBER")
         self.assertEqual(inside("systemctl list-units --no-legend --state=running,activating,failed 'kuorum*'"), "")
+
+    def test_removal_leaves_data_keys_and_users_but_no_links(self):
+        inside = self.inside
+        inside("dpkg --install /dist/*.deb; zgrep -q '^kuorum (' /usr/share/doc/kuorum/changelog.gz")
+        inside("cd /; md5sum --quiet --check /var/lib/dpkg/info/kuorum.md5sums")
+        inside(SET_UP)
+        inside(f"systemctl enable {MEMBERS} kuorum-apiserver.{{service,socket}} kuorum-renew.timer; systemctl mask kuorum-backup")
+        inside("systemctl start kuorum-storage@store-1")
+        links, users = "find /etc/systemd/system -name 'kuorum*'", "id kuorum kuorum-backup kuorum-storage"
+        before = inside(f"{links}; {users}")
+        inside("dpkg --install /dist/*.deb")
+        self.assertEqual(inside(f"{links}; {users}"), before)
+        for action in "remove", "purge":
+            inside(f"dpkg --{action} kuorum; ls /var/lib/kuorum/store-1/FORMAT /etc/kuorum/pki/ca.key; {users}")
+            self.assertEqual(inside(links), "/etc/systemd/system/kuorum-backup.service")
 
     def test_restarts_of_the_front_end_fail_no_request(self) -> None:
         inside = self.inside

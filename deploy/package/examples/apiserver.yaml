@@ -17,6 +17,7 @@ proxy-client-key-file: /etc/kuorum/pki/front-proxy-client.key
 requestheader-client-ca-file: /etc/kuorum/pki/front-proxy-ca.crt
 requestheader-allowed-names: front-proxy-client
 requestheader-username-headers: X-Remote-User
+requestheader-uid-headers: X-Remote-Uid
 requestheader-group-headers: X-Remote-Group
 requestheader-extra-headers-prefix: X-Remote-Extra-
 
