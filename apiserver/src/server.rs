@@ -110,8 +110,7 @@ async fn start_and_serve(
         Selection::parse(&config.controllers).map_err(|reason| ConfigError::Invalid { flag: "controllers", reason })?;
     monitoring::start();
     if let Some(path) = &config.backends.egress_selector_config_file {
-        kuorum_outbound::egress::configure(path)
-            .map_err(|error| ConfigError::Invalid { flag: "egress-selector-config-file", reason: error.to_string() })?;
+        kuorum_outbound::egress::configure(path).map_err(ConfigError::load("egress-selector-config-file"))?;
     }
     let certificates = Arc::new(load_certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
@@ -231,7 +230,7 @@ fn store_config(config: &Config) -> Result<kuorum_cache::Config, ServeError> {
     }
     if urls.iter().any(|url| url.starts_with("http://")) {
         let checked = urls.iter().try_for_each(|url| PlainText::check(url));
-        checked.map_err(|error| invalid("storage-servers", &error.to_string()))?;
+        checked.map_err(ConfigError::load("storage-servers"))?;
         return Ok(kuorum_cache::Config::new(urls, PlainText));
     }
     let (Some(ca), Some(cert), Some(key)) = (&config.storage_cafile, &config.storage_certfile, &config.storage_keyfile)

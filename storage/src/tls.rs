@@ -23,12 +23,14 @@ use self::allowed::{Filter, FilteredClients};
 pub use self::certificate_expiry::Certificates;
 pub use self::identity::{Identity, Role};
 
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("read {}: {message}", path.display())]
-    File { path: PathBuf, message: String },
+    #[error("read {}: {source}", path.display())]
+    File { path: PathBuf, source: BoxError },
     #[error("certificate: {0}")]
-    Certificate(String),
+    Certificate(#[source] BoxError),
     #[error("TLS settings: {0}")]
     Settings(#[from] rustls::Error),
 }
@@ -152,21 +154,21 @@ fn mtimes(Settings { server, client, ca, allowed, .. }: &Settings) -> Vec<Option
 }
 
 fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_file(path).map_err(|e| Error::File { path: path.into(), message: e.to_string() })
+    PrivateKeyDer::from_pem_file(path).map_err(|e| Error::File { path: path.into(), source: e.into() })
 }
 
 fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let pem = std::fs::read(path).map_err(|e| Error::File { path: path.into(), message: e.to_string() })?;
+    let pem = std::fs::read(path).map_err(|e| Error::File { path: path.into(), source: e.into() })?;
     let chain = kuorum_certificates::pem::certificates(&pem);
     if chain.is_empty() {
-        return Err(Error::File { path: path.into(), message: "no certificate".into() });
+        return Err(Error::File { path: path.into(), source: "no certificate".into() });
     }
     Ok(chain)
 }
 
 fn first_expiry(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<Expiry, Error> {
     Expiry::of(path, certificates)
-        .ok_or_else(|| Error::File { path: path.into(), message: "no valid certificate".into() })
+        .ok_or_else(|| Error::File { path: path.into(), source: "no valid certificate".into() })
 }
 
 fn load(settings: &Settings) -> Result<LoadedConfig, Error> {
@@ -189,7 +191,7 @@ fn load(settings: &Settings) -> Result<LoadedConfig, Error> {
     let roots = Arc::new(roots);
     let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
         .build()
-        .map_err(|e| Error::Certificate(e.to_string()))?;
+        .map_err(|e| Error::Certificate(e.into()))?;
     let mut server = ServerConfig::builder_with_provider(provider.clone())
         .with_protocol_versions(versions)?
         .with_client_cert_verifier(Arc::new(FilteredClients { verifier, filter: filter.clone() }))

@@ -1,5 +1,6 @@
 //! The admission plugins of kube-apiserver: their names, order, default state and constructors.
 
+use anyhow::Context;
 use kuorum_apiserver_options::ConfigError;
 use kuorum_schema::Value;
 
@@ -8,7 +9,7 @@ use super::dynamic::mutating_policies::MutatingPolicies;
 use super::dynamic::mutating_webhooks::MutatingWebhooks;
 use super::dynamic::validating_policies::ValidatingPolicies;
 use super::dynamic::validating_webhooks::ValidatingWebhooks;
-use super::settings::PluginSettings;
+use super::settings::{FLAG, PluginSettings};
 use crate::plugins::always::{AlwaysDeny, NoOpPlugin};
 use crate::plugins::always_pull_images::AlwaysPullImages;
 use crate::plugins::certificate_subject_restriction::CertificateSubjectRestriction;
@@ -40,7 +41,7 @@ use crate::plugins::{certificate_signers, default_class};
 use Entry::{Off, On};
 
 /// Constructs a plugin from its configuration, if it has any.
-type PluginFactory = fn(Option<&Value>) -> Result<Box<dyn Plugin>, String>;
+type PluginFactory = fn(Option<&Value>) -> anyhow::Result<Box<dyn Plugin>>;
 
 /// A registered plugin.
 #[derive(Clone, Copy)]
@@ -140,11 +141,7 @@ pub fn enabled_plugins(
 
             _ => continue,
         };
-        let plugin = factory(settings.get(name)).map_err(|cause| ConfigError::Invalid {
-            flag: "admission-control-config-file",
-            reason: format!("{name}: {cause}"),
-        })?;
-        plugins.push(plugin);
+        plugins.push(factory(settings.get(name)).context(*name).map_err(ConfigError::load(FLAG))?);
     }
     Ok(plugins)
 }

@@ -1,15 +1,16 @@
 //! Loads plugin configuration from the `AdmissionConfiguration` in `--admission-control-config-file`.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
+use anyhow::{Context, bail};
 use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_schema::Value;
-use kuorum_schema::configuration;
+use kuorum_schema::configuration::{self, StrictError};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-const FLAG: &str = "admission-control-config-file";
+pub(crate) const FLAG: &str = "admission-control-config-file";
 const VERSIONS: [&str; 3] = ["apiserver.config.k8s.io/v1", "apiserver.k8s.io/v1alpha1", UNREGISTERED_VERSION];
 /// kube-apiserver has no admission configuration of this version, but release 0.3 has accepted it.
 const UNREGISTERED_VERSION: &str = "apiserver.config.k8s.io/v1alpha1";
@@ -44,8 +45,11 @@ impl PluginSettings {
     /// Reads the file named by the flag and the files that it references. Without the flag there is no configuration.
     pub fn load(config: &Config) -> Result<Self, ConfigError> {
         let Some(path) = &config.admission_control_config_file else { return Ok(PluginSettings::default()) };
-        let invalid = |reason: String| ConfigError::Invalid { flag: FLAG, reason };
-        let file = read(path).map_err(|error| invalid(error.to_string()))?;
+        Self::from_file(path).map_err(ConfigError::load(FLAG))
+    }
+
+    fn from_file(path: &Path) -> anyhow::Result<Self> {
+        let file = read(path)?;
         if file.version_and_kind() == ("", "") {
             let legacy = LEGACY_FORMATS.iter().filter(|(_, key)| !file.value[key].is_null());
             let legacy: BTreeMap<_, _> = legacy.map(|(plugin, _)| ((*plugin).to_owned(), file.value.clone())).collect();
@@ -53,11 +57,10 @@ impl PluginSettings {
                 return Ok(PluginSettings(legacy));
             }
         }
-        let parsed = file.decode_strictly::<AdmissionConfiguration>();
-        let parsed = parsed.map_err(|cause| invalid(format!("{}: {cause}", path.display())))?;
+        let parsed: AdmissionConfiguration = file.decode_strictly().with_context(|| path.display().to_string())?;
         if parsed.kind != "AdmissionConfiguration" || !VERSIONS.contains(&parsed.api_version.as_str()) {
             let cause = format!("{}: is a {} {}", path.display(), parsed.api_version, parsed.kind);
-            return Err(invalid(format!("{cause}, not an AdmissionConfiguration of {}", VERSIONS[0])));
+            bail!("{cause}, not an AdmissionConfiguration of {}", VERSIONS[0]);
         }
         check_registered(&parsed.api_version, &parsed.kind);
         let mut settings = BTreeMap::new();
@@ -75,8 +78,8 @@ impl PluginSettings {
                 _ if plugin.path.is_empty() => continue,
                 _ => {
                     let resolved = path.parent().unwrap_or(Path::new("")).join(&plugin.path);
-                    let file = read(&resolved).map_err(|cause| invalid(format!("{}: {cause}", plugin.name)))?;
-                    let (configuration, duplicates) = file.decode::<Value>().map_err(invalid)?;
+                    let file = read(&resolved).with_context(|| plugin.name.clone())?;
+                    let (configuration, duplicates) = file.decode::<Value>()?;
                     if !duplicates.is_empty() {
                         warn_duplicates(&plugin.name, &duplicates);
                     }
@@ -84,7 +87,7 @@ impl PluginSettings {
                 }
             };
             if settings.insert(plugin.name.clone(), configuration).is_some() {
-                return Err(invalid(format!("{}: {} is configured twice", path.display(), plugin.name)));
+                bail!("{}: {} is configured twice", path.display(), plugin.name);
             }
         }
         Ok(PluginSettings(settings))
@@ -100,19 +103,9 @@ impl PluginSettings {
     }
 }
 
-/// An error in loading one configuration file.
-#[derive(Debug, thiserror::Error)]
-enum FileError {
-    #[error("cannot read {}: {source}", path.display())]
-    Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("{}: {message}", path.display())]
-    Malformed { path: PathBuf, message: String },
-}
-
-fn read(path: &Path) -> Result<configuration::File, FileError> {
-    let text = std::fs::read(path).map_err(|source| FileError::Unreadable { path: path.to_owned(), source })?;
-    configuration::File::parse(&text)
-        .map_err(|e| FileError::Malformed { path: path.to_owned(), message: e.to_string() })
+fn read(path: &Path) -> anyhow::Result<configuration::File> {
+    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    configuration::File::parse(&text).with_context(|| path.display().to_string())
 }
 
 /// Strictly decodes configuration that has one of `versions` (apiVersion and kind). `T` omits those two fields. Returns
@@ -120,27 +113,28 @@ fn read(path: &Path) -> Result<configuration::File, FileError> {
 pub fn decode_strict<T: DeserializeOwned + Default>(
     settings: Option<&Value>,
     versions: &[(&str, &str)],
-) -> Result<T, String> {
-    settings.map_or_else(|| Ok(T::default()), |settings| strip_type_meta(settings, versions)?.decode_strictly())
+) -> anyhow::Result<T> {
+    let Some(settings) = settings else { return Ok(T::default()) };
+    Ok(strip_type_meta(settings, versions)?.decode_strictly()?)
 }
 
 /// Like [`decode_strict`], but only warns about unknown fields, for plugins that kube-apiserver decodes leniently.
 pub fn decode_lenient<T: DeserializeOwned + Default>(
     settings: Option<&Value>,
     versions: &[(&str, &str)],
-) -> Result<T, String> {
+) -> anyhow::Result<T> {
     let Some(settings) = settings else { return Ok(T::default()) };
     decode_unversioned(strip_type_meta(settings, versions)?.value)
 }
 
 /// Like [`decode_lenient`], for the plugins of [`LEGACY_FORMATS`], which may share a file and need no `apiVersion`.
-pub fn decode_unversioned<T: DeserializeOwned>(settings: Value) -> Result<T, String> {
+pub fn decode_unversioned<T: DeserializeOwned>(settings: Value) -> anyhow::Result<T> {
     let (decoded, mut unknown) = configuration::File::from(settings).decode()?;
     for expected in LEGACY_FORMATS.iter().map(|(_, key)| *key).chain(["apiVersion", "kind"]) {
-        unknown.retain(|error| !error.ends_with(&format!("{expected:?}")));
+        unknown.retain(|error| error.path() != expected);
     }
     if !unknown.is_empty() {
-        tracing::warn!(fields = unknown.join(", "), "fields of an admission plugin's settings are ignored");
+        tracing::warn!(fields = StrictError::join(&unknown), "fields of an admission plugin's settings are ignored");
     }
     Ok(decoded)
 }
@@ -150,10 +144,10 @@ pub fn warn_refused(plugin: &str, error: &str) {
     tracing::warn!("kube-apiserver would refuse this admission configuration: {plugin}: {error}");
 }
 
-fn warn_duplicates(plugin: &str, duplicates: &[String]) {
+fn warn_duplicates(plugin: &str, duplicates: &[StrictError]) {
     let is_lenient = ["EventRateLimit", "PodTolerationRestriction"].contains(&plugin)
         || LEGACY_FORMATS.iter().any(|(legacy, _)| *legacy == plugin);
-    let error = format!("all but the last value are ignored: {}", duplicates.join(", "));
+    let error = format!("all but the last value are ignored: {}", StrictError::join(duplicates));
     if is_lenient { tracing::warn!(plugin, "{error}") } else { warn_refused(plugin, &error) }
 }
 
@@ -164,9 +158,9 @@ fn check_registered(version: &str, kind: &str) {
 }
 
 /// Checks `apiVersion` and `kind`, and returns the configuration without them.
-fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<configuration::File, String> {
+fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> anyhow::Result<configuration::File> {
     let mut settings = settings.clone();
-    let Value::Object(fields) = &mut settings else { return Err("must be an object".to_owned()) };
+    let Value::Object(fields) = &mut settings else { bail!("must be an object") };
     let mut take = |key| match fields.remove(key) {
         Some(Value::String(text)) => text,
         _ => Default::default(),
@@ -174,7 +168,7 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> Result<config
     let (version, kind) = (take("apiVersion"), take("kind"));
     if !versions.contains(&(version.as_str(), kind.as_str())) {
         let supported: Vec<String> = versions.iter().map(|(version, kind)| format!("{version} {kind}")).collect();
-        return Err(format!("is a {:?}, not one of: {}", format!("{version} {kind}"), supported.join(", ")));
+        bail!("is a {:?}, not one of: {}", format!("{version} {kind}"), supported.join(", "));
     }
     check_registered(&version, &kind);
     Ok(configuration::File::from(settings))
@@ -240,8 +234,8 @@ mod tests {
             x: i32,
         }
         let read = |settings: Value| decode_strict::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
-        assert_eq!(decode_strict::<TestConfiguration>(None, &[]), Ok(TestConfiguration { x: 0 }));
-        assert_eq!(read(json!({"apiVersion": "a/v1", "kind": "K", "x": 3})), Ok(TestConfiguration { x: 3 }));
+        assert_eq!(decode_strict::<TestConfiguration>(None, &[]).unwrap(), TestConfiguration { x: 0 });
+        assert_eq!(read(json!({"apiVersion": "a/v1", "kind": "K", "x": 3})).unwrap(), TestConfiguration { x: 3 });
         for bad in [
             json!({"apiVersion": "a/v2", "kind": "K", "x": 3}),
             json!([]),
@@ -250,7 +244,10 @@ mod tests {
             assert!(read(bad).is_err());
         }
         let lenient = |settings: Value| decode_lenient::<TestConfiguration>(Some(&settings), &[("a/v1", "K")]);
-        assert_eq!(lenient(json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1})), Ok(TestConfiguration { x: 3 }));
+        assert_eq!(
+            lenient(json!({"apiVersion": "a/v1", "kind": "K", "x": 3, "y": 1})).unwrap(),
+            TestConfiguration { x: 3 }
+        );
         assert!(lenient(json!({"apiVersion": "a/v2", "kind": "K", "x": 3})).is_err());
     }
 

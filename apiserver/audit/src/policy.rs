@@ -2,8 +2,9 @@
 
 use std::fmt;
 
-use kuorum_schema::configuration;
+use kuorum_schema::configuration::{self, ConfigDecodeError, StrictError};
 use kuorum_schema::request::Attributes;
+use kuorum_schema::yaml::YamlError;
 use serde::Deserialize;
 
 /// The supported `apiVersion`.
@@ -86,7 +87,11 @@ pub enum PolicyError {
     #[error("failed to read file path {path:?}: {source}")]
     Unreadable { path: std::path::PathBuf, source: std::io::Error },
     #[error("failed decoding: {0}")]
-    Malformed(String),
+    Syntax(#[from] YamlError),
+    #[error("failed decoding: {0}")]
+    Decode(#[from] ConfigDecodeError),
+    #[error("failed decoding: no kind {kind:?} is registered for version {version:?}: want Policy in {}", VERSION)]
+    WrongKind { version: String, kind: String },
     #[error("loaded illegal policy with 0 rules")]
     NoRules,
     #[error("{0}")]
@@ -175,15 +180,14 @@ impl Policy {
     /// Parses a policy. As in kube-apiserver, unknown fields are logged and ignored, because existing policies contain
     /// them.
     pub fn parse(text: &[u8]) -> Result<Self, PolicyError> {
-        let file = configuration::File::parse(text).map_err(|e| PolicyError::Malformed(e.to_string()))?;
+        let file = configuration::File::parse(text)?;
         let (version, kind) = file.version_and_kind();
         if version != VERSION || !matches!(kind, "" | "Policy") {
-            let detail = format!("no kind {kind:?} is registered for version {version:?}: want Policy in {VERSION}");
-            return Err(PolicyError::Malformed(detail));
+            return Err(PolicyError::WrongKind { version: version.to_owned(), kind: kind.to_owned() });
         }
-        let (file, unknown_fields) = file.decode::<PolicyFile>().map_err(PolicyError::Malformed)?;
+        let (file, unknown_fields) = file.decode::<PolicyFile>()?;
         if !unknown_fields.is_empty() {
-            let parts = unknown_fields.join(", ");
+            let parts = StrictError::join(&unknown_fields);
             tracing::warn!(parts, "ignoring unknown or duplicate fields in the audit policy");
         }
         if file.rules.is_empty() {

@@ -110,7 +110,7 @@ impl Context {
             match transformer.encrypt(prefix, &put.key, &put.value) {
                 Ok(None) => {}
                 Ok(Some(ciphertext)) => put.value = ciphertext.into(),
-                Err(reason) => return Err(StoreError::EncryptionFailed(reason)),
+                Err(error) => return Err(StoreError::EncryptionFailed(error.to_string())),
             }
         }
         Ok(())

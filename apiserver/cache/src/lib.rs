@@ -59,5 +59,5 @@ pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;
-pub use transform::{KeyTag, Unreadable, ValueTransformer};
+pub use transform::{KeyTag, TransformerError, Unreadable, ValueTransformer};
 pub use txn::{CommitOutcome, Expect, Txn};

@@ -22,7 +22,7 @@ use crate::observer::{Change, Observer};
 use crate::pinned::{Account, Pinned, UNPINNED_BYTES_MAX};
 use crate::resource_metrics::ResourceMetrics;
 use crate::snapshot::{ResourceState, Snapshot, SnapshotCursor};
-use crate::transform::{ENCRYPTED_PREFIX, KeyTag, Unreadable, UnreadableSet};
+use crate::transform::{ENCRYPTED_PREFIX, KeyTag, TransformerError, Unreadable, UnreadableSet};
 use crate::watch::{Hub, Scope, WatchError};
 
 /// Describes a resource to cache.
@@ -220,13 +220,12 @@ impl Resource {
             return DecodedValue::Foreign;
         };
         let object = self.decrypt(key, value).and_then(|(plaintext, key_tag)| {
-            let object =
-                Object::decode(name, &plaintext, created, modified, &spec.fields).map_err(|e| e.to_string())?;
+            let object = Object::decode(name, &plaintext, created, modified, &spec.fields)?;
             Ok(Arc::new(object.with_key_tag(key_tag)))
         });
         match object {
             Ok(object) => DecodedValue::Object(object),
-            Err(reason) => DecodedValue::Unreadable(self.report_unreadable(name, modified, reason)),
+            Err(error) => DecodedValue::Unreadable(self.report_unreadable(name, modified, error.to_string())),
         }
     }
 
@@ -405,11 +404,11 @@ impl Resource {
     }
 
     /// Decrypts a stored value, returning its plaintext and key tag.
-    pub(crate) fn decrypt(&self, key: &[u8], stored: &Bytes) -> Result<(Bytes, KeyTag), String> {
+    pub(crate) fn decrypt(&self, key: &[u8], stored: &Bytes) -> Result<(Bytes, KeyTag), TransformerError> {
         let store = self.shared.store.upgrade();
         let Some(transformer) = store.as_ref().and_then(|store| store.transformer.get()) else {
             if stored.starts_with(ENCRYPTED_PREFIX) {
-                return Err("identity transformer tried to read encrypted data".to_owned());
+                return Err("identity transformer tried to read encrypted data".into());
             }
             return Ok((stored.clone(), 0));
         };

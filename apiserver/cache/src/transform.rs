@@ -15,6 +15,9 @@ use crate::error::StoreError;
 /// A transformer-assigned number for the key that encrypted a value. 0 means plaintext.
 pub type KeyTag = u8;
 
+/// Why a transformer has failed. Clients see its message.
+pub type TransformerError = Box<dyn std::error::Error + Send + Sync>;
+
 /// The prefix of every encrypted value.
 pub(crate) const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
 
@@ -22,10 +25,10 @@ pub(crate) const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
 /// authenticated data. Upstream: `Transformer`.
 pub trait ValueTransformer: Send + Sync {
     /// Returns the ciphertext, or `None` if this resource is stored in plaintext.
-    fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, String>;
+    fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, TransformerError>;
 
     /// Returns the plaintext (`None` if the value was not encrypted) and its key tag.
-    fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<(Option<Vec<u8>>, KeyTag), String>;
+    fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<(Option<Vec<u8>>, KeyTag), TransformerError>;
 
     /// Returns whether a value with this key tag would be encrypted differently now.
     fn is_stale(&self, prefix: &str, key_tag: KeyTag) -> bool;

@@ -6,6 +6,9 @@ pub enum Error {
     /// An error with cel-go's message.
     #[error("{0}")]
     Evaluation(String),
+    /// No overload fits the runtime types of the arguments. It has cel-go's message.
+    #[error("{0}")]
+    NoOverload(String),
     #[error("operation cancelled: actual cost limit exceeded")]
     OverBudget,
 }
@@ -16,6 +19,6 @@ impl Error {
     }
 
     pub(crate) fn no_overload() -> Self {
-        Error::new("no such overload")
+        Error::NoOverload("no such overload".to_owned())
     }
 }

@@ -91,7 +91,9 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             Ok(Value::Invalid(reason)) => {
                 return self.budget.spend_steps(reason.len() as u64).and(Err(Error::new(&**reason)));
             }
-            Err(Error::Evaluation(reason)) => self.budget.spend_steps(reason.len() as u64 / 8)?,
+            Err(Error::Evaluation(reason) | Error::NoOverload(reason)) => {
+                self.budget.spend_steps(reason.len() as u64 / 8)?
+            }
             _ => {}
         }
         result

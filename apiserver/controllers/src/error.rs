@@ -1,5 +1,6 @@
 //! The error type of the controllers.
 
+use kuorum_apiserver_core::backends::extension::CallError;
 use kuorum_apiserver_core::loopback::LoopbackError;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::StoreError;
@@ -19,8 +20,8 @@ pub enum ControllerError {
     #[error(transparent)]
     Io(#[from] std::io::Error),
     /// A request to an extension API server failed.
-    #[error("{0}")]
-    Extension(String),
+    #[error(transparent)]
+    Extension(#[from] CallError),
     /// A storage version migration has met a transient error.
     #[error("{0}")]
     Interrupted(String),

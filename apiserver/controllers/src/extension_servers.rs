@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use http::Method;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::extensions::Extension;
-use kuorum_apiserver_core::backends::extension::{ExtensionEndpoint, resolve};
+use kuorum_apiserver_core::backends::extension::{CallError, ExtensionEndpoint, resolve};
 use kuorum_apiserver_core::backends::service::{SERVICE_NAME, ServiceRef, ready_endpoints};
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::tasks::supervise;
@@ -137,10 +137,11 @@ impl AvailabilityChecker {
 
     async fn check(&self) -> Result<HealthyReplica<'_>, Availability> {
         check_service(&self.app, &self.service)?;
-        self.find_healthy_replica().await.map_err(|reason| Availability::unavailable("FailedDiscoveryCheck", reason))
+        let replica = self.find_healthy_replica().await;
+        replica.map_err(|error| Availability::unavailable("FailedDiscoveryCheck", error.to_string()))
     }
 
-    async fn find_healthy_replica(&self) -> Result<HealthyReplica<'_>, String> {
+    async fn find_healthy_replica(&self) -> Result<HealthyReplica<'_>, CallError> {
         let server = resolve(&self.app, &self.extension)?;
         let client = server.client;
         let first = self.probe(server).await;
@@ -154,7 +155,7 @@ impl AvailabilityChecker {
         others.into_iter().find(Result::is_ok).unwrap_or(first)
     }
 
-    async fn probe<'a>(&self, server: ExtensionEndpoint<'a>) -> Result<HealthyReplica<'a>, String> {
+    async fn probe<'a>(&self, server: ExtensionEndpoint<'a>) -> Result<HealthyReplica<'a>, CallError> {
         let (group, version) = self.extension.group_version();
         // Like upstream, it sends no `Accept`. A server with only aggregated discovery responds 406 to plain JSON.
         let resource_list = server.send(Method::GET, &format!("/apis/{group}/{version}"), "").await?;

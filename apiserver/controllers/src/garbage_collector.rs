@@ -194,6 +194,7 @@ impl GarbageCollector {
             match self.process(&item).await {
                 Ok(()) => {}
                 Err(ControllerError::Extension(error)) => {
+                    let error = error.to_string();
                     tracing::warn!(key, error, "garbage collection waits for an extension API server");
                     self.queue.add_after(key, EXTENSION_RETRY_INTERVAL);
                 }

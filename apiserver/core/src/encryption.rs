@@ -5,19 +5,20 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_apiserver_options::ServingOptions;
-use kuorum_cache::{KeyTag, Store, ValueTransformer};
+use kuorum_cache::{KeyTag, Store, TransformerError, ValueTransformer};
 use kuorum_encryption::{ConfigError, Encryption};
 
 /// Encrypts the values that the store writes and decrypts those that it reads.
 struct Transformer(Arc<Encryption>);
 
 impl ValueTransformer for Transformer {
-    fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, String> {
-        self.0.encrypt(prefix, key, value)
+    fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, TransformerError> {
+        Ok(self.0.encrypt(prefix, key, value)?)
     }
 
-    fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<(Option<Vec<u8>>, KeyTag), String> {
-        self.0.decrypt(prefix, key, stored).map(|(plain, key_tag)| (plain, key_tag.0))
+    fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<(Option<Vec<u8>>, KeyTag), TransformerError> {
+        let (plain, key_tag) = self.0.decrypt(prefix, key, stored)?;
+        Ok((plain, key_tag.0))
     }
 
     fn is_stale(&self, prefix: &str, key_tag: KeyTag) -> bool {

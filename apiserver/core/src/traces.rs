@@ -37,7 +37,7 @@ impl Tracer {
     /// Returns `None` if tracing is off. `instance` identifies this front-end. Must be called within a tokio runtime.
     pub fn from_config(config: &Config, instance: &str) -> Result<Option<Self>, ConfigError> {
         let Some(path) = &config.observability.tracing_config_file else { return Ok(None) };
-        let invalid = |reason| ConfigError::Invalid { flag: "tracing-config-file", reason };
+        let invalid = |source| ConfigError::Load { flag: "tracing-config-file", source };
         let config = TracingConfig::load(path).map_err(invalid)?;
         let resource = Resource::builder()
             .with_service_name("apiserver")

@@ -5,8 +5,9 @@ use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use kuorum_schema::configuration;
+use kuorum_schema::configuration::{self, ConfigDecodeError};
 use kuorum_schema::text::decode_base64;
+use kuorum_schema::yaml::YamlError;
 use serde::{Deserialize, Serialize};
 
 use crate::cipher::Cipher;
@@ -24,6 +25,10 @@ const VERSIONS: [(&str, &str); 2] =
 pub enum ConfigError {
     #[error("cannot read encryption provider configuration {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
+    #[error("error while parsing file: {0}")]
+    Syntax(#[from] YamlError),
+    #[error("error while parsing file: {0}")]
+    Decode(#[from] ConfigDecodeError),
     #[error("error while parsing file: {0}")]
     Malformed(String),
     #[error("{0}")]
@@ -199,7 +204,7 @@ impl Config {
         if text.is_empty() {
             return Err(ConfigError::Malformed("encryption provider configuration file is empty".to_owned()));
         }
-        let file = configuration::File::parse(text).map_err(|e| ConfigError::Malformed(e.to_string()))?;
+        let file = configuration::File::parse(text)?;
         let (version, kind) = file.version_and_kind();
         if !VERSIONS.contains(&(version, kind)) {
             let (expected_kind, expected_version) = (VERSIONS[0].1, VERSIONS[0].0);
@@ -208,7 +213,7 @@ impl Config {
             );
             return Err(ConfigError::Malformed(detail));
         }
-        let file = file.decode_strictly::<ConfigFile>().map_err(ConfigError::Malformed)?;
+        let file = file.decode_strictly::<ConfigFile>()?;
         let mut errors = ValidationErrors::default();
         let config = validate(file, &mut errors);
         errors.into_result()?;

@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::config::{Config, ConfigError};
+use crate::error::TransformError;
 use crate::key_tag::{KeyTag, KeyTags};
 use crate::transformers::{Decrypted, Provider, Transformers};
 use crate::write_keys::WriteKeys;
@@ -84,9 +85,10 @@ impl Encryption {
         if *self.last_digest.lock() == content {
             return false;
         }
-        let config = Config::parse(&text).map_err(|error| error.to_string());
+        let config = Config::parse(&text);
         let is_valid = config.is_ok();
-        let result = async { self.build_transformers(config?).await }.await;
+        let result: Result<_, Box<dyn std::error::Error + Send + Sync>> =
+            async { Ok(self.build_transformers(config?).await?) }.await;
         // A valid file whose KMS plugin is down is tried again.
         if result.is_ok() || !is_valid {
             *self.last_digest.lock() = content;
@@ -111,7 +113,7 @@ impl Encryption {
         }
     }
 
-    async fn build_transformers(&self, config: Config) -> Result<Transformers, String> {
+    async fn build_transformers(&self, config: Config) -> Result<Transformers, TransformError> {
         let transformers = Transformers::new(config, &self.key_tags);
         for result in join_all(transformers.kms.iter().map(|kms| kms.poll())).await {
             result?;
@@ -125,21 +127,20 @@ impl Encryption {
     }
 
     /// Returns the result of the `kms-providers` check, or `None` if there is no KMS plugin and reloading is disabled.
-    pub fn health(&self) -> Option<Result<(), String>> {
+    pub fn is_healthy(&self) -> Option<bool> {
         let current = self.current.load();
         if current.kms.is_empty() && !self.reload {
             return None;
         }
-        let failed: Vec<String> = current.kms.iter().filter_map(|kms| kms.health().err()).collect();
-        Some(if failed.is_empty() { Ok(()) } else { Err(failed.join(", ")) })
+        Some(current.kms.iter().all(|kms| kms.health().is_ok()))
     }
 
     /// Encrypts the value of a key under the resource `prefix`. Returns `None` if it is stored as plaintext.
-    pub fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, TransformError> {
         self.current.load().encrypt(prefix, key, value)
     }
 
-    pub fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<Decrypted, String> {
+    pub fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<Decrypted, TransformError> {
         self.current.load().decrypt(prefix, key, stored)
     }
 
@@ -153,7 +154,7 @@ impl Encryption {
     }
 
     /// If a KMS plugin encrypts a resource, adopts the plugin's current key without waiting for the next status poll.
-    pub async fn refresh_key(&self, prefix: &str) -> Result<(), String> {
+    pub async fn refresh_key(&self, prefix: &str) -> Result<(), TransformError> {
         let providers = self.current.load().providers(prefix);
         match providers.as_ref().and_then(|providers| providers.first()) {
             Some(Provider::Kms { kms, .. }) => kms.poll().await,

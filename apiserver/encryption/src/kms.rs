@@ -17,10 +17,11 @@ use parking_lot::Mutex;
 
 use crate::cipher::{CipherError, GcmKey};
 use crate::config::KmsConfig;
+use crate::error::{CallError, TransformError};
 use crate::key_tag::{KeyTag, KeyTags};
 use crate::nonce::{Nonce, NonceKey};
 use crate::seed::{SEED_LEN, Seed};
-use client::{CallError, Client};
+use client::Client;
 pub(crate) use envelope::Envelope;
 
 /// The generated plugin API and envelope messages.
@@ -49,7 +50,7 @@ pub struct Kms {
     current: ArcSwapOption<CurrentSeed>,
     /// Keyed by [`Envelope::id`].
     cache: Mutex<HashMap<[u8; 32], CacheEntry>>,
-    health: Mutex<Result<(), String>>,
+    health: Mutex<Result<(), TransformError>>,
 }
 
 /// The seed that writes use.
@@ -75,7 +76,7 @@ enum KeyMaterial {
 
 enum CacheEntry {
     Decrypted(Arc<DekSource>),
-    Failed { error: String, until: Instant },
+    Failed { error: CallError, until: Instant },
 }
 
 impl DekSource {
@@ -85,13 +86,13 @@ impl DekSource {
         Ok(DekSource { material, nonce_key: NonceKey::new(plaintext) })
     }
 
-    fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], aad: &[u8]) -> Result<Bytes, String> {
+    fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], aad: &[u8]) -> Result<Bytes, CipherError> {
         let mut data = Vec::new();
         let encrypted = match &self.material {
             KeyMaterial::Seed(seed) => seed.encrypt(nonce, plaintext, aad, &mut data),
             KeyMaterial::Key(key) => key.encrypt(nonce, plaintext, aad, &mut data),
         };
-        encrypted.map(|()| data.into()).map_err(|e| e.to_string())
+        encrypted.map(|()| data.into())
     }
 
     fn decrypt(&self, ciphertext: &[u8], aad: &[u8]) -> Result<Vec<u8>, CipherError> {
@@ -111,15 +112,15 @@ pub(crate) struct DataKey {
 
 impl DataKey {
     /// Like [`Kms::encrypt`], with a synthetic nonce.
-    pub fn encrypt(&self, plaintext: &[u8], aad: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+    pub fn encrypt(&self, plaintext: &[u8], aad: &[u8], out: &mut Vec<u8>) -> Result<(), TransformError> {
         let nonce = self.dek_source.nonce_key.derive(plaintext, aad);
         self.envelope.append(self.dek_source.encrypt(&nonce, plaintext, aad)?, out);
         Ok(())
     }
 
-    pub fn decrypt(&self, ciphertext: &Bytes, aad: &[u8]) -> Result<Vec<u8>, String> {
+    pub fn decrypt(&self, ciphertext: &Bytes, aad: &[u8]) -> Result<Vec<u8>, TransformError> {
         let (_, data) = Envelope::decode(ciphertext)?;
-        self.dek_source.decrypt(&data, aad).map_err(|e| e.to_string())
+        Ok(self.dek_source.decrypt(&data, aad)?)
     }
 }
 
@@ -132,12 +133,12 @@ impl Kms {
             key_tags,
             current: ArcSwapOption::empty(),
             cache: Mutex::default(),
-            health: Mutex::new(Err("the plugin has not been polled yet".to_owned())),
+            health: Mutex::new(Err(TransformError::NotPolled)),
         }
     }
 
     /// The result of the last status poll.
-    pub fn health(&self) -> Result<(), String> {
+    pub fn health(&self) -> Result<(), TransformError> {
         self.health.lock().clone()
     }
 
@@ -182,9 +183,9 @@ impl Kms {
     }
 
     /// Polls the status once, and generates a new seed if the plugin's key has changed.
-    pub async fn poll(&self) -> Result<(), String> {
+    pub async fn poll(&self) -> Result<(), TransformError> {
         let result = self.try_poll().await.map_err(|error| {
-            let error = format!("kmsv2 Provider {} is not healthy, error: {error}", self.name);
+            let error = TransformError::Unhealthy { provider: self.name.clone(), source: Box::new(error) };
             tracing::warn!(%error, "KMS plugin failed its status check; retrying");
             error
         });
@@ -192,15 +193,15 @@ impl Kms {
         result
     }
 
-    async fn try_poll(&self) -> Result<(), String> {
+    async fn try_poll(&self) -> Result<(), TransformError> {
         // Measured from before the call, because operators rely on this upper bound when they rotate keys.
         let expires = Instant::now() + SEED_TTL;
         let status = self.client.status().await?;
         if status.healthz != "ok" {
-            return Err(format!("got unexpected healthz status: {}", status.healthz));
+            return Err(TransformError::Invalid(format!("got unexpected healthz status: {}", status.healthz)));
         }
         if !matches!(status.version.as_str(), "v2" | "v2beta1") {
-            return Err(format!("expected KMSv2 API version v2, got {}", status.version));
+            return Err(TransformError::Invalid(format!("expected KMSv2 API version v2, got {}", status.version)));
         }
         envelope::check_key_id(&status.key_id)?;
         let current = self.current.load_full();
@@ -212,10 +213,12 @@ impl Kms {
         let response = self.client.encrypt(Bytes::copy_from_slice(&seed)).await?;
         if response.key_id != status.key_id {
             // The key is being rotated; the next poll picks up the new one.
-            return Err("the key ID of the Encrypt response differs from that of the Status response".to_owned());
+            return Err(TransformError::Invalid(
+                "the key ID of the Encrypt response differs from that of the Status response".to_owned(),
+            ));
         }
         let envelope = Envelope::new(response)?;
-        let dek_source = Arc::new(DekSource::new(&seed, true).map_err(|e| e.to_string())?);
+        let dek_source = Arc::new(DekSource::new(&seed, true)?);
         self.cache_insert(envelope.id(), CacheEntry::Decrypted(dek_source.clone()));
         let key_tag = self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()));
         tracing::info!(provider = self.name, "KMS seed renewed under the plugin's current key");
@@ -224,30 +227,27 @@ impl Kms {
     }
 
     /// Encrypts `plaintext` and appends its envelope to `out`, without the prefix.
-    pub fn encrypt(&self, plaintext: &[u8], aad: &[u8], out: &mut Vec<u8>) -> Result<(), String> {
+    pub fn encrypt(&self, plaintext: &[u8], aad: &[u8], out: &mut Vec<u8>) -> Result<(), TransformError> {
         let current = self.current.load();
         let Some(current) = current.as_ref() else {
-            return Err(self.health().err().unwrap_or_else(|| "there is no seed yet".to_owned()));
+            return Err(self.health().err().unwrap_or(TransformError::NoSeed));
         };
         if Instant::now() > current.expires {
-            return Err(format!(
-                "encryptedDEKSource of KMS provider {} expired because the plugin is unhealthy",
-                self.name
-            ));
+            return Err(TransformError::SeedExpired(self.name.clone()));
         }
         current.envelope.append(current.dek_source.encrypt(&Nonce::random(), plaintext, aad)?, out);
         Ok(())
     }
 
     /// Decrypts a value from [`Kms::encrypt`] of any front-end. This never calls the plugin; see [`Kms::prepare`].
-    pub fn decrypt(&self, ciphertext: &Bytes, aad: &[u8]) -> Result<(Vec<u8>, KeyTag), String> {
+    pub fn decrypt(&self, ciphertext: &Bytes, aad: &[u8]) -> Result<(Vec<u8>, KeyTag), TransformError> {
         let (envelope, data) = Envelope::decode(ciphertext)?;
         let dek_source = match self.cache.lock().get(&envelope.id()) {
             Some(CacheEntry::Decrypted(dek_source)) => dek_source.clone(),
-            Some(CacheEntry::Failed { error, .. }) => return Err(format!("failed to decrypt DEK, error: {error}")),
-            None => return Err("failed to decrypt DEK, error: the plugin has not been called".to_owned()),
+            Some(CacheEntry::Failed { error, .. }) => return Err(TransformError::Dek(error.clone())),
+            None => return Err(TransformError::DekNotRequested),
         };
-        let plaintext = dek_source.decrypt(&data, aad).map_err(|e| e.to_string())?;
+        let plaintext = dek_source.decrypt(&data, aad)?;
         Ok((plaintext, self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()))))
     }
 
@@ -281,7 +281,7 @@ impl Kms {
         });
         let entry = match &decrypted {
             Ok(dek_source) => CacheEntry::Decrypted(dek_source.clone()),
-            Err(CallError { message: error, .. }) => {
+            Err(error) => {
                 tracing::warn!(provider = self.name, %error, "KMS plugin failed to decrypt a seed; values under it stay unreadable until it does");
                 CacheEntry::Failed { error: error.clone(), until: Instant::now() + FAILURE_TTL }
             }

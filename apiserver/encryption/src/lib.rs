@@ -13,6 +13,7 @@
 
 // Ciphers and keys.
 pub mod cipher;
+mod error;
 mod key_tag;
 mod nonce;
 mod seed;
@@ -31,6 +32,7 @@ mod reencryptor;
 
 pub use config::ConfigError;
 pub use encryption::Encryption;
+pub use error::{CallError, TransformError};
 pub use key_tag::KeyTag;
 pub use reencryptor::{ReencryptError, Reencryptor};
 pub use transformers::{Decrypted, ENCRYPTED_PREFIX, IDENTITY};

@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 
 use crate::config::{Config, ConfigError};
+use crate::error::TransformError;
 use crate::kms::{DataKey, Envelope, Kms};
 use crate::transformers::{ENCRYPTED_PREFIX, Provider, Transformers};
 use crate::write_keys::WriteKeys;
@@ -26,7 +27,7 @@ pub enum ReencryptError {
     Value(String),
     /// The value may be intact, so it must not be skipped.
     #[error("{0}. Try again once the KMS plugin is available")]
-    PluginUnavailable(String),
+    PluginUnavailable(#[source] TransformError),
     #[error(
         "its KMS provider has encrypted nothing in the source, so each member would encrypt with a different key. \
          Convert the source once with `kuorum ctl snapshot import`, and restore every member from that file"
@@ -104,7 +105,7 @@ impl Reencryptor {
                 return Err(unreadable(", but --encryption-provider-config has no rule for its resource"));
             }
         };
-        let failed = |error: String| unreadable(&format!(", and cannot be decrypted: {error}"));
+        let failed = |error: TransformError| unreadable(&format!(", and cannot be decrypted: {error}"));
         for provider in providers.iter() {
             if let Provider::Kms { prefix, kms } = provider
                 && let Some(data_key) = self.data_key(kms, stored)?
@@ -132,10 +133,10 @@ impl Reencryptor {
         let encrypted = match providers.first() {
             None | Some(Provider::Identity) => return Ok(plaintext),
             Some(Provider::Keys { keys, .. }) => {
-                let first = keys.first().ok_or_else(|| ReencryptError::Value("the provider has no keys".to_owned()))?;
+                let first = keys.first().ok_or_else(|| ReencryptError::Value(TransformError::NoKeys.to_string()))?;
                 out.extend_from_slice(first.prefix.as_bytes());
                 let nonce = first.nonce_key.derive(&plaintext, key);
-                first.cipher.encrypt_with(&nonce, &plaintext, key, &mut out).map_err(|e| e.to_string())
+                first.cipher.encrypt_with(&nonce, &plaintext, key, &mut out).map_err(TransformError::Cipher)
             }
             Some(Provider::Kms { prefix, kms }) => {
                 out.extend_from_slice(prefix.as_bytes());
@@ -143,7 +144,7 @@ impl Reencryptor {
                 data_key.map_or_else(|| self.new_data_key(kms), Ok)?.encrypt(&plaintext, key, &mut out)
             }
         };
-        encrypted.map(|()| out.into()).map_err(ReencryptError::Value)
+        encrypted.map(|()| out.into()).map_err(|error| ReencryptError::Value(error.to_string()))
     }
 
     fn providers(&self, prefix: &str) -> Option<Arc<Vec<Provider>>> {
@@ -166,7 +167,8 @@ impl Reencryptor {
         let unreadable = |error: &str| {
             ReencryptError::Value(format!("it is {}, and its DEK cannot be decrypted: {error}", describe(stored)))
         };
-        let (envelope, _) = Envelope::decode(&stored.slice_ref(envelope)).map_err(|error| unreadable(&error))?;
+        let (envelope, _) =
+            Envelope::decode(&stored.slice_ref(envelope)).map_err(|error| unreadable(&error.to_string()))?;
         let id = envelope.id();
         if let Some(error) = self.lost.lock().get(&id) {
             return Err(unreadable(error));
@@ -178,7 +180,7 @@ impl Reencryptor {
         runtime.block_on(kms.poll()).map_err(ReencryptError::PluginUnavailable)?;
         match runtime.block_on(kms.data_key(envelope)) {
             Ok(data_key) => Ok(Some(data_key)),
-            Err(error) if error.is_transient => Err(ReencryptError::PluginUnavailable(error.message)),
+            Err(error) if error.is_transient => Err(ReencryptError::PluginUnavailable(error.into())),
             Err(error) => Err(unreadable(self.lost.lock().entry(id).or_insert(error.message).as_str())),
         }
     }
@@ -190,7 +192,7 @@ impl Reencryptor {
         if let (None, Some((_, runtime))) = (kms.current_data_key(), &self.configured) {
             runtime.block_on(kms.poll()).map_err(ReencryptError::PluginUnavailable)?;
         }
-        kms.current_data_key().ok_or_else(|| ReencryptError::PluginUnavailable("there is no seed".to_owned()))
+        kms.current_data_key().ok_or(ReencryptError::PluginUnavailable(TransformError::NoSeed))
     }
 }
 

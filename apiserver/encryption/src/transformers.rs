@@ -8,6 +8,7 @@ use parking_lot::RwLock;
 
 use crate::cipher::Cipher;
 use crate::config::{Algorithm, Config, ProviderConfig, ResourcePattern};
+use crate::error::TransformError;
 use crate::key_tag::{KeyTag, KeyTags};
 use crate::kms::Kms;
 use crate::nonce::NonceKey;
@@ -16,8 +17,6 @@ use crate::nonce::NonceKey;
 pub const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
 /// The name of the provider that stores plaintext.
 pub const IDENTITY: &str = "identity";
-/// The error when no provider matches a value's prefix.
-const NO_PREFIX: &str = "no matching prefix found";
 
 /// All rules of a configuration.
 pub struct Transformers {
@@ -93,16 +92,16 @@ impl Transformers {
     }
 
     /// Encrypts a value. Returns `None` if it is stored as plaintext.
-    pub fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    pub fn encrypt(&self, prefix: &str, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, TransformError> {
         let Some(providers) = self.providers(prefix) else { return Ok(None) };
         let mut out = Vec::new();
         match providers.first() {
             None | Some(Provider::Identity) => return Ok(None),
             Some(Provider::Keys { keys, .. }) => {
-                let first = keys.first().ok_or("the provider has no keys")?;
+                let first = keys.first().ok_or(TransformError::NoKeys)?;
                 out.reserve(first.prefix.len() + value.len() + 64);
                 out.extend_from_slice(first.prefix.as_bytes());
-                first.cipher.encrypt(value, key, &mut out).map_err(|e| e.to_string())?;
+                first.cipher.encrypt(value, key, &mut out)?;
             }
             Some(Provider::Kms { prefix, kms }) => {
                 out.extend_from_slice(prefix.as_bytes());
@@ -113,10 +112,10 @@ impl Transformers {
     }
 
     /// Decrypts a stored value with the provider that its prefix names.
-    pub fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<Decrypted, String> {
+    pub fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<Decrypted, TransformError> {
         let is_encrypted = stored.starts_with(ENCRYPTED_PREFIX);
         let Some(providers) = self.providers(prefix) else {
-            return if is_encrypted { Err(IDENTITY_READ_ENCRYPTED.to_owned()) } else { Ok((None, KeyTag::PLAIN)) };
+            return if is_encrypted { Err(TransformError::IdentityReadEncrypted) } else { Ok((None, KeyTag::PLAIN)) };
         };
         let mut errors = Vec::new();
         for provider in providers.iter() {
@@ -128,9 +127,9 @@ impl Transformers {
         }
         errors.dedup();
         Err(match errors.len() {
-            0 => NO_PREFIX.to_owned(),
-            1 => errors.concat(),
-            _ => format!("[{}]", errors.join(", ")),
+            0 => TransformError::NoMatchingPrefix,
+            1 => errors.remove(0),
+            _ => TransformError::Several(errors),
         })
     }
 
@@ -167,9 +166,6 @@ impl Transformers {
     }
 }
 
-/// The error for an encrypted value that only the identity provider could handle.
-const IDENTITY_READ_ENCRYPTED: &str = "identity transformer tried to read encrypted data";
-
 impl Provider {
     /// Names the provider and the key that it encrypts with.
     pub(crate) fn name(&self) -> Option<String> {
@@ -182,24 +178,23 @@ impl Provider {
     }
 
     /// Returns `None` if the value belongs to another provider.
-    fn decrypt(&self, key: &[u8], stored: &Bytes, is_encrypted: bool) -> Option<Result<Decrypted, String>> {
+    fn decrypt(&self, key: &[u8], stored: &Bytes, is_encrypted: bool) -> Option<Result<Decrypted, TransformError>> {
         match self {
-            Provider::Identity if is_encrypted => Some(Err(IDENTITY_READ_ENCRYPTED.to_owned())),
+            Provider::Identity if is_encrypted => Some(Err(TransformError::IdentityReadEncrypted)),
             Provider::Identity => Some(Ok((None, KeyTag::PLAIN))),
             Provider::Keys { algorithm, keys } => {
                 if !stored.starts_with(algorithm.prefix().as_bytes()) {
                     return None;
                 }
-                let mut message =
-                    format!("no matching key was found for the provided {} transformer", algorithm.family());
+                let mut failure = TransformError::NoMatchingKey(algorithm.family());
                 for candidate in keys.iter() {
                     let Some(data) = stored.strip_prefix(candidate.prefix.as_bytes()) else { continue };
                     match candidate.cipher.decrypt(data, key) {
                         Ok(plaintext) => return Some(Ok((Some(plaintext), candidate.key_tag))),
-                        Err(error) => message = error.to_string(),
+                        Err(error) => failure = error.into(),
                     }
                 }
-                Some(Err(message))
+                Some(Err(failure))
             }
             Provider::Kms { prefix, kms } => stored.starts_with(prefix.as_bytes()).then(|| {
                 kms.decrypt(&stored.slice(prefix.len()..), key).map(|(plaintext, key_tag)| (Some(plaintext), key_tag))

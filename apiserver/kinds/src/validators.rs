@@ -165,9 +165,14 @@ pub fn int_or_percent_value(value: &Value) -> i64 {
 
 /// Parses a decimal integer, with the error of Go's `strconv.ParseInt`.
 pub fn parse_int(text: &str) -> Result<i64, String> {
+    parse_int_as("ParseInt", text)
+}
+
+/// Like [`parse_int`], with the error of another function of `strconv`.
+pub fn parse_int_as(function: &str, text: &str) -> Result<i64, String> {
     text.parse::<i64>().map_err(|error| {
         let overflows = matches!(error.kind(), IntErrorKind::PosOverflow | IntErrorKind::NegOverflow);
         let cause = if overflows { "value out of range" } else { "invalid syntax" };
-        format!("strconv.ParseInt: parsing {}: {cause}", quote(&abbreviate(text)))
+        format!("strconv.{function}: parsing {}: {cause}", quote(&abbreviate(text)))
     })
 }

@@ -51,7 +51,7 @@ impl AuthorizationOptions {
         self.validate(flag)?;
         if let Some(path) = &self.authorization_config {
             let modes = load(path, self.authorization_policy_file.as_deref());
-            return modes.map_err(|e| invalid("authorization-config", e.to_string()));
+            return modes.map_err(ConfigError::load("authorization-config"));
         }
         let default: Vec<String> = DEFAULT_MODES.iter().map(|mode| (*mode).to_owned()).collect();
         let names = if flag.is_empty() { &default } else { flag };
@@ -159,6 +159,7 @@ mod tests {
             let actual = match given.validate(&modes) {
                 Ok(()) => None,
                 Err(ConfigError::Invalid { reason, .. }) => Some(reason),
+                Err(error) => panic!("{error}"),
             };
             assert_eq!(actual.as_deref(), reason, "{given:?} {modes:?}");
         }

@@ -67,7 +67,7 @@ impl BackendOptions {
         };
         kuorum_outbound::Client::from_kubeconfig(&settings)
             .map(drop)
-            .map_err(|error| ConfigError::Invalid { flag: "proxy-client-cert-file", reason: error.to_string() })
+            .map_err(ConfigError::load("proxy-client-cert-file"))
     }
 }
 

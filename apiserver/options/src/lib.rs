@@ -22,6 +22,7 @@ use std::time::Duration;
 
 use clap::Args;
 use kuorum_schema::features::{Features, Release};
+use kuorum_schema::messages::with_causes;
 
 use backends::BackendOptions;
 use features::FeatureGates;
@@ -40,6 +41,16 @@ pub use serving::ServingOptions;
 pub enum ConfigError {
     #[error("--{flag}: {reason}")]
     Invalid { flag: &'static str, reason: String },
+    /// What the flag names cannot be loaded.
+    #[error("--{flag}: {}", with_causes(source))]
+    Load { flag: &'static str, source: anyhow::Error },
+}
+
+impl ConfigError {
+    /// Returns a function that adds the flag to an error.
+    pub fn load<E: Into<anyhow::Error>>(flag: &'static str) -> impl FnOnce(E) -> Self {
+        move |source| ConfigError::Load { flag, source: source.into() }
+    }
 }
 
 /// All settings. `Default` is every flag's default.

@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
 use kuorum_certificates::Roots;
 use kuorum_schema::Value;
+use kuorum_schema::messages::with_causes;
 use kuorum_schema::request::{GuardError, Undecided};
 use kuorum_schema::text::to_utf8_bytes;
 use kuorum_schema::url::clean_path;
@@ -428,9 +429,8 @@ impl Client {
                 Ok((bearer(&token)?, None))
             }
             Credentials::ExecPlugin(plugin) => {
-                let credentials = plugin.credentials().await;
-                let credentials =
-                    credentials.map_err(|cause| CallError::Transport(format!("getting credentials: {cause}")))?;
+                let failed = |error| CallError::Transport(format!("getting credentials: {}", with_causes(&error)));
+                let credentials = plugin.credentials().await.map_err(failed)?;
                 let header = match &credentials.token {
                     Some(token) => bearer(token)?,
                     None => None,

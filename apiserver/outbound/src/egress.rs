@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use anyhow::{Context, anyhow, bail};
 use http::Uri;
 use hyper_util::client::legacy::connect::proxy::Tunnel as Connect;
 use hyper_util::rt::TokioIo;
@@ -31,24 +32,13 @@ pub(crate) enum Tunnel {
     Konnectivity(String),
 }
 
-/// An error in loading the egress selector configuration.
-#[derive(Debug, thiserror::Error)]
-pub enum EgressError {
-    #[error("cannot read {}: {source}", path.display())]
-    Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("{0}")]
-    Invalid(String),
-    #[error("egress selector is already configured")]
-    AlreadyConfigured,
-}
-
 /// Tunnels apply to the whole process, like proxies from the environment.
 static TUNNELS: OnceLock<Vec<(Network, Tunnel)>> = OnceLock::new();
 
 /// Loads the configuration file. Call once, before any client is created.
-pub fn configure(path: &Path) -> Result<(), EgressError> {
-    let text = std::fs::read(path).map_err(|source| EgressError::Unreadable { path: path.to_owned(), source })?;
-    TUNNELS.set(parse(&text).map_err(EgressError::Invalid)?).map_err(|_| EgressError::AlreadyConfigured)
+pub fn configure(path: &Path) -> anyhow::Result<()> {
+    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    TUNNELS.set(parse(&text)?).map_err(|_| anyhow!("egress selector is already configured"))
 }
 
 pub(crate) fn tunnel(network: Network) -> Option<Tunnel> {
@@ -65,30 +55,30 @@ pub fn grpc_channel(url: Uri, connect_timeout: Duration) -> Channel {
     }
 }
 
-pub(crate) fn parse(text: &[u8]) -> Result<Vec<(Network, Tunnel)>, String> {
-    let file = configuration::File::parse(text).map_err(|error| error.to_string())?;
+pub(crate) fn parse(text: &[u8]) -> anyhow::Result<Vec<(Network, Tunnel)>> {
+    let file = configuration::File::parse(text)?;
     if !matches!(
         file.version_and_kind(),
         ("apiserver.k8s.io/v1beta1" | "apiserver.k8s.io/v1alpha1", "EgressSelectorConfiguration")
     ) {
-        return Err("is not an EgressSelectorConfiguration of apiserver.k8s.io/v1beta1".to_owned());
+        bail!("is not an EgressSelectorConfiguration of apiserver.k8s.io/v1beta1");
     }
     let selections = &file.value["egressSelections"];
     if !selections.is_null() && !selections.is_array() {
-        return Err("egressSelections is not a list".to_owned());
+        bail!("egressSelections is not a list");
     }
     let mut tunnels = Vec::new();
     for selection in selections.as_array().into_iter().flatten() {
         let name = selection["name"].as_str().unwrap_or_default().to_lowercase();
-        let tunnel = Tunnel::from_config(&selection["connection"]).map_err(|cause| format!("{name}: {cause}"))?;
+        let tunnel = Tunnel::from_config(&selection["connection"]).with_context(|| name.clone())?;
         match Network::from_name(&name) {
             Some(network) if tunnels.iter().any(|(configured, _)| *configured == network) => {
-                return Err(format!("{name} is listed twice"));
+                bail!("{name} is listed twice");
             }
             Some(network) => tunnels.extend(tunnel.map(|tunnel| (network, tunnel))),
             None if name == "etcd" && tunnel.is_none() => {}
-            None if name == "etcd" => return Err("etcd: the store is always dialed directly".to_owned()),
-            None => return Err(format!("{name:?} is not one of controlplane, cluster, etcd")),
+            None if name == "etcd" => bail!("etcd: the store is always dialed directly"),
+            None => bail!("{name:?} is not one of controlplane, cluster, etcd"),
         }
     }
     for error in tolerated_errors(file) {
@@ -106,7 +96,8 @@ fn shape() -> Value {
 
 /// Returns the errors that release 0.3 has accepted. Upstream: `ValidateEgressSelectorConfiguration`.
 fn tolerated_errors(file: configuration::File) -> Vec<String> {
-    let Ok((document, mut errors)) = file.decode::<Value>() else { return Vec::new() };
+    let Ok((document, duplicates)) = file.decode::<Value>() else { return Vec::new() };
+    let mut errors: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
     let Ignored { unknown, mistyped } = Ignored::find(&document, &shape());
     errors.extend(unknown.iter().map(|(path, _)| format!("the unknown field {path} is ignored")));
     errors.extend(mistyped.iter().map(|path| format!("{path} has the wrong type, and is ignored")));
@@ -143,7 +134,7 @@ fn connection_error(connection: &Value) -> Option<&'static str> {
 }
 
 impl Tunnel {
-    fn from_config(connection: &Value) -> Result<Option<Self>, BoxError> {
+    fn from_config(connection: &Value) -> anyhow::Result<Option<Self>> {
         let (socket, tcp) = (connection["transport"]["uds"]["udsName"].as_str(), &connection["transport"]["tcp"]);
         Ok(Some(match (connection["proxyProtocol"].as_str().unwrap_or_default(), socket, tcp["url"].as_str()) {
             ("Direct", None, None) => return Ok(None),
@@ -159,12 +150,7 @@ impl Tunnel {
                 let trust = TrustReloader::new(source)?.current();
                 Tunnel::Connect(url.parse()?, Arc::new(client_config(trust.roots.clone(), trust.identity.clone())?))
             }
-            _ => {
-                return Err(
-                    "needs proxyProtocol Direct without a transport, GRPC with uds, or HTTPConnect with uds or tcp"
-                        .into(),
-                );
-            }
+            _ => bail!("needs proxyProtocol Direct without a transport, GRPC with uds, or HTTPConnect with uds or tcp"),
         }))
     }
 

@@ -29,6 +29,12 @@ pub enum CallError {
     Transport(String),
     #[error("read: connection reset by peer")]
     Reset,
+    /// The server closed the connection before the response was complete.
+    #[error("EOF")]
+    Closed,
+    /// The host name resolves to an address that the route does not allow.
+    #[error("address not allowed")]
+    AddressNotAllowed,
     #[error("context deadline exceeded")]
     Timeout(Duration),
     #[error("{text}")]
@@ -47,9 +53,12 @@ impl CallError {
             CallError::Status { code, retry_after, .. } => {
                 retry_after.is_some() || matches!(code.as_u16(), 429 | 500 | 502..=504)
             }
-            CallError::NotSent(_) | CallError::Transport(_) | CallError::Timeout(_) | CallError::BadResponse(_) => {
-                false
-            }
+            CallError::NotSent(_)
+            | CallError::Transport(_)
+            | CallError::Closed
+            | CallError::AddressNotAllowed
+            | CallError::Timeout(_)
+            | CallError::BadResponse(_) => false,
         }
     }
 
@@ -89,14 +98,21 @@ impl CallError {
                 Some(ErrorKind::NetworkUnreachable) => format!("dial tcp {address}: connect: network is unreachable"),
                 Some(ErrorKind::HostUnreachable) => format!("dial tcp {address}: connect: no route to host"),
                 Some(ErrorKind::TimedOut) => format!("dial tcp {address}: i/o timeout"),
-                Some(ErrorKind::UnexpectedEof) => "EOF".to_owned(),
-                _ if closed => "EOF".to_owned(),
+                Some(ErrorKind::UnexpectedEof) => return CallError::Closed,
+                _ if closed => return CallError::Closed,
                 _ => {
                     innermost = cause;
                     continue;
                 }
             };
             return CallError::Transport(text);
+        }
+        // `io::Error` does not expose its inner error through `source`.
+        while let Some(inner) = innermost.downcast_ref().and_then(io::Error::get_ref) {
+            innermost = inner;
+        }
+        if let Some(CallError::AddressNotAllowed) = innermost.downcast_ref() {
+            return CallError::AddressNotAllowed;
         }
         CallError::Transport(certificate_error(innermost).unwrap_or_else(|| innermost.to_string()))
     }
@@ -129,12 +145,8 @@ impl From<CallError> for GuardError<CallError> {
     }
 }
 
-/// Returns the certificate verification failure in `error`, if any. `io::Error` does not expose its inner error through
-/// `source`.
-fn certificate_error(mut error: &(dyn Error + 'static)) -> Option<String> {
-    while let Some(inner) = error.downcast_ref().and_then(io::Error::get_ref) {
-        error = inner;
-    }
+/// Returns the certificate verification failure in `error`, if any.
+fn certificate_error(error: &(dyn Error + 'static)) -> Option<String> {
     let rustls::Error::InvalidCertificate(failure) = error.downcast_ref()? else { return None };
     let reason = match failure {
         CertificateError::Other(reason) => &reason.to_string(),

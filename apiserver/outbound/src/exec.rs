@@ -5,8 +5,9 @@ use std::path::PathBuf;
 use std::process::Stdio;
 use std::sync::Arc;
 
+use anyhow::{Context, bail};
 use kuorum_certificates::Identity;
-use kuorum_schema::configuration;
+use kuorum_schema::configuration::{self, StrictError};
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 use serde::Deserialize;
@@ -62,25 +63,24 @@ impl ExecConfig {
         exec: &Value,
         directory: &std::path::Path,
         cluster: impl FnOnce() -> Value,
-    ) -> Result<Self, String> {
-        let (file, unknown) =
-            configuration::File::from(exec.clone()).decode::<RawExecConfig>().map_err(|e| format!("exec: {e}"))?;
+    ) -> anyhow::Result<Self> {
+        let (file, unknown) = configuration::File::from(exec.clone()).decode::<RawExecConfig>().context("exec")?;
         let version = file.api_version.strip_prefix(GROUP).filter(|version| matches!(*version, "v1" | "v1beta1"));
         let Some(version) = version else {
-            return Err(format!("exec plugin: invalid apiVersion {:?}", file.api_version));
+            bail!("exec plugin: invalid apiVersion {:?}", file.api_version);
         };
         if file.command.as_os_str().is_empty() {
-            return Err("exec plugin: command must be specified".to_owned());
+            bail!("exec plugin: command must be specified");
         }
         match file.interactive_mode.as_str() {
             "Never" | "IfAvailable" => {}
             "" if version == "v1beta1" => {}
-            "" => return Err("exec plugin: interactiveMode must be specified".to_owned()),
-            "Always" => return Err("exec plugin cannot support interactive mode: there is no terminal".to_owned()),
-            other => return Err(format!("exec plugin: invalid interactiveMode {other:?}")),
+            "" => bail!("exec plugin: interactiveMode must be specified"),
+            "Always" => bail!("exec plugin cannot support interactive mode: there is no terminal"),
+            other => bail!("exec plugin: invalid interactiveMode {other:?}"),
         }
         if !unknown.is_empty() {
-            tracing::warn!(fields = unknown.join(", "), "fields of a kubeconfig's exec section are ignored");
+            tracing::warn!(fields = StrictError::join(&unknown), "fields of a kubeconfig's exec section are ignored");
         }
         if file.env.iter().any(|variable| variable.name.is_empty()) {
             tracing::warn!("kube-apiserver would refuse this kubeconfig: a variable in exec.env has no name");
@@ -96,7 +96,7 @@ impl ExecConfig {
         })
     }
 
-    async fn run(&self) -> Result<Credentials, String> {
+    async fn run(&self) -> anyhow::Result<Credentials> {
         let mut request =
             json!({"apiVersion": self.api_version, "kind": "ExecCredential", "spec": {"interactive": false}});
         if let Some(cluster) = &self.cluster {
@@ -107,40 +107,36 @@ impl ExecConfig {
         // The plugin's stderr goes to this server's log.
         command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit()).kill_on_drop(true);
         let name = self.command.display();
-        let output = command.output().await.map_err(|error| format!("exec: executable {name} cannot run: {error}"))?;
+        let output = command.output().await.with_context(|| format!("exec: executable {name} cannot run"))?;
         if !output.status.success() {
-            return Err(format!("exec: executable {name} failed with {}", output.status));
+            bail!("exec: executable {name} failed with {}", output.status);
         }
         self.parse(&output.stdout)
     }
 
     /// Parses the plugin's ExecCredential output.
-    fn parse(&self, output: &[u8]) -> Result<Credentials, String> {
-        let output = configuration::File::parse(output).map_err(|error| format!("exec: decoding stdout: {error}"))?;
+    fn parse(&self, output: &[u8]) -> anyhow::Result<Credentials> {
+        let output = configuration::File::parse(output).context("exec: decoding stdout")?;
         let (version, kind) = output.version_and_kind();
         if (version, kind) != (self.api_version.as_str(), "ExecCredential") {
             let configured = &self.api_version;
-            return Err(format!(
-                "exec plugin is configured to use API version {configured}, plugin returned {kind} of {version}"
-            ));
+            bail!("exec plugin is configured to use API version {configured}, plugin returned {kind} of {version}");
         }
         let status = &output.value["status"];
         let text = |key: &str| status[key].as_str().filter(|text| !text.is_empty());
         let identity = match (text("clientCertificateData"), text("clientKeyData")) {
             (None, None) if text("token").is_none() => {
-                return Err("exec plugin didn't return a token or cert/key pair".to_owned());
+                bail!("exec plugin didn't return a token or cert/key pair");
             }
             (None, None) => None,
             (Some(chain), Some(key)) => {
                 let identity = kuorum_certificates::identity(chain.as_bytes(), key.as_bytes());
-                Some(identity.map_err(|error| format!("failed parsing client key/certificate: {error}"))?)
+                Some(identity.context("failed parsing client key/certificate")?)
             }
-            _ => return Err("exec plugin returned only certificate or key, not both".to_owned()),
+            _ => bail!("exec plugin returned only certificate or key, not both"),
         };
         let expires = match text("expirationTimestamp") {
-            Some(timestamp) => {
-                Some(Timestamp::parse(timestamp).map_err(|e| format!("exec: expirationTimestamp: {e}"))?.seconds)
-            }
+            Some(timestamp) => Some(Timestamp::parse(timestamp).context("exec: expirationTimestamp")?.seconds),
             None => None,
         };
         Ok(Credentials { token: text("token").map(str::to_owned), identity, expires })
@@ -167,7 +163,7 @@ impl Plugin {
         Plugin { exec, current: Mutex::new(None) }
     }
 
-    pub async fn credentials(&self) -> Result<Arc<Credentials>, String> {
+    pub async fn credentials(&self) -> anyhow::Result<Arc<Credentials>> {
         let mut current = self.current.lock().await;
         if let Some(valid) = current.as_ref().filter(|c| c.expires.is_none_or(|expires_at| unix_now() <= expires_at)) {
             return Ok(valid.clone());
@@ -195,10 +191,11 @@ mod tests {
     use std::path::Path;
 
     use kuorum_apiserver_testing::settings::{assert_fields_have_effects, shape};
+    use kuorum_schema::messages::with_causes;
 
     use super::*;
 
-    fn exec(script: &str, extra: Value) -> Result<ExecConfig, String> {
+    fn exec(script: &str, extra: Value) -> anyhow::Result<ExecConfig> {
         let mut file = json!({
             "apiVersion": "client.authentication.k8s.io/v1", "command": "sh", "args": ["-c", script], "env": null,
             "interactiveMode": "Never",
@@ -239,7 +236,7 @@ mod tests {
             (json!({"interactiveMode": "Always"}), "there is no terminal"),
             (json!({"args": "x"}), "exec: args: invalid type"),
         ] {
-            let message = exec("", extra).unwrap_err();
+            let message = with_causes(&exec("", extra).unwrap_err());
             assert!(message.contains(expected), "{message}");
         }
         assert_eq!(exec("", json!({"command": "./bin/x"})).unwrap().command, Path::new("/dir/./bin/x"));
@@ -255,11 +252,11 @@ mod tests {
             (print_status(r#"{"clientKeyData":"x"}"#), "only certificate or key"),
             (print_status(r#"{"token":"x","expirationTimestamp":"soon"}"#), "expirationTimestamp"),
         ] {
-            let message = exec(&script, json!({})).unwrap().run().await.err().unwrap();
+            let message = with_causes(&exec(&script, json!({})).unwrap().run().await.err().unwrap());
             assert!(message.contains(expected), "{script}: {message}");
         }
         let missing = exec("", json!({"command": "/no/such/program"})).unwrap().run().await.err().unwrap();
-        assert!(missing.contains("/no/such/program cannot run"), "{missing}");
+        assert!(missing.to_string().contains("/no/such/program cannot run"), "{missing}");
     }
 
     #[test]

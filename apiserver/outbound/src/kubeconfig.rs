@@ -4,9 +4,11 @@ mod warnings;
 
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_schema::configuration;
+use kuorum_schema::messages::with_causes;
 use kuorum_schema::text::{decode_base64, to_utf8_bytes};
 use kuorum_schema::{Value, json};
 
@@ -21,8 +23,8 @@ const EXEC_EXTENSION: &str = "client.authentication.k8s.io/exec";
 pub enum KubeconfigError {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("kubeconfig {}: {reason}", path.display())]
-    Invalid { path: PathBuf, reason: String },
+    #[error("kubeconfig {}: {}", path.display(), with_causes(source))]
+    Invalid { path: PathBuf, source: anyhow::Error },
 }
 
 /// The address, TLS settings and credentials for one server.
@@ -69,17 +71,17 @@ impl Kubeconfig {
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
         let text = read(path)?;
         let directory = path.parent().unwrap_or(Path::new(""));
-        Self::parse(&text, directory).map_err(|reason| KubeconfigError::Invalid { path: path.to_owned(), reason })
+        Self::parse(&text, directory).map_err(|source| KubeconfigError::Invalid { path: path.to_owned(), source })
     }
 
     /// Parses YAML. Relative paths are resolved against `directory`.
-    pub fn parse(yaml: &[u8], directory: &Path) -> Result<Self, String> {
-        let document = configuration::File::parse(yaml).map_err(|e| e.to_string())?.value;
-        let current = string_field(&document, "current-context").ok_or("current-context is not set")?;
+    pub fn parse(yaml: &[u8], directory: &Path) -> anyhow::Result<Self> {
+        let document = configuration::File::parse(yaml)?.value;
+        let current = string_field(&document, "current-context").context("current-context is not set")?;
         let context = named_entry(&document, "contexts", "context", current)?;
         let cluster =
             named_entry(&document, "clusters", "cluster", string_field(context, "cluster").unwrap_or_default())?;
-        let server = string_field(cluster, "server").ok_or("cluster has no server")?;
+        let server = string_field(cluster, "server").context("cluster has no server")?;
         let user = match string_field(context, "user") {
             Some(name) => named_entry(&document, "users", "user", name).unwrap_or_else(|_| {
                 tracing::warn!(
@@ -96,19 +98,19 @@ impl Kubeconfig {
         Ok(kubeconfig)
     }
 
-    fn from_entries(server: &str, cluster: &Value, user: &Value, directory: &Path) -> Result<Self, String> {
+    fn from_entries(server: &str, cluster: &Value, user: &Value, directory: &Path) -> anyhow::Result<Self> {
         let impersonation = impersonation_headers(user);
         // As in client-go, credentials are never sent over plain HTTP.
         let user = if server.starts_with("http://") { &Value::Null } else { user };
         if !user["auth-provider"].is_null() {
-            return Err("user auth-provider is not supported; use exec".to_owned());
+            bail!("user auth-provider is not supported; use exec");
         }
         let certificate = pem_field(user, "client-certificate", directory)?;
         let key = pem_field(user, "client-key", directory)?;
         let client_certificate = match (certificate, key) {
             (Some(certificate), Some(key)) => Some((certificate, key)),
             (None, None) => None,
-            _ => return Err("client-certificate and client-key must be given together".to_owned()),
+            _ => bail!("client-certificate and client-key must be given together"),
         };
         // The token file takes precedence, because it may be rotated.
         let token = match (string_field(user, "token"), string_field(user, "tokenFile")) {
@@ -159,10 +161,10 @@ fn string_field<'a>(value: &'a Value, key: &str) -> Option<&'a str> {
 }
 
 /// Returns `field` of the entry called `name` in `list`.
-fn named_entry<'a>(document: &'a Value, list: &str, field: &str, name: &str) -> Result<&'a Value, String> {
+fn named_entry<'a>(document: &'a Value, list: &str, field: &str, name: &str) -> anyhow::Result<&'a Value> {
     let entries = document[list].as_array().map(Vec::as_slice).unwrap_or_default();
     let entry = entries.iter().find(|e| e["name"].as_str() == Some(name));
-    entry.map(|e| &e[field]).ok_or_else(|| format!("{field} {name:?} does not exist"))
+    entry.map(|e| &e[field]).with_context(|| format!("{field} {name:?} does not exist"))
 }
 
 /// Builds the cluster information that is passed to an exec plugin.
@@ -207,12 +209,10 @@ fn escape_extra_key(key: &str) -> String {
 }
 
 /// Returns the PEM from `<key>-data` (Base64), or else the file named by `<key>`.
-fn pem_field(value: &Value, key: &str, directory: &Path) -> Result<Option<Pem>, String> {
+fn pem_field(value: &Value, key: &str, directory: &Path) -> anyhow::Result<Option<Pem>> {
     let inline = format!("{key}-data");
     if let Some(data) = string_field(value, &inline) {
-        return decode_base64(data)
-            .map(|pem| Some(Pem::Text(to_utf8_bytes(&pem).into_owned())))
-            .map_err(|e| format!("{inline}: {e}"));
+        return decode_base64(data).map(|pem| Some(Pem::Text(to_utf8_bytes(&pem).into_owned()))).context(inline);
     }
     Ok(string_field(value, key).map(|file| Pem::File(directory.join(file))))
 }
@@ -229,11 +229,11 @@ pub struct HostCredentials {
 impl HostCredentials {
     pub fn load(path: &Path) -> Result<Self, KubeconfigError> {
         Self::parse(&read(path)?, path.parent().unwrap_or(Path::new("")))
-            .map_err(|reason| KubeconfigError::Invalid { path: path.to_owned(), reason })
+            .map_err(|source| KubeconfigError::Invalid { path: path.to_owned(), source })
     }
 
-    pub fn parse(yaml: &[u8], directory: &Path) -> Result<Self, String> {
-        let document = configuration::File::parse(yaml).map_err(|e| e.to_string())?.value;
+    pub fn parse(yaml: &[u8], directory: &Path) -> anyhow::Result<Self> {
+        let document = configuration::File::parse(yaml)?.value;
         let context = string_field(&document, "current-context")
             .and_then(|name| named_entry(&document, "contexts", "context", name).ok());
         let mut users = HostCredentials {

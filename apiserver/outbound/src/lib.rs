@@ -42,7 +42,6 @@ pub use kubeconfig::{HostCredentials, Kubeconfig, KubeconfigError};
 pub use redirect::redirect_target;
 pub use response_cache::ResponseCache;
 pub use route::{Protocols, Route};
-pub use tcp::NOT_ALLOWED;
 pub use tls::TrustError;
 pub use transport::Body;
 pub use trust::Pem;

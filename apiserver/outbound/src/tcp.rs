@@ -7,10 +7,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use tower::util::BoxCloneSyncService;
 
+use crate::error::CallError;
 use crate::route::Route;
-
-/// The error text for a host name that resolves to an address that the route does not allow.
-pub const NOT_ALLOWED: &str = "address not allowed";
 
 /// The TCP keepalive time, which detects dead peers on idle connections.
 const KEEPALIVE: Duration = Duration::from_secs(30);
@@ -28,7 +26,7 @@ pub fn tcp_connector(route: Route) -> Tcp {
         if addresses.iter().all(|address| (route.allowed)(address.ip())) {
             Ok(addresses.into_iter())
         } else {
-            Err(std::io::Error::other(NOT_ALLOWED))
+            Err(std::io::Error::other(CallError::AddressNotAllowed))
         }
     });
     let mut tcp = HttpConnector::new_with_resolver(BoxCloneSyncService::new(resolve));

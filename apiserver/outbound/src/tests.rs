@@ -54,7 +54,7 @@ fn invalid_kubeconfigs_report_the_cause() {
         ("token: abc", "client-key-data: '!'", "client-key-data: Invalid symbol 33, offset 0."),
     ] {
         let error = Kubeconfig::parse(FILE.replace(from, to).as_bytes(), Path::new("/")).unwrap_err();
-        assert_eq!(error, expected);
+        assert_eq!(format!("{error:#}"), expected);
     }
 }
 

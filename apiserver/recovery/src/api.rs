@@ -36,7 +36,7 @@ pub trait Api: Sync {
     ///
     /// # Errors
     /// Why the call has failed.
-    fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> Result<Value, String>;
+    fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> anyhow::Result<Value>;
 
     /// Is called whenever one more object has been looked up or written.
     fn advance(&self) {}

@@ -20,8 +20,34 @@ use crate::{text, yaml};
 #[derive(Debug)]
 pub struct File {
     pub value: Value,
-    /// Strict decoding errors for duplicate keys.
-    duplicates: Vec<String>,
+    duplicates: Vec<StrictError>,
+}
+
+/// A part of a file that only strict decoding rejects.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum StrictError {
+    #[error("unknown field {0:?}")]
+    UnknownField(String),
+    #[error("duplicate field {0:?}")]
+    DuplicateField(String),
+    /// The YAML parser's message about all duplicate keys.
+    #[error("{0}")]
+    DuplicateKeys(String),
+}
+
+impl StrictError {
+    /// Returns the path of the field, or an empty string if the parser has not reported it.
+    pub fn path(&self) -> &str {
+        match self {
+            StrictError::UnknownField(path) | StrictError::DuplicateField(path) => path,
+            StrictError::DuplicateKeys(_) => "",
+        }
+    }
+
+    /// Lists the messages of `errors`.
+    pub fn join(errors: &[Self]) -> String {
+        errors.iter().map(Self::to_string).collect::<Vec<_>>().join(", ")
+    }
 }
 
 impl File {
@@ -32,11 +58,15 @@ impl File {
         if let Some(json) = text::decode(text).ok().filter(|text| text.trim_start().starts_with('{'))
             && let Some(document) = document::parse_strictly(json.as_bytes())
         {
-            let duplicates = document.duplicates.iter().map(|path| format!("duplicate field {path:?}")).collect();
+            let duplicates =
+                document.duplicates.iter().map(|path| StrictError::DuplicateField(path.to_owned())).collect();
             return Ok(File { value: document.value, duplicates });
         }
         let document = yaml::to_json(text)?;
-        Ok(File { duplicates: document.strict_error().into_iter().collect(), value: document.value })
+        Ok(File {
+            duplicates: document.strict_error().map(StrictError::DuplicateKeys).into_iter().collect(),
+            value: document.value,
+        })
     }
 
     /// Returns `apiVersion` and `kind`, or empty strings if absent.
@@ -49,11 +79,11 @@ impl File {
     ///
     /// # Errors
     /// A value has the wrong type. The message includes its path.
-    pub fn decode<T: DeserializeOwned>(self) -> Result<(T, Vec<String>), String> {
+    pub fn decode<T: DeserializeOwned>(self) -> Result<(T, Vec<StrictError>), ConfigDecodeError> {
         let unknown = RefCell::new(Vec::new());
         let node = ValueDeserializer { value: self.value, path: String::new(), unknown: &unknown };
-        let value = T::deserialize(node).map_err(|error| error.to_string())?;
-        let unknown = unknown.into_inner().into_iter().map(|path| format!("unknown field {path:?}"));
+        let value = T::deserialize(node)?;
+        let unknown = unknown.into_inner().into_iter().map(StrictError::UnknownField);
         Ok((value, self.duplicates.into_iter().chain(unknown).collect()))
     }
 
@@ -61,9 +91,12 @@ impl File {
     ///
     /// # Errors
     /// Lists all unknown fields and duplicate keys.
-    pub fn decode_strictly<T: DeserializeOwned>(self) -> Result<T, String> {
+    pub fn decode_strictly<T: DeserializeOwned>(self) -> Result<T, ConfigDecodeError> {
         let (value, errors) = self.decode()?;
-        if errors.is_empty() { Ok(value) } else { Err(format!("strict decoding error: {}", errors.join(", "))) }
+        if errors.is_empty() {
+            return Ok(value);
+        }
+        Err(de::Error::custom(format!("strict decoding error: {}", StrictError::join(&errors))))
     }
 }
 
@@ -76,7 +109,7 @@ impl From<Value> for File {
 
 /// A decoding error and the path of the offending value.
 #[derive(Debug)]
-struct ConfigDecodeError {
+pub struct ConfigDecodeError {
     path: String,
     message: String,
 }
@@ -316,7 +349,7 @@ mod tests {
     }
 
     fn read(text: &str) -> Result<Settings, String> {
-        File::parse(text.as_bytes()).map_err(|e| e.to_string())?.decode_strictly()
+        File::parse(text.as_bytes()).unwrap().decode_strictly().map_err(|error| error.to_string())
     }
 
     #[test]
@@ -374,6 +407,6 @@ mod tests {
             assert_eq!(read(text), Err(message.to_owned()), "{text}");
         }
         let (settings, errors) = File::parse(b"limit: 1\nx: 1").unwrap().decode::<Settings>().unwrap();
-        assert_eq!((settings.limit, errors), (1, vec!["unknown field \"x\"".to_owned()]));
+        assert_eq!((settings.limit, errors), (1, vec![StrictError::UnknownField("x".to_owned())]));
     }
 }

@@ -33,7 +33,7 @@ pub use tracker::{
     FieldTracker, ResetFields, SingleVersion, VersionConverter, managed_fields_of, set_managed_fields,
     take_managed_fields,
 };
-pub use validate::validate;
+pub use validate::{TypeError, validate};
 
 #[cfg(test)]
 mod properties;

@@ -56,6 +56,12 @@ pub fn illegal_base64(offset: usize) -> String {
     format!("illegal base64 data at input byte {offset}")
 }
 
+/// Formats an error and its causes like `{:#}`, but omits the causes that an earlier message already includes.
+pub fn with_causes(error: &anyhow::Error) -> String {
+    let causes = error.chain().skip(1).map(ToString::to_string);
+    causes.fold(error.to_string(), |text, cause| if text.contains(&cause) { text } else { format!("{text}: {cause}") })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -64,5 +70,15 @@ mod tests {
     fn long_names_are_truncated_at_character_boundaries() {
         assert_eq!(abbreviate("short"), "short");
         assert_eq!(abbreviate(&"€".repeat(1000)), format!("{}...", "€".repeat(170)));
+    }
+
+    #[test]
+    fn each_cause_is_printed_once() {
+        #[derive(Debug, thiserror::Error)]
+        #[error("cannot read a: {0}")]
+        struct Unreadable(#[source] std::io::Error);
+
+        let error = anyhow::Error::new(Unreadable(std::io::Error::other("denied"))).context("plugin");
+        assert_eq!(with_causes(&error), "plugin: cannot read a: denied");
     }
 }

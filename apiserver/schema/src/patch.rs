@@ -31,6 +31,9 @@ pub enum PatchError {
     /// for the log.
     #[error("{0}")]
     Unprocessable(String),
+    /// Like [`PatchError::Unprocessable`], for a `test` operation that has found another value at this path.
+    #[error("testing value {0} failed: test failed")]
+    TestFailed(String),
     /// A strategic merge patch does not match the object's type: 500 with this message, as in kube-apiserver.
     #[error("{0}")]
     Internal(String),

@@ -203,8 +203,8 @@ fn patch_error(error: PatchError) -> ApiError {
     match error {
         PatchError::BadRequest(message) => ApiError::bad_request(message).quoting_values("the patch is malformed"),
         PatchError::TooLarge(message) => ApiError::too_large(format!("Request entity too large: {message}")),
-        PatchError::Unprocessable(message) => {
-            tracing::debug!(%message, "patch does not apply");
+        PatchError::Unprocessable(_) | PatchError::TestFailed(_) => {
+            tracing::debug!(message = %error, "patch does not apply");
             ApiError::new(
                 http::StatusCode::UNPROCESSABLE_ENTITY,
                 "Invalid",

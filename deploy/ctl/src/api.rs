@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -106,15 +106,15 @@ impl Api for ApiClient {
         self.send_with_retries(Method::GET, path, (headers, Bytes::new()))
     }
 
-    fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> Result<Value, String> {
-        let ca = BASE64_STANDARD.decode(ca_bundle).map_err(|error| format!("caBundle: {error}"))?;
+    fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> anyhow::Result<Value> {
+        let ca = BASE64_STANDARD.decode(ca_bundle).context("caBundle")?;
         let certificate_authority = (!ca.is_empty()).then_some(Pem::Text(ca));
         let settings = Kubeconfig { server: url.to_owned(), certificate_authority, ..Kubeconfig::default() };
-        let url = url.parse().map_err(|_| format!("{url:?} is not a URL"))?;
+        let url = url.parse().map_err(|_| anyhow!("{url:?} is not a URL"))?;
         let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url, WEBHOOK_TIMEOUT) };
         self.runtime.block_on(async {
-            let client = Client::from_kubeconfig(&settings).map_err(|error| error.to_string())?;
-            client.post(&endpoint, review.to_string().into()).await.map_err(|error| error.to_string())
+            let client = Client::from_kubeconfig(&settings)?;
+            Ok(client.post(&endpoint, review.to_string().into()).await?)
         })
     }
 

@@ -23,6 +23,7 @@ mod systemd;
 use std::process::ExitCode;
 
 use kuorum_ctl::cli::terminal;
+use kuorum_schema::messages::with_causes;
 
 /// Runs the command that the arguments and the environment of the process name.
 pub fn run() -> ExitCode {
@@ -42,16 +43,8 @@ pub fn run() -> ExitCode {
     }
 }
 
-/// Prints the error chain on one line, omitting causes that an earlier message already includes.
+/// Prints the error chain on one line.
 fn fail(error: &anyhow::Error) -> ExitCode {
-    let mut line = String::new();
-    for cause in error.chain().map(|cause| cause.to_string().replace('\n', " ")) {
-        if line.is_empty() {
-            line = cause;
-        } else if !line.contains(&cause) {
-            line = format!("{line}: {cause}");
-        }
-    }
-    eprintln!("kuorum: {}", terminal::printable(&line));
+    eprintln!("kuorum: {}", terminal::printable(&with_causes(error).replace('\n', " ")));
     ExitCode::FAILURE
 }

@@ -14,8 +14,12 @@ use crate::provider::provider;
 pub enum IdentityError {
     #[error("no certificate")]
     Empty,
+    #[error("private key: not found in the file")]
+    NoKey,
+    #[error("private key: is encrypted, and a server cannot ask for the passphrase")]
+    EncryptedKey,
     #[error("private key: {0}")]
-    PrivateKey(String),
+    InvalidKey(#[source] rustls::Error),
     #[error(transparent)]
     Certificate(#[from] VerificationError),
     #[error("private key does not match public key")]
@@ -32,10 +36,12 @@ pub type Identity = Arc<CertifiedKey>;
 /// Fails if either cannot be parsed, or if the key does not match the certificate.
 pub fn identity(chain: &[u8], key: &[u8]) -> Result<Identity, IdentityError> {
     let chain = pem::certificates(chain);
-    let key = pem::private_key(key).map_err(IdentityError::PrivateKey)?;
+    if pem::is_encrypted(key) {
+        return Err(IdentityError::EncryptedKey);
+    }
+    let key = pem::private_key(key).ok_or(IdentityError::NoKey)?;
     let leaf = Certificate::parse(chain.first().ok_or(IdentityError::Empty)?)?;
-    let key = provider().key_provider.load_private_key(key);
-    let key = key.map_err(|error| IdentityError::PrivateKey(error.to_string()))?;
+    let key = provider().key_provider.load_private_key(key).map_err(IdentityError::InvalidKey)?;
     if key.public_key().is_some_and(|public| public.as_ref() != leaf.key_info.as_slice()) {
         return Err(IdentityError::KeyMismatch);
     }

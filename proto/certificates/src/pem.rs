@@ -46,15 +46,15 @@ pub fn clean_bundle(pem: &[u8]) -> String {
     encode_certificates(&certificates(pem))
 }
 
-/// Returns the first private key.
-pub(crate) fn private_key(pem: &[u8]) -> Result<PrivateKeyDer<'static>, String> {
+/// Whether `pem` has an `ENCRYPTED PRIVATE KEY` or the legacy `Proc-Type` header.
+pub(crate) fn is_encrypted(pem: &[u8]) -> bool {
     const ENCRYPTED: &[u8] = b"ENCRYPTED";
-    // Matches `ENCRYPTED PRIVATE KEY` and the legacy `Proc-Type` header.
-    if pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED) {
-        return Err("is encrypted, and a server cannot ask for the passphrase".to_owned());
-    }
-    let key = sections(pem).find_map(|(kind, der)| PrivateKeyDer::from_pem(kind, der));
-    key.ok_or_else(|| "not found in the file".to_owned())
+    pem.windows(ENCRYPTED.len()).any(|part| part == ENCRYPTED)
+}
+
+/// Returns the first private key.
+pub(crate) fn private_key(pem: &[u8]) -> Option<PrivateKeyDer<'static>> {
+    sections(pem).find_map(|(kind, der)| PrivateKeyDer::from_pem(kind, der))
 }
 
 /// What Go's parser ignores at the end of a line.
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(private_key(format!("{one}{key}").as_bytes()).unwrap().secret_der(), [0; 3]);
         for text in [key.replace("PRIVATE", "ENCRYPTED PRIVATE"), key.replace("AAAA", "Proc-Type: 4,ENCRYPTED\n\nAAAA")]
         {
-            assert!(private_key(text.as_bytes()).unwrap_err().contains("passphrase"), "{text}");
+            assert!(is_encrypted(text.as_bytes()), "{text}");
         }
     }
 }

@@ -5,11 +5,13 @@ use kuorum_proto::error::failure_reason;
 use crate::identity::Id;
 use crate::moment::{Moment, When};
 
+type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The backup's directory or bucket, or a temporary file, failed.
-    #[error("{operation} {path}: {reason}")]
-    Io { operation: &'static str, path: String, reason: String },
+    #[error("{operation} {path}: {source}")]
+    Io { operation: &'static str, path: String, source: BoxError },
     /// The bucket rejects the credentials, or they lack a permission.
     #[error("{operation} {path}: {reason}")]
     Denied { operation: &'static str, path: String, reason: String },
@@ -60,8 +62,8 @@ fn advice(nearest: Option<&Moment>) -> String {
 }
 
 impl Error {
-    pub(crate) fn io<E: ToString>(operation: &'static str, path: impl ToString) -> impl FnOnce(E) -> Self {
-        move |error| Self::Io { operation, path: path.to_string(), reason: error.to_string() }
+    pub(crate) fn io<E: Into<BoxError>>(operation: &'static str, path: impl ToString) -> impl FnOnce(E) -> Self {
+        move |error| Self::Io { operation, path: path.to_string(), source: error.into() }
     }
 
     pub(crate) fn damaged(file: impl ToString, problem: impl ToString, nearest: Option<Moment>) -> Self {

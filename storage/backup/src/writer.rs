@@ -140,7 +140,7 @@ impl<'a> Writer<'a> {
     /// cluster or writer, credentials that a bucket keeps denying, and a certificate or a name that the store rejects.
     pub async fn run(
         &self,
-        connect: impl AsyncFn() -> Result<Channel, String>,
+        connect: impl AsyncFn() -> Result<Channel, Status>,
         stop: &CancellationToken,
     ) -> Result<()> {
         if let Err(error) = self.location.0.list().await {
@@ -150,7 +150,7 @@ impl<'a> Writer<'a> {
         }
         let (mut pause, mut denied_since) = (RETRY_MIN, None);
         loop {
-            let open = async { Session::new(self, connect().await.map_err(Status::unavailable)?).open().await };
+            let open = async { Session::new(self, connect().await?).open().await };
             let Some(opened) = stop.run_until_cancelled(open).await else { return Ok(()) };
             let ended = match opened {
                 Ok((session, stream)) => {

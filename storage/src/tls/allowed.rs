@@ -67,10 +67,10 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, rustls::Error> {
 /// Reads CRLs in PEM, or one in DER. As in etcd, the file is trusted like the CA file, so its signature and dates do not
 /// matter.
 fn revoked_serials(path: &Path) -> Result<HashSet<Vec<u8>>, Error> {
-    let failed = |message: String| Error::File { path: path.into(), message };
-    let content = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
+    let failed = |source| Error::File { path: path.into(), source };
+    let content = std::fs::read(path).map_err(|error| failed(error.into()))?;
     let pem: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&content).collect();
-    let mut lists = pem.map_err(|error| failed(error.to_string()))?;
+    let mut lists = pem.map_err(|error| failed(error.into()))?;
     if lists.is_empty() {
         lists.push(content.into());
     }

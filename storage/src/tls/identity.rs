@@ -52,8 +52,7 @@ impl Identity {
     /// # Errors
     /// A certificate that does not parse.
     pub(super) fn from_certificate(der: &[u8]) -> Result<Self, Error> {
-        let (_, certificate) =
-            x509_parser::parse_x509_certificate(der).map_err(|e| Error::Certificate(e.to_string()))?;
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).map_err(|e| Error::Certificate(e.into()))?;
         let organizations = || certificate.subject().iter_organization();
         let name = common_name(&certificate);
         let role = organizations().filter_map(|a| a.as_str().ok()).find_map(|o| match o {

@@ -15,8 +15,25 @@ use crate::{Review, aggregate};
 /// The CEL cost budgets: for all expressions of one binding, and for all match conditions.
 const COST_BUDGET: u64 = 10_000_000;
 const MATCH_CONDITIONS_COST_BUDGET: u64 = 2_500_000;
-const COST_BUDGET_EXCEEDED: &str =
-    "validation failed due to running out of cost budget, no further validation rules will be run";
+
+/// Why a policy or a match condition has no result. The metrics of policies tell the variants apart.
+#[derive(Debug, PartialEq, thiserror::Error)]
+pub enum EvaluationError {
+    #[error("compilation error: {0}")]
+    Compile(String),
+    #[error("validation failed due to running out of cost budget, no further validation rules will be run")]
+    OverBudget,
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<String> for EvaluationError {
+    fn from(message: String) -> Self {
+        EvaluationError::Invalid(message)
+    }
+}
+
+type EvaluationResult = Result<Value, EvaluationError>;
 
 /// A compiled expression, or its compilation error.
 pub struct Expression(Result<Program, String>);
@@ -31,12 +48,10 @@ impl Expression {
         conditions.iter().map(|condition| Expression::compile(condition.expression())).collect()
     }
 
-    fn evaluate<'a>(&'a self, activation: &Activation<'a>) -> Result<Value, String> {
-        let program = self.0.as_ref().map_err(|reason| format!("compilation error: {reason}"))?;
-        activation
-            .evaluate(program)
-            .map_err(|reason| format!("expression '{}' resulted in error: {reason}", program.source()))?
-            .to_json()
+    fn evaluate<'a>(&'a self, activation: &Activation<'a>) -> EvaluationResult {
+        let program = self.0.as_ref().map_err(|reason| EvaluationError::Compile(reason.clone()))?;
+        let failed = |reason| format!("expression '{}' resulted in error: {reason}", program.source());
+        Ok(activation.evaluate(program).map_err(failed)?.to_json()?)
     }
 }
 
@@ -56,27 +71,34 @@ impl<'a> Inputs<'a> {
     }
 
     /// Returns the value or the error of each expression. Fails as a whole if the cost budget is exceeded.
-    pub async fn evaluate(&self, expressions: &[Expression]) -> Result<Vec<Result<Value, String>>, GuardError> {
+    pub async fn evaluate(
+        &self,
+        expressions: &[Expression],
+    ) -> Result<Vec<EvaluationResult>, GuardError<EvaluationError>> {
         self.evaluate_with_budget(COST_BUDGET, expressions).await
     }
 
     /// Whether all match conditions are true. A false condition takes precedence over errors in the others.
-    pub async fn match_conditions(&self, conditions: &[Expression]) -> Result<bool, GuardError> {
+    pub async fn match_conditions(&self, conditions: &[Expression]) -> Result<bool, GuardError<EvaluationError>> {
         let results = Inputs { namespace: &Value::Null, ..*self }
             .evaluate_with_budget(MATCH_CONDITIONS_COST_BUDGET, conditions)
             .await?;
         if results.contains(&Ok(Value::Bool(false))) {
             return Ok(false);
         }
-        let errors: Vec<String> = results.into_iter().filter_map(Result::err).collect();
-        if errors.is_empty() { Ok(true) } else { Err(aggregate(&errors).into()) }
+        let mut errors: Vec<_> = results.into_iter().filter_map(Result::err).collect();
+        errors.dedup();
+        if errors.len() > 1 {
+            return Err(aggregate(&errors.iter().map(ToString::to_string).collect::<Vec<_>>()).into());
+        }
+        errors.pop().map_or(Ok(true), |error| Err(GuardError::Failed(error)))
     }
 
     async fn evaluate_with_budget(
         &self,
         budget: u64,
         expressions: &[Expression],
-    ) -> Result<Vec<Result<Value, String>>, GuardError> {
+    ) -> Result<Vec<EvaluationResult>, GuardError<EvaluationError>> {
         if expressions.is_empty() {
             return Ok(Vec::new());
         }
@@ -96,7 +118,7 @@ impl<'a> Inputs<'a> {
                 let activation = Activation::new(&inputs, self.variables, &decisions, budget);
                 let results = expressions.iter().map(|expression| expression.evaluate(&activation)).collect();
                 if activation.is_over_budget() {
-                    return Err(COST_BUDGET_EXCEEDED.to_owned().into());
+                    return Err(GuardError::Failed(EvaluationError::OverBudget));
                 }
                 let Some(check) = activation.pending_check() else { return Ok(results) };
                 check

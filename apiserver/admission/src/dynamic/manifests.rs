@@ -10,6 +10,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
@@ -18,7 +19,9 @@ use kuorum_apiserver_options::ConfigError;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
 use kuorum_schema::features::Gate;
+use kuorum_schema::messages::with_causes;
 
+use crate::settings::FLAG;
 use files::Files;
 
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -51,11 +54,11 @@ pub struct ManifestSet {
 
 impl Manifests {
     /// Returns `None` if `directory` is empty, as it is if the plugin's configuration does not name one.
-    pub fn new(source: &'static Source, directory: &str) -> Result<Option<Arc<Self>>, String> {
+    pub fn new(source: &'static Source, directory: &str) -> anyhow::Result<Option<Arc<Self>>> {
         match PathBuf::from(directory) {
             _ if directory.is_empty() => Ok(None),
             relative if relative.is_relative() => {
-                Err(format!("staticManifestsDir: Invalid value: {directory:?}: must be an absolute file path"))
+                bail!("staticManifestsDir: Invalid value: {directory:?}: must be an absolute file path")
             }
             directory => Ok(Some(Arc::new(Manifests { source, directory, current: ArcSwap::default() }))),
         }
@@ -67,14 +70,12 @@ impl Manifests {
 
     /// Loads the directory, and then reloads it in the background until the front-end drains.
     pub fn start(self: &Arc<Self>, app: &Arc<App>) -> Result<(), ConfigError> {
-        let invalid = |cause: String| ConfigError::Invalid {
-            flag: "admission-control-config-file",
-            reason: format!("{}: {cause}", self.source.plugin),
-        };
+        let plugin = self.source.plugin;
         if let Some(gate) = self.missing_gate(app) {
-            return Err(invalid(format!("staticManifestsDir requires the {gate} feature gate to be enabled")));
+            let reason = format!("{plugin}: staticManifestsDir requires the {gate} feature gate to be enabled");
+            return Err(ConfigError::Invalid { flag: FLAG, reason });
         }
-        self.load(app, &Files::read(&self.directory)).map_err(invalid)?;
+        self.load(app, Files::read(&self.directory)).context(plugin).map_err(ConfigError::load(FLAG))?;
         let (this, shared) = (self.clone(), app.clone());
         let task = supervise("admission-manifests", move || this.clone().watch(shared.clone()));
         tokio::spawn(app.drain.clone().run_until_cancelled_owned(app.executor.background("admission-manifests", task)));
@@ -97,13 +98,13 @@ impl Manifests {
         loop {
             tokio::time::sleep(RELOAD_INTERVAL).await;
             let files = Files::read(&self.directory);
-            let state = files.as_ref().map(Files::hash).map_err(String::clone);
+            let state = files.as_ref().map(Files::hash).map_err(with_causes);
             // A file that is being rewritten is briefly empty, which is valid and would switch its policies off. So a
             // change counts only once it has been seen twice.
             if state == seen && state != handled {
                 handled.clone_from(&state);
-                if let Err(error) = self.load(&app, &files) {
-                    let plugin = self.source.plugin;
+                if let Err(error) = self.load(&app, files) {
+                    let (plugin, error) = (self.source.plugin, with_causes(&error));
                     tracing::error!(plugin, error, "admission manifests failed to reload; keeping the old ones");
                 }
             }
@@ -111,8 +112,8 @@ impl Manifests {
         }
     }
 
-    fn load(&self, app: &App, files: &Result<Files, String>) -> Result<(), String> {
-        let result = files.as_ref().map_err(String::clone).and_then(|files| self.replace(app, files));
+    fn load(&self, app: &App, files: anyhow::Result<Files>) -> anyhow::Result<()> {
+        let result = files.and_then(|files| self.replace(app, &files));
         let labels = [("plugin", self.source.plugin), ("status", if result.is_ok() { "success" } else { "failure" })];
         metrics::counter!("apiserver_manifest_admission_config_controller_automatic_reloads_total", &labels)
             .increment(1);
@@ -124,7 +125,7 @@ impl Manifests {
         result
     }
 
-    fn replace(&self, app: &App, files: &Files) -> Result<(), String> {
+    fn replace(&self, app: &App, files: &Files) -> anyhow::Result<()> {
         let objects = objects::decode(files, &self.kinds(app)?, app.features())?;
         let (plugin, previous, count) = (self.source.plugin, self.current(), objects.len());
         let set = Arc::new(ManifestSet { generation: previous.generation + 1, objects, hash: files.hash() });
@@ -141,9 +142,9 @@ impl Manifests {
         Ok(())
     }
 
-    fn kinds(&self, app: &App) -> Result<Vec<Arc<Kind>>, String> {
+    fn kinds(&self, app: &App) -> anyhow::Result<Vec<Arc<Kind>>> {
         let kind =
             |plural: &&str| app.resource_named("admissionregistration.k8s.io", "v1", plural).map(|(kind, _)| kind);
-        self.source.resources.iter().map(kind).collect::<Result<_, _>>().map_err(|error| error.to_string())
+        Ok(self.source.resources.iter().map(kind).collect::<Result<_, _>>()?)
     }
 }

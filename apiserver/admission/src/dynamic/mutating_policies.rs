@@ -12,10 +12,10 @@ use kuorum_schema::Value;
 use kuorum_schema::api::admissionregistration_v1::{MutatingAdmissionPolicySpec, Mutation};
 use kuorum_schema::features::Gate;
 use kuorum_schema::fields;
-use kuorum_schema::patch::JsonPatch;
+use kuorum_schema::patch::{JsonPatch, PatchError};
 
 use super::configuration::Matched;
-use super::expressions::Expression;
+use super::expressions::{EvaluationError, Expression};
 use super::manifests::{Manifests, Source};
 use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies, drop_type_meta};
 use super::versioned::{VersionedRequest, VersionedRequests};
@@ -30,7 +30,7 @@ const SOURCE: Source = Source {
 pub struct MutatingPolicies(Policies<Mutations>);
 
 impl MutatingPolicies {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         Policies::new(&SOURCE, settings).map(MutatingPolicies)
     }
 }
@@ -147,12 +147,12 @@ impl<'a> MutationPass<'a> {
             let evaluated = invocation.inputs(review, &versioned).evaluate(std::slice::from_ref(expression)).await;
             let patched = match evaluated {
                 Ok(mut results) => {
-                    results.pop().transpose().and_then(|patch| patcher(&versioned, patch.unwrap_or_default()))
+                    results.pop().transpose().and_then(|patch| Ok(patcher(&versioned, patch.unwrap_or_default())?))
                 }
                 Err(error) => Err(error.into_failure()?),
             };
-            invocation.record_metrics("mutating", patched.as_ref().err().map(String::as_str), None, started.elapsed());
-            let Ok(patched) = patched.map_err(|reason| self.record_failure(invocation, reason)) else { continue };
+            invocation.record_metrics("mutating", patched.as_ref().err(), None, started.elapsed());
+            let Ok(patched) = patched.map_err(|error| self.record_failure(invocation, error)) else { continue };
             let (mutated, unknown) = versioned.decode(patched)?;
             if !unknown.is_empty() {
                 return Err(ApiError::internal(format!("strict decoding error: {}", unknown.join(", "))));
@@ -163,9 +163,9 @@ impl<'a> MutationPass<'a> {
         Ok(changed)
     }
 
-    fn record_failure(&mut self, invocation: &Invocation<'a, Mutations>, reason: String) {
+    fn record_failure(&mut self, invocation: &Invocation<'a, Mutations>, error: EvaluationError) {
         if !invocation.policy.fails_open {
-            self.denials.push(invocation.denial(reason, "Invalid"));
+            self.denials.push(invocation.denial(error.to_string(), "Invalid"));
         }
     }
 
@@ -185,9 +185,9 @@ impl<'a> MutationPass<'a> {
 fn json_patch(versioned: &VersionedRequest, operations: Value) -> Result<Value, String> {
     let patched =
         JsonPatch::decode(operations.to_string().as_bytes()).and_then(|patch| patch.apply(versioned.object.clone()));
-    match patched.map_err(|reason| reason.to_string()) {
+    match patched {
         // A failed `test` operation means that the patch does not apply to this object; it is not an error.
-        Err(reason) if reason.starts_with("testing value") => Ok(versioned.object.clone()),
+        Err(PatchError::TestFailed(_)) => Ok(versioned.object.clone()),
         patched => patched.map_err(|reason| format!("JSON Patch: {reason}")),
     }
 }
@@ -206,7 +206,7 @@ fn apply_configuration(versioned: &VersionedRequest, mut configuration: Value) -
     // A custom resource has not been validated yet. Unlike the configuration, it may have duplicate list items.
     if versioned.is_unstructured
         && let Err(reason) = fields::validate(schema, &versioned.object)
-        && !reason.contains("duplicate entries")
+        && !reason.has_duplicates
     {
         return Err(format!("error applying patch: failed to convert original object to typed object: {reason}"));
     }

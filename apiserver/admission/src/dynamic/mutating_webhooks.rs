@@ -50,7 +50,7 @@ impl Plugin for MutatingWebhooks {
 }
 
 impl MutatingWebhooks {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         Webhooks::new(Phase::Admit, &SOURCE, settings).map(MutatingWebhooks)
     }
 

@@ -21,7 +21,7 @@ use kuorum_schema::value::ToValue;
 use serde::Deserialize;
 
 use super::configuration::{ConfigurationCache, Index, Matched};
-use super::expressions::{Expression, Inputs};
+use super::expressions::{EvaluationError, Expression, Inputs};
 use super::manifests::{Manifests, Source};
 use super::matching::{MatchCriteria, get_namespace, object_labels};
 use super::params::{ParamRef, param_kind};
@@ -94,7 +94,7 @@ impl<R> AsRef<MatchCriteria> for BoundPolicy<R> {
 }
 
 impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
-    pub fn new(source: &'static Source, settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(source: &'static Source, settings: Option<&Value>) -> anyhow::Result<Self> {
         let kind = format!("{}Configuration", source.plugin);
         let Settings { static_manifests_dir } = decode_strict(settings, &[("apiserver.config.k8s.io/v1", &kind)])?;
         let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
@@ -283,12 +283,18 @@ impl<'a, R> Invocation<'a, R> {
     }
 
     /// Records a check in the `apiserver_<phase>_admission_policy_check_…` metrics.
-    pub fn record_metrics(&self, phase: &str, error: Option<&str>, action: Option<&str>, elapsed: Duration) {
+    pub fn record_metrics(
+        &self,
+        phase: &str,
+        error: Option<&EvaluationError>,
+        action: Option<&str>,
+        elapsed: Duration,
+    ) {
         let error_type = match error {
             None => "no_error",
-            Some(reason) if reason.starts_with("compilation") => "compile_error",
-            Some(reason) if reason.contains("cost budget") => "out_of_budget",
-            Some(_) => "invalid_error",
+            Some(EvaluationError::Compile(_)) => "compile_error",
+            Some(EvaluationError::OverBudget) => "out_of_budget",
+            Some(EvaluationError::Invalid(_)) => "invalid_error",
         };
         let mut labels = vec![
             ("policy", self.policy.name.clone()),

@@ -14,7 +14,7 @@ use kuorum_schema::request::GuardError;
 use kuorum_schema::{Value, json};
 
 use super::configuration::Matched;
-use super::expressions::{Expression, Inputs};
+use super::expressions::{EvaluationError, Expression, Inputs};
 use super::manifests::{Manifests, Source};
 use super::policy::{BoundPolicy, Denial, EvaluationPlan, Invocation, Policies};
 use super::versioned::VersionedRequests;
@@ -33,7 +33,7 @@ const SOURCE: Source = Source {
 pub struct ValidatingPolicies(Policies<Validations>);
 
 impl ValidatingPolicies {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         Policies::new(&SOURCE, settings).map(ValidatingPolicies)
     }
 }
@@ -137,9 +137,8 @@ async fn validate(
         results.started = Instant::now();
         let evaluated = match versions.get(review, invocation.version, object, old).await {
             Ok(versioned) => results.evaluate(invocation, &invocation.inputs(review, &versioned)).await,
-            Err(error) => {
-                Err(GuardError::<String>::from(error).map(|cause| format!("failed to convert object version: {cause}")))
-            }
+            Err(error) => Err(GuardError::<String>::from(error)
+                .map(|cause| format!("failed to convert object version: {cause}").into())),
         };
         if let Err(error) = evaluated {
             results.handle_error(invocation, 0, &error.into_failure()?);
@@ -169,7 +168,7 @@ impl<'a> PolicyResults<'a> {
         &mut self,
         invocation: &Invocation<'a, Validations>,
         inputs: &Inputs<'_>,
-    ) -> Result<(), GuardError> {
+    ) -> Result<(), GuardError<EvaluationError>> {
         let policy = invocation.policy;
         if !inputs.match_conditions(&policy.conditions).await? {
             return Ok(());
@@ -178,13 +177,10 @@ impl<'a> PolicyResults<'a> {
         for (index, (result, failure_message)) in checked.into_iter().zip(&policy.rules.failure_messages).enumerate() {
             match result {
                 Ok(Value::Bool(true)) => {}
-                Ok(_) => self.enforce(
-                    invocation,
-                    index,
-                    &failure_message.message(inputs).await,
-                    Some(&failure_message.reason),
-                ),
-                Err(message) => self.handle_error(invocation, index, &message),
+                Ok(_) => {
+                    self.enforce(invocation, index, &failure_message.message(inputs).await, Ok(&failure_message.reason))
+                }
+                Err(error) => self.handle_error(invocation, index, &error),
             }
         }
         for (result, key) in
@@ -193,7 +189,7 @@ impl<'a> PolicyResults<'a> {
             match result {
                 Ok(value) => self.annotate(format!("{}/{key}", policy.name), value.as_str().unwrap_or_default().trim()),
                 Err(_) if policy.fails_open => {}
-                Err(message) => self.denials.push(invocation.denial(message, "Invalid")),
+                Err(error) => self.denials.push(invocation.denial(error.to_string(), "Invalid")),
             }
         }
         Ok(())
@@ -206,31 +202,26 @@ impl<'a> PolicyResults<'a> {
         }
     }
 
-    fn handle_error(&mut self, invocation: &Invocation<'a, Validations>, index: usize, message: &str) {
+    fn handle_error(&mut self, invocation: &Invocation<'a, Validations>, index: usize, error: &EvaluationError) {
         if invocation.policy.fails_open {
-            invocation.record_metrics("validating", Some(message), Some("allow"), self.started.elapsed());
+            invocation.record_metrics("validating", Some(error), Some("allow"), self.started.elapsed());
         } else {
-            self.enforce(invocation, index, message, None);
+            self.enforce(invocation, index, &error.to_string(), Err(error));
         }
     }
 
-    /// Applies the binding's `validationActions` to a check that was false (`reason` is set) or could not be evaluated.
+    /// Applies the binding's `validationActions` to a check that was false (`reason` is `Ok`) or has no result.
     fn enforce(
         &mut self,
         invocation: &Invocation<'a, Validations>,
         index: usize,
         message: &str,
-        reason: Option<&'a str>,
+        reason: Result<&'a str, &EvaluationError>,
     ) {
         let (policy, binding, actions) =
             (&invocation.policy.name, &invocation.binding.name, &invocation.binding.actions);
         for action in actions.iter().map(String::as_str) {
-            invocation.record_metrics(
-                "validating",
-                reason.is_none().then_some(message),
-                Some(action),
-                self.started.elapsed(),
-            );
+            invocation.record_metrics("validating", reason.err(), Some(action), self.started.elapsed());
             match action {
                 "Warn" => self.review.request.warnings.add(format!(
                     "Validation failed for ValidatingAdmissionPolicy '{policy}' with binding '{binding}': {message}"

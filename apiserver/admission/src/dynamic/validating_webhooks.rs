@@ -49,7 +49,7 @@ impl Plugin for ValidatingWebhooks {
 }
 
 impl ValidatingWebhooks {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         Webhooks::new(Phase::Validate, &SOURCE, settings).map(ValidatingWebhooks)
     }
 

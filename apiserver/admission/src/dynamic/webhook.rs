@@ -52,17 +52,14 @@ struct Settings {
 }
 
 impl Webhooks {
-    pub fn new(phase: Phase, source: &'static Source, settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(phase: Phase, source: &'static Source, settings: Option<&Value>) -> anyhow::Result<Self> {
         let Settings { kube_config_file: file, static_manifests_dir } =
             settings::decode_strict(settings, &SETTINGS_VERSIONS)?;
         if !file.is_empty() && std::path::Path::new(&file).is_relative() {
             settings::warn_refused(source.plugin, "kubeConfigFile must be an absolute path");
         }
-        let credentials = if file.is_empty() {
-            HostCredentials::default()
-        } else {
-            HostCredentials::load(file.as_ref()).map_err(|cause| cause.to_string())?
-        };
+        let credentials =
+            if file.is_empty() { HostCredentials::default() } else { HostCredentials::load(file.as_ref())? };
         let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
         Ok(Webhooks { phase, credentials, configurations: Arc::default(), index })
     }
@@ -166,7 +163,7 @@ impl Hook {
         };
         metrics::counter!(counter, &labels).increment(1);
         let Some(cause) = error.filter(|_| !self.fails_open) else { return Ok(None) };
-        Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause))
+        Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause.to_string()))
     }
 
     /// Calls the webhook, applies its failure policy and records metrics.

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
+use anyhow::bail;
 use http::StatusCode;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_schema::Value;
@@ -54,16 +55,16 @@ struct Enforcer {
 pub struct EventRateLimit(Vec<Enforcer>);
 
 impl EventRateLimit {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         let Configuration { limits } = settings::decode_lenient(settings, &VERSIONS)?;
         if settings.is_some() && limits.is_empty() {
-            return Err("limits: Invalid value: must not be empty".to_owned());
+            bail!("limits: Invalid value: must not be empty");
         }
         if settings.is_none() {
             settings::warn_refused("EventRateLimit", "it has no configuration, and limits nothing");
         }
         if let Some(index) = limits.iter().position(|limit| limit.qps == 0 || limit.burst == 0) {
-            return Err(format!("limits[{index}]: qps and burst must be positive"));
+            bail!("limits[{index}]: qps and burst must be positive");
         }
         let enforcer = |limit: Limit| Enforcer { buckets: Mutex::default(), limit };
         Ok(EventRateLimit(limits.into_iter().map(enforcer).collect()))
@@ -179,7 +180,7 @@ mod tests {
 
     use super::*;
 
-    fn plugin(limits: Value) -> Result<EventRateLimit, String> {
+    fn plugin(limits: Value) -> anyhow::Result<EventRateLimit> {
         let mut settings = json!({"apiVersion": VERSIONS[0].0, "kind": VERSIONS[0].1});
         settings["limits"] = limits;
         EventRateLimit::new(Some(&settings))

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use anyhow::Context;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::pod_template::container_list;
 use kuorum_outbound::{Backoff, CallError, Client, Kubeconfig, ResponseCache};
@@ -56,22 +57,22 @@ struct Policy {
 }
 
 /// Converts a configured duration: -1 means zero, 0 means `default`, and other values must not exceed `max`.
-fn normalize_duration(value: i64, unit: Duration, default: Duration, max: Duration) -> Result<Duration, String> {
+fn normalize_duration(value: i64, unit: Duration, default: Duration, max: Duration) -> anyhow::Result<Duration> {
     match value {
         -1 => Ok(Duration::ZERO),
         0 => Ok(default),
         _ => {
             let value = u32::try_from(value).ok().map(|count| unit.saturating_mul(count));
-            value.filter(|value| *value <= max).ok_or_else(|| format!("valid value is between {unit:?} and {max:?}"))
+            value.filter(|value| *value <= max).with_context(|| format!("valid value is between {unit:?} and {max:?}"))
         }
     }
 }
 
 impl ImagePolicyWebhook {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
-        let settings = settings.ok_or("no config specified")?;
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
+        let settings = settings.context("no config specified")?;
         let Configuration { image_policy } = settings::decode_unversioned(settings.clone())?;
-        let kubeconfig = Kubeconfig::load(Path::new(&image_policy.kube_config_file)).map_err(|e| e.to_string())?;
+        let kubeconfig = Kubeconfig::load(Path::new(&image_policy.kube_config_file))?;
         let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
         let backoff = Backoff::default();
         let initial_delay = normalize_duration(
@@ -81,7 +82,7 @@ impl ImagePolicyWebhook {
             5 * minute,
         )?;
         Ok(ImagePolicyWebhook {
-            client: Client::from_kubeconfig(&kubeconfig).map_err(|e| e.to_string())?,
+            client: Client::from_kubeconfig(&kubeconfig)?,
             backoff: Backoff { initial_delay, ..backoff },
             allow_ttl: normalize_duration(image_policy.allow_ttl, second, 5 * minute, 30 * minute)?,
             deny_ttl: normalize_duration(image_policy.deny_ttl, second, 30 * second, 30 * minute)?,
@@ -205,7 +206,7 @@ mod tests {
 
     #[test]
     fn invalid_configuration_is_rejected() {
-        let error_for = |settings: Option<Value>| ImagePolicyWebhook::new(settings.as_ref()).err().unwrap();
+        let error_for = |settings: Option<Value>| ImagePolicyWebhook::new(settings.as_ref()).err().unwrap().to_string();
         assert_eq!(error_for(None), "no config specified");
         assert!(error_for(Some(json!({"imagePolicy": {"kubeConfigFile": "/none"}}))).contains("/none"));
         assert!(error_for(Some(json!({}))).contains("imagePolicy"));

@@ -27,7 +27,7 @@ struct Configuration {
 type Labels = BTreeMap<String, String>;
 
 impl PodNodeSelector {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         let Some(settings) = settings else { return Ok(PodNodeSelector(BTreeMap::new())) };
         let settings: Configuration = settings::decode_unversioned(settings.clone())?;
         Ok(PodNodeSelector(settings.pod_node_selector_plugin_config))

@@ -54,7 +54,7 @@ pub struct PodSecurity {
 }
 
 impl PodSecurity {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         let (defaults, exemptions) = config::parse(settings)?;
         // As upstream does, initialize the common series so that the first exemption shows up as an increase.
         for (operation, resource) in

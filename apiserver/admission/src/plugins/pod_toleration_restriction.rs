@@ -30,7 +30,7 @@ const WHITELIST_ANNOTATION: &str = "scheduler.alpha.kubernetes.io/tolerationsWhi
 const VERSIONS: [(&str, &str); 1] = [("podtolerationrestriction.admission.k8s.io/v1alpha1", "Configuration")];
 
 impl PodTolerationRestriction {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         let plugin: Self = settings::decode_lenient(settings, &VERSIONS)?;
         let mut errors = Errors::new();
         for (field, list) in [("default", &plugin.default), ("whitelist", &plugin.whitelist)] {

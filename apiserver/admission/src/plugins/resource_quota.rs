@@ -47,7 +47,7 @@ pub struct ResourceQuota {
 }
 
 impl ResourceQuota {
-    pub fn new(settings: Option<&Value>) -> Result<Self, String> {
+    pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
         let Configuration { limited_resources } = settings::decode_strict(settings, &VERSIONS)?;
         if let Some(index) = limited_resources.iter().position(|limited| limited.resource.is_empty()) {
             settings::warn_refused(

@@ -124,13 +124,13 @@ impl Destination {
         let result = match self {
             Destination::Log { writer, .. } => {
                 let lines = events.concat();
-                writer.write(&lines).map_err(|e| e.to_string())
+                writer.write(&lines).map_err(Into::into)
             }
             Destination::Webhook { sender, initial_backoff } => {
                 webhook::send(sender, webhook::event_list(&events), *initial_backoff).await
             }
         };
-        result.inspect_err(|error| self.record_failure(error, events.len())).is_ok()
+        result.inspect_err(|error| self.record_failure(&error.to_string(), events.len())).is_ok()
     }
 }
 

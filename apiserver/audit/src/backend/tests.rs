@@ -29,7 +29,7 @@ impl FakeWebhook {
         let server = self.clone();
         Arc::new(move |body: Bytes| {
             let result = match server.errors.lock().pop_front() {
-                Some(message) => Err(SendError { message: message.to_owned() }),
+                Some(message) => Err(SendError::from(message)),
                 None => {
                     server.received.lock().push(serde_json::from_slice(&body).unwrap());
                     Ok(())

@@ -15,10 +15,7 @@ const BACKOFF_FACTOR: f64 = 1.5;
 const BACKOFF_JITTER: f64 = 0.2;
 
 /// A failure to deliver a batch.
-#[derive(Debug)]
-pub struct SendError {
-    pub message: String,
-}
+pub type SendError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Posts a body to the webhook's server.
 pub type Sender = Arc<dyn Fn(Bytes) -> BoxFuture<'static, Result<(), SendError>> + Send + Sync>;
@@ -50,16 +47,13 @@ pub fn event_list(events: &[Bytes]) -> Bytes {
 }
 
 /// Posts a batch, retrying with exponential backoff.
-pub async fn send(sender: &Sender, body: Bytes, initial_backoff: Duration) -> Result<(), String> {
+pub async fn send(sender: &Sender, body: Bytes, initial_backoff: Duration) -> Result<(), SendError> {
     let mut backoff = initial_backoff;
     let mut attempt = 1;
     loop {
-        let error = match sender(body.clone()).await {
-            Ok(()) => return Ok(()),
-            Err(error) => error,
-        };
-        if attempt >= ATTEMPTS_MAX {
-            return Err(error.message);
+        let result = sender(body.clone()).await;
+        if result.is_ok() || attempt >= ATTEMPTS_MAX {
+            return result;
         }
         attempt += 1;
         let jitter = 1.0 + rand::random::<f64>() * BACKOFF_JITTER;

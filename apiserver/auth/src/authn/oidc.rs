@@ -45,7 +45,7 @@ impl Oidc {
             spec.certificate_authority.as_deref(),
             spec.network,
         )
-        .map_err(|e| ConfigError::Invalid(format!("issuer {}: {e}", spec.issuer_url)))?;
+        .map_err(|source| ConfigError::Issuer { url: spec.issuer_url.clone(), source })?;
         Ok(Oidc { spec, provider })
     }
 
@@ -136,7 +136,7 @@ impl Oidc {
             &self.provider
         } else {
             other = self.provider.for_issuer(issuer).map_err(|e| e.to_string())?;
-            other.discover().await?;
+            other.discover().await.map_err(|e| e.to_string())?;
             &other
         };
         let verified = self.verify(provider, &jwt, now).await;

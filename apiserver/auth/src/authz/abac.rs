@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use anyhow::bail;
 use kuorum_schema::Value;
 use kuorum_schema::Verb;
-use kuorum_schema::configuration;
+use kuorum_schema::configuration::{self, StrictError};
 use kuorum_schema::request::Attributes;
 use kuorum_schema::request::user::{AUTHENTICATED, User};
 use kuorum_schema::text::{EncodingError, decode};
@@ -24,8 +25,8 @@ pub enum AbacError {
     #[error("policy file {}: {reason}", path.display())]
     NotText { path: PathBuf, reason: EncodingError },
     /// `line` is 1-based.
-    #[error("policy file {}, line {line}: {reason}", path.display())]
-    BadLine { path: PathBuf, line: usize, reason: String },
+    #[error("policy file {}, line {line}: {source}", path.display())]
+    BadLine { path: PathBuf, line: usize, source: anyhow::Error },
 }
 
 /// The authorizer of `--authorization-mode=ABAC`.
@@ -46,23 +47,23 @@ struct PolicySpec {
 
 impl PolicySpec {
     /// Parses one line: a versioned Policy or the legacy unversioned format.
-    fn parse_line(line: &str) -> Result<Self, String> {
-        let policy: Value = serde_json::from_str(line).map_err(|e| e.to_string())?;
+    fn parse_line(line: &str) -> anyhow::Result<Self> {
+        let policy: Value = serde_json::from_str(line)?;
         let text = |key: &str| policy.get(key).and_then(Value::as_str).unwrap_or_default();
         let versioned = !text("apiVersion").is_empty() || !text("kind").is_empty();
         if versioned && (text("apiVersion"), text("kind")) != (API_VERSION, "Policy") {
             let (kind, version) = (text("kind"), text("apiVersion"));
-            return Err(format!("no kind {kind:?} is registered for version {version:?}"));
+            bail!("no kind {kind:?} is registered for version {version:?}");
         }
         let raw_spec = if versioned { policy.get("spec").cloned().unwrap_or_default() } else { policy };
         if let Ok((_, unknown)) = configuration::File::from(raw_spec.clone()).decode::<PolicySpec>()
             && !unknown.is_empty()
         {
-            tracing::warn!(fields = unknown.join(", "), "fields of an ABAC policy are ignored");
+            tracing::warn!(fields = StrictError::join(&unknown), "fields of an ABAC policy are ignored");
         }
         let mut spec: PolicySpec = match raw_spec {
             Value::Null => PolicySpec::default(),
-            raw_spec => kuorum_schema::value::from_value(&raw_spec).map_err(|e| e.to_string())?,
+            raw_spec => kuorum_schema::value::from_value(&raw_spec)?,
         };
         if !versioned {
             spec.apply_unversioned_defaults();
@@ -120,13 +121,13 @@ impl Abac {
     pub fn load(path: &Path) -> Result<Self, AbacError> {
         let bytes = std::fs::read(path).map_err(|source| AbacError::Unreadable { path: path.to_owned(), source })?;
         let text = decode(&bytes).map_err(|reason| AbacError::NotText { path: path.to_owned(), reason })?;
-        Self::parse(&text).map_err(|(line, reason)| AbacError::BadLine { path: path.to_owned(), line, reason })
+        Self::parse(&text).map_err(|(line, source)| AbacError::BadLine { path: path.to_owned(), line, source })
     }
 
-    fn parse(text: &str) -> Result<Self, (usize, String)> {
+    fn parse(text: &str) -> Result<Self, (usize, anyhow::Error)> {
         let lines = text.lines().enumerate().map(|(i, line)| (i + 1, line.trim()));
         let policies = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
-        let policies = policies.map(|(number, line)| PolicySpec::parse_line(line).map_err(|reason| (number, reason)));
+        let policies = policies.map(|(number, line)| PolicySpec::parse_line(line).map_err(|error| (number, error)));
         policies.collect::<Result<_, _>>().map(Abac)
     }
 }

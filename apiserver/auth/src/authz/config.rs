@@ -192,7 +192,7 @@ pub fn load(path: &Path, policy_file: Option<&Path>) -> Result<Vec<Mode>, SetupE
 pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<String>> {
     let one = |message: String| vec![message];
     let file = configuration::File::parse(text).map_err(|e| one(e.to_string()))?;
-    let file: AuthorizationConfiguration = file.decode_strictly().map_err(one)?;
+    let file: AuthorizationConfiguration = file.decode_strictly().map_err(|e| one(e.to_string()))?;
     let version = file.api_version.strip_prefix(API_GROUP).filter(|version| API_VERSIONS.contains(version));
     if version.is_none() || file.kind != "AuthorizationConfiguration" {
         let (kind, version) = (&file.kind, &file.api_version);

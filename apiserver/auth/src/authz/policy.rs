@@ -6,6 +6,7 @@ mod reconcile;
 pub use condition::Condition;
 pub use reconcile::{Action, inherit, predecessor, reconcile};
 
+use anyhow::Context;
 use kuorum_schema::api::meta_v1::{LabelSelector, ObjectMeta, PartialObjectMetadata};
 use kuorum_schema::api::rbac_v1::{self, ClusterRole, RoleBinding, RoleRef, Subject};
 use kuorum_schema::features::Features;
@@ -90,11 +91,11 @@ struct Binding {
 /// The embedded policy cannot be parsed, which is a bug in the build.
 #[derive(Debug, thiserror::Error)]
 #[error("invalid RBAC bootstrap policy: {0}")]
-pub struct BootstrapPolicyError(String);
+pub struct BootstrapPolicyError(#[from] anyhow::Error);
 
-fn parse_policy() -> Result<Policy, BootstrapPolicyError> {
-    let document = kuorum_schema::yaml::to_json(POLICY.as_bytes()).map_err(|e| BootstrapPolicyError(e.to_string()))?;
-    kuorum_schema::value::from_value(&document.value).map_err(|e| BootstrapPolicyError(e.to_string()))
+fn parse_policy() -> anyhow::Result<Policy> {
+    let document = kuorum_schema::yaml::to_json(POLICY.as_bytes())?;
+    Ok(kuorum_schema::value::from_value(&document.value)?)
 }
 
 /// Returns the objects of a release and its gates, with roles before the bindings that reference them.
@@ -135,7 +136,7 @@ pub fn objects(features: Features) -> Result<Vec<PolicyObject>, BootstrapPolicyE
 pub fn node_rules() -> Result<Vec<(Condition, PolicyRule)>, BootstrapPolicyError> {
     let policy = parse_policy()?;
     let role = policy.cluster_roles.iter().find(|role| role.name == NODE_ROLE);
-    let role = role.ok_or_else(|| BootstrapPolicyError(format!("there is no role {NODE_ROLE}")))?;
+    let role = role.with_context(|| format!("there is no role {NODE_ROLE}"))?;
     let conditions = role.rules.iter().flatten().map(|rule| rule.when);
     Ok(conditions.zip(PolicyRule::from_role(&role_object(NODE_ROLE, role))).collect())
 }

@@ -2,6 +2,7 @@
 
 use aws_lc_rs::digest::{SHA256, digest};
 use aws_lc_rs::encoding::{AsDer, PublicKeyX509Der};
+use aws_lc_rs::error::KeyRejected;
 use aws_lc_rs::signature::{self as sig, ParsedPublicKey, RsaPublicKeyComponents, UnparsedPublicKey};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -9,6 +10,7 @@ use kuorum_certificates::pem::sections;
 use kuorum_schema::der;
 use kuorum_schema::{Value, json};
 use rustls_pki_types::pem::SectionKind;
+use x509_parser::error::X509Error;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
 
 use super::sign::SigningKey;
@@ -20,6 +22,14 @@ pub enum KeyError {
     None,
     #[error("{0}")]
     Unusable(String),
+    #[error(transparent)]
+    Der(#[from] x509_parser::nom::Err<X509Error>),
+    #[error(transparent)]
+    PublicKey(#[from] X509Error),
+    #[error("JWK {name:?}: {source}")]
+    Jwk { name: String, source: base64::DecodeError },
+    #[error("{algorithm} private key: {source}")]
+    PrivateKey { algorithm: &'static str, source: KeyRejected },
 }
 
 /// A signature verification failure. The messages are those of go-jose.
@@ -148,7 +158,7 @@ impl PublicKey {
     fn from_spki(info: &SubjectPublicKeyInfo<'_>) -> Result<Self, KeyError> {
         use x509_parser::public_key::PublicKey as Parsed;
         let unusable = |reason: &str| KeyError::Unusable(reason.to_owned());
-        match info.parsed().map_err(|e| KeyError::Unusable(e.to_string()))? {
+        match info.parsed()? {
             Parsed::RSA(rsa) => Self::rsa(rsa.modulus, rsa.exponent),
             Parsed::EC(point) => {
                 let oid = info.algorithm.parameters.as_ref().and_then(|p| p.as_oid().ok());
@@ -161,7 +171,7 @@ impl PublicKey {
 
     /// Parses a DER SubjectPublicKeyInfo and assigns it the given ID.
     pub fn from_der(der: &[u8], id: &str) -> Result<Self, KeyError> {
-        let (_, info) = SubjectPublicKeyInfo::from_der(der).map_err(|e| KeyError::Unusable(e.to_string()))?;
+        let (_, info) = SubjectPublicKeyInfo::from_der(der)?;
         Ok(PublicKey { id: id.to_owned(), ..Self::from_spki(&info)? })
     }
 
@@ -173,7 +183,7 @@ impl PublicKey {
         let part = |name: &str| {
             let text = jwk[name].as_str().ok_or_else(|| KeyError::Unusable(format!("JWK has no {name:?}")))?;
             let text = text.trim_end_matches('=');
-            URL_SAFE_NO_PAD.decode(text).map_err(|e| KeyError::Unusable(format!("JWK {name:?}: {e}")))
+            URL_SAFE_NO_PAD.decode(text).map_err(|source| KeyError::Jwk { name: name.to_owned(), source })
         };
         let mut key = match jwk["kty"].as_str() {
             Some("RSA") => Self::rsa(&part("n")?, &part("e")?)?,
@@ -275,12 +285,9 @@ pub fn public_keys_in_pem(pem: &[u8]) -> Vec<PublicKey> {
 }
 
 fn key_in_section(kind: SectionKind, der: &[u8]) -> Result<Option<PublicKey>, KeyError> {
-    let malformed = |e: x509_parser::nom::Err<x509_parser::error::X509Error>| KeyError::Unusable(e.to_string());
     Ok(Some(match kind {
-        SectionKind::PublicKey => PublicKey::from_spki(&SubjectPublicKeyInfo::from_der(der).map_err(malformed)?.1)?,
-        SectionKind::Certificate => {
-            PublicKey::from_spki(X509Certificate::from_der(der).map_err(malformed)?.1.public_key())?
-        }
+        SectionKind::PublicKey => PublicKey::from_spki(&SubjectPublicKeyInfo::from_der(der)?.1)?,
+        SectionKind::Certificate => PublicKey::from_spki(X509Certificate::from_der(der)?.1.public_key())?,
         SectionKind::RsaPrivateKey | SectionKind::EcPrivateKey | SectionKind::PrivateKey => {
             SigningKey::from_der(kind, der)?.public().clone()
         }

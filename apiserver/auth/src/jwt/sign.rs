@@ -50,7 +50,7 @@ impl SigningKey {
     }
 
     fn rsa(pair: Result<RsaKeyPair, KeyRejected>) -> Result<Self, KeyError> {
-        let pair = pair.map_err(|e| KeyError::Unusable(format!("RSA private key: {e}")))?;
+        let pair = pair.map_err(|source| KeyError::PrivateKey { algorithm: "RSA", source })?;
         let public = sig::RsaPublicKeyComponents::<Vec<u8>>::from(pair.public_key());
         Ok(SigningKey { public: PublicKey::rsa(&public.n, &public.e)?, material: Material::Rsa(Box::new(pair)) })
     }
@@ -61,7 +61,7 @@ impl SigningKey {
             KeyError::Unusable("unknown curve of an EC private key, must be P-256, P-384 or P-521".to_owned())
         })?;
         let pair = EcdsaKeyPair::from_private_key_der(curve.signing(), bytes)
-            .map_err(|e| KeyError::Unusable(format!("EC private key: {e}")))?;
+            .map_err(|source| KeyError::PrivateKey { algorithm: "EC", source })?;
         let public = PublicKey::ec(curve, pair.public_key().as_ref())?;
         Ok(SigningKey { public, material: Material::Ec(Box::new(pair)) })
     }

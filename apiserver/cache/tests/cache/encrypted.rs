@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_cache::watch::{Scope, WatchError, WatchStart};
 use kuorum_cache::{
-    CommitOutcome, Expect, KeyTag, Resource, ResourceSpec, SnapshotError, Store, StoreError, Txn, ValueTransformer,
-    value,
+    CommitOutcome, Expect, KeyTag, Resource, ResourceSpec, SnapshotError, Store, StoreError, TransformerError, Txn,
+    ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
 use tokio::time::Instant;
@@ -23,13 +23,13 @@ struct CaesarCipher {
 }
 
 impl ValueTransformer for CaesarCipher {
-    fn encrypt(&self, prefix: &str, _key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, String> {
+    fn encrypt(&self, prefix: &str, _key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, TransformerError> {
         let key = self.key.load(Ordering::SeqCst);
         if prefix != SECRETS || key == 0 {
             return Ok(None);
         }
         if key == u8::MAX {
-            return Err("no key".to_owned());
+            return Err("no key".into());
         }
         let mut ciphertext = b"k8s:enc:rotor:".to_vec();
         ciphertext.push(key);
@@ -37,10 +37,15 @@ impl ValueTransformer for CaesarCipher {
         Ok(Some(ciphertext))
     }
 
-    fn decrypt(&self, _prefix: &str, _key: &[u8], stored: &Bytes) -> Result<(Option<Vec<u8>>, KeyTag), String> {
+    fn decrypt(
+        &self,
+        _prefix: &str,
+        _key: &[u8],
+        stored: &Bytes,
+    ) -> Result<(Option<Vec<u8>>, KeyTag), TransformerError> {
         let Some([key, ciphertext @ ..]) = stored.strip_prefix(b"k8s:enc:rotor:") else { return Ok((None, 0)) };
         if *key != self.key.load(Ordering::SeqCst) {
-            return Err("no matching key was found".to_owned());
+            return Err("no matching key was found".into());
         }
         Ok((Some(ciphertext.iter().map(|byte| byte.wrapping_sub(*key)).collect()), *key))
     }

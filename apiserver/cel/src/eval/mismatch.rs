@@ -24,14 +24,14 @@ pub(super) fn no_overload(function: &str, args: &[&Value<'_>]) -> Error {
         "size" | "matches" => &[],
         _ => {
             let types: Vec<&str> = args.iter().map(|arg| arg.type_name()).collect();
-            return Error::new(format!("no such overload: {function}({})", types.join(", ")));
+            return Error::NoOverload(format!("no such overload: {function}({})", types.join(", ")));
         }
     };
     let receives_any_call = matches!(args.first(), Some(Value::String(_) | Value::Time(..) | Value::Duration(_)));
     if receives_any_call || supported_by.contains(&first) {
         return Error::no_overload();
     }
-    Error::new(format!("no such overload: {function}"))
+    Error::NoOverload(format!("no such overload: {function}"))
 }
 
 /// Returns the error for a comprehension over something that is neither a list nor a map.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::auth::User;
+use kuorum_apiserver_core::backends::extension::CallError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Status;
@@ -72,7 +73,7 @@ impl Mirror {
             self.state.lock().is_current = false;
             let result = self.list_and_watch(app, user, listener, &mut pause).await;
             self.state.lock().is_current = false;
-            if let Err(error) = result {
+            if let Err(error) = result.map_err(|error| error.to_string()) {
                 let resource = self.resource.collection_path("");
                 tracing::warn!(resource, error, "failed to watch a resource of an extension API server; retrying");
             }
@@ -89,7 +90,7 @@ impl Mirror {
         user: &User,
         listener: &dyn Listener,
         pause: &mut Duration,
-    ) -> Result<(), String> {
+    ) -> Result<(), CallError> {
         let mut unlisted: HashSet<String> = self.keys().into_iter().collect();
         let listed = self.resource.list(app, user, "", |object| {
             unlisted.remove(&object_key(object));
@@ -112,25 +113,25 @@ impl Mirror {
     }
 
     /// Applies a watch event, and advances `version` to it.
-    fn apply(&self, event: &Value, version: &mut String, listener: &dyn Listener) -> Result<(), String> {
+    fn apply(&self, event: &Value, version: &mut String, listener: &dyn Listener) -> Result<(), CallError> {
         let object = &event["object"];
         match event["type"].as_str() {
             Some("ADDED" | "MODIFIED") => self.put(object, listener)?,
             Some("DELETED") => self.remove(&object_key(object), listener),
             Some("BOOKMARK") => {}
-            _ => return Err(format!("the watch failed: {}", Status::of(object).message())),
+            _ => return Err(format!("the watch failed: {}", Status::of(object).message()).into()),
         }
         object_meta(object).resource_version().clone_into(version);
         Ok(())
     }
 
-    fn put(&self, object: &Value, listener: &dyn Listener) -> Result<(), String> {
+    fn put(&self, object: &Value, listener: &dyn Listener) -> Result<(), CallError> {
         let (key, after) = (object_key(object), self.resource.summarize(object));
         let mut state = self.state.lock();
         let replaced = state.objects.get(&key).map_or(0, |before| key.len() + before.len());
         let bytes = state.bytes - replaced + key.len() + after.len();
         if bytes > BYTES_MAX {
-            return Err(format!("the metadata of its objects exceeds {BYTES_MAX} bytes"));
+            return Err(format!("the metadata of its objects exceeds {BYTES_MAX} bytes").into());
         }
         state.bytes = bytes;
         let before = state.objects.insert(key.clone(), after.clone());

@@ -16,6 +16,7 @@ use kuorum_kinds::custom::compare_versions;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
 use kuorum_schema::api::meta_v1::{ListMeta, PartialObjectMetadata, Status};
+use kuorum_schema::codec::parse;
 use kuorum_schema::value::name::{ITEMS, METADATA};
 use kuorum_schema::{Value, object};
 
@@ -108,11 +109,11 @@ impl ExtensionResource {
     }
 
     /// Fails at once if the server did not pass its last check, so that no worker waits for it.
-    fn server(&self, app: &App) -> Result<ExtensionEndpoint<'_>, String> {
+    fn server(&self, app: &App) -> Result<ExtensionEndpoint<'_>, CallError> {
         if !self.extension.documents.load().current {
-            return Err(format!("the extension API server of {} is unavailable", self.api_version()));
+            return Err(format!("the extension API server of {} is unavailable", self.api_version()).into());
         }
-        resolve(app, &self.extension)
+        Ok(resolve(app, &self.extension)?)
     }
 
     /// Sends a request for one object. Returns `None` only if the server states that this object does not exist: a
@@ -124,13 +125,13 @@ impl ExtensionResource {
         method: Method,
         (namespace, name): (&str, &str),
         body: Option<&Value>,
-    ) -> Result<Option<Value>, String> {
+    ) -> Result<Option<Value>, CallError> {
         let path = format!("{}/{}", self.collection_path(namespace), escape_segment(name));
         let names_object = |body: &[u8]| parse(body).is_ok_and(|status| Status::of(&status).details().name() == name);
         match self.server(app)?.send_as(user, method, &path, ACCEPT_OBJECT, body).await {
-            Ok(response) => parse(&response).map(Some),
-            Err(error) if error.status == Some(StatusCode::NOT_FOUND) && names_object(&error.body) => Ok(None),
-            Err(error) => Err(error.message),
+            Ok(response) => Ok(Some(parse(&response)?)),
+            Err(CallError::Status { status: StatusCode::NOT_FOUND, body, .. }) if names_object(&body) => Ok(None),
+            Err(error) => Err(error),
         }
     }
 
@@ -141,15 +142,15 @@ impl ExtensionResource {
         app: &App,
         user: &User,
         namespace: &str,
-        mut each: impl FnMut(&Value) -> Result<(), String>,
-    ) -> Result<Option<String>, String> {
+        mut each: impl FnMut(&Value) -> Result<(), CallError>,
+    ) -> Result<Option<String>, CallError> {
         let (server, collection) = (self.server(app)?, self.collection_path(namespace));
         let mut path = format!("{collection}?limit={PAGE_SIZE}");
         for page in 0..PAGES_MAX {
             let list = match server.send_as(user, Method::GET, &path, ACCEPT_LIST, None).await {
                 Ok(response) => parse(&response)?,
                 Err(error) if page == 0 && error.is_not_served() => return Ok(None),
-                Err(CallError { message, .. }) => return Err(message),
+                Err(error) => return Err(error),
             };
             list[ITEMS].as_array().into_iter().flatten().try_for_each(&mut each)?;
             let meta = ListMeta::of(&list[METADATA]);
@@ -158,7 +159,7 @@ impl ExtensionResource {
             }
             path = format!("{collection}?limit={PAGE_SIZE}&continue={}", escape(meta.r#continue(), b""));
         }
-        Err(format!("{collection} has more than {PAGES_MAX} pages"))
+        Err(format!("{collection} has more than {PAGES_MAX} pages").into())
     }
 
     /// Passes the events after `version` to `each`, until the server ends the watch.
@@ -167,8 +168,8 @@ impl ExtensionResource {
         app: &App,
         user: &User,
         version: &str,
-        mut each: impl FnMut(&Value) -> Result<(), String>,
-    ) -> Result<(), String> {
+        mut each: impl FnMut(&Value) -> Result<(), CallError>,
+    ) -> Result<(), CallError> {
         let (collection, version, seconds) = (self.collection_path(""), escape(version, b""), WATCH_DURATION.as_secs());
         let path = format!(
             "{collection}?watch=true&allowWatchBookmarks=true&resourceVersion={version}&timeoutSeconds={seconds}"
@@ -177,10 +178,10 @@ impl ExtensionResource {
             let mut body = self.server(app)?.stream_as(user, &path, ACCEPT_OBJECT).await?;
             let mut line = Vec::new();
             while let Some(frame) = body.frame().await {
-                let data = frame.map_err(|error| error.to_string())?.into_data().unwrap_or_default();
+                let data = frame?.into_data().unwrap_or_default();
                 split_events(&mut line, &data, &mut each)?;
             }
-            Ok::<(), String>(())
+            Ok::<(), CallError>(())
         };
         tokio::time::timeout(2 * WATCH_DURATION, read).await.unwrap_or(Ok(()))
     }
@@ -200,20 +201,16 @@ impl ExtensionResource {
     }
 }
 
-fn parse(json: &[u8]) -> Result<Value, String> {
-    kuorum_schema::codec::parse(json).map_err(|error| format!("the response is not JSON: {error}"))
-}
-
 /// Appends `data` to `line`, and passes each event that a newline completes to `each`.
 fn split_events(
     line: &mut Vec<u8>,
     data: &[u8],
-    each: &mut impl FnMut(&Value) -> Result<(), String>,
-) -> Result<(), String> {
+    each: &mut impl FnMut(&Value) -> Result<(), CallError>,
+) -> Result<(), CallError> {
     for part in data.split_inclusive(|byte| *byte == b'\n') {
         line.extend_from_slice(part);
         if line.len() > EVENT_BYTES_MAX {
-            return Err(format!("a watch event is longer than {EVENT_BYTES_MAX} bytes"));
+            return Err(format!("a watch event is longer than {EVENT_BYTES_MAX} bytes").into());
         }
         if part.ends_with(b"\n") {
             let event = std::mem::take(line);

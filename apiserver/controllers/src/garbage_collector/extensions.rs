@@ -92,6 +92,7 @@ impl GarbageCollector {
         match resource.call(&self.app, &self.extensions.user, Method::GET, (namespace, &owner.name), None).await {
             Ok(object) => object.map_or(OwnerState::Absent, |object| OwnerState::of(&object, owner)),
             Err(error) => {
+                let error = error.to_string();
                 tracing::debug!(key = item.key, error, "failed to look up an owner; keeping its dependent");
                 OwnerState::Unknown
             }
@@ -103,7 +104,7 @@ impl GarbageCollector {
     /// an error.
     pub(super) async fn orphan_in_extensions(&self, owner: &GcItem) -> Result<(), ControllerError> {
         if let Some(unknown) = self.app.extensions.all().iter().find(|extension| may_hide_dependents(extension)) {
-            return Err(ControllerError::Extension(format!("the APIService {} is unavailable", unknown.name)));
+            return Err(ControllerError::Extension(format!("the APIService {} is unavailable", unknown.name).into()));
         }
         for resource in ExtensionResource::followed(&self.app) {
             for dependent in self.list_dependents(&resource, owner).await? {
@@ -141,12 +142,12 @@ impl GarbageCollector {
                     dependents.extend(GcItem::in_extension(resource, &resource.summarize(object)));
                 }
                 if dependents.len() > DEPENDENTS_MAX {
-                    Err(format!("more than {DEPENDENTS_MAX} dependents"))
+                    Err(format!("more than {DEPENDENTS_MAX} dependents").into())
                 } else {
                     Ok(())
                 }
             });
-            listed.await.map_err(ControllerError::Extension)?;
+            listed.await?;
         }
         Ok(dependents)
     }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::Method;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::extensions::Extension;
-use kuorum_apiserver_core::backends::extension::{ExtensionEndpoint, JSON, resolve};
+use kuorum_apiserver_core::backends::extension::{CallError, ExtensionEndpoint, JSON, resolve};
 use kuorum_apiserver_core::loopback::controller_user;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_kinds::metadata::object_meta;
@@ -37,7 +37,7 @@ pub async fn delete_content(app: &App, namespace: &str, remaining_content: &mut 
         for resource in deletable {
             match delete_all(app, extension, resource, namespace).await {
                 Ok(remaining) => remaining_content.add(resource.resource(), group, remaining),
-                Err(error) => remaining_content.failures.push(error),
+                Err(error) => remaining_content.failures.push(error.to_string()),
             }
         }
     }
@@ -57,7 +57,7 @@ async fn delete_all(
     extension: &Extension,
     resource: &APIResourceDiscovery,
     namespace: &str,
-) -> Result<Vec<Value>, String> {
+) -> Result<Vec<Value>, CallError> {
     let (server, (group, version)) = (resolve(app, extension)?, extension.group_version());
     let plural = escape_segment(resource.resource());
     let collection = format!("/apis/{group}/{version}/namespaces/{}/{plural}", escape_segment(namespace));
@@ -72,16 +72,16 @@ async fn delete_all(
 }
 
 /// Returns `None` if there is nothing at `path` to list or delete.
-async fn send(server: &ExtensionEndpoint<'_>, method: Method, path: &str) -> Result<Option<Bytes>, String> {
+async fn send(server: &ExtensionEndpoint<'_>, method: Method, path: &str) -> Result<Option<Bytes>, CallError> {
     match server.send_as(&controller_user(SERVICE_ACCOUNT), method, path, JSON, None).await {
         Ok(body) => Ok(Some(body)),
         Err(error) if error.is_not_served() => Ok(None),
-        Err(error) => Err(error.message),
+        Err(error) => Err(error),
     }
 }
 
 /// Lists the first page only. The next sync of the namespace handles the rest.
-async fn first_page(server: &ExtensionEndpoint<'_>, collection: &str) -> Result<Vec<Value>, String> {
+async fn first_page(server: &ExtensionEndpoint<'_>, collection: &str) -> Result<Vec<Value>, CallError> {
     let Some(response) = send(server, Method::GET, &format!("{collection}?limit=500")).await? else {
         return Ok(Vec::new());
     };

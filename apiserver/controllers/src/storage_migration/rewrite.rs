@@ -62,7 +62,8 @@ impl Progress {
             // If the key changes meanwhile, the objects that were rewritten are due again.
             if provider != self.provider {
                 if let Some(encryption) = app.encryption.get() {
-                    encryption.refresh_key(&kind.storage_prefix).await.map_err(RewriteError::Transient)?;
+                    let refreshed = encryption.refresh_key(&kind.storage_prefix).await;
+                    refreshed.map_err(|error| RewriteError::Transient(error.to_string()))?;
                 }
                 let snapshot = resource.snapshot();
                 let remaining = snapshot.iter().filter(|object| is_due(object)).count();

@@ -28,7 +28,7 @@ const STORE: &str = "etcd";
 impl Check {
     fn exists(&self, app: &App) -> bool {
         match self.name {
-            KMS_PROVIDERS => app.encryption.get().is_some_and(|e| e.health().is_some()),
+            KMS_PROVIDERS => app.encryption.get().is_some_and(|e| e.is_healthy().is_some()),
             TOKEN_SIGNER => signer(app).is_some(),
             _ => true,
         }
@@ -57,7 +57,7 @@ const CHECKS: &[Check] = &[
     Check {
         name: KMS_PROVIDERS,
         endpoints: ALL_ENDPOINTS,
-        passes: |app| app.encryption.get().and_then(|e| e.health()).is_none_or(|health| health.is_ok()),
+        passes: |app| app.encryption.get().and_then(|e| e.is_healthy()).unwrap_or(true),
     },
     Check {
         name: TOKEN_SIGNER,

@@ -37,10 +37,7 @@ impl NodeClients {
             certificate_authority: ca_file,
             ..unverified.clone()
         };
-        let client = |route, settings, flag| {
-            Client::with_route(route, settings)
-                .map_err(|error| ConfigError::Invalid { flag, reason: error.to_string() })
-        };
+        let client = |route, settings, flag| Client::with_route(route, settings).map_err(ConfigError::load(flag));
         let (certificate, ca) = ("kubelet-client-certificate", "kubelet-certificate-authority");
         Ok(NodeClients {
             unverified_kubelet: client(route, &unverified, certificate)?,

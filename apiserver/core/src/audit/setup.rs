@@ -50,8 +50,6 @@ pub fn open(options: &AuditOptions) -> Result<Option<Arc<Auditor>>, AuditError> 
 fn sender(client: Client) -> Sender {
     Arc::new(move |body| {
         let client = client.clone();
-        Box::pin(async move {
-            client.deliver(body, WEBHOOK_TIMEOUT).await.map_err(|error| SendError { message: error.to_string() })
-        })
+        Box::pin(async move { client.deliver(body, WEBHOOK_TIMEOUT).await.map_err(SendError::from) })
     })
 }

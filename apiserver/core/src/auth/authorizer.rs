@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
+use anyhow::{anyhow, bail};
 use arc_swap::ArcSwap;
 use kuorum_apiserver_options::AuthorizationOptions;
 use kuorum_apiserver_options::{Config, ConfigError};
@@ -54,8 +55,7 @@ impl Authorization {
         let file = path.map(|path| WatchedFile::new("authorization", path));
         let modes = config.authorization.modes(&config.authorization_mode)?;
         let shared = AuthorizerState::default();
-        let chain = config::chain(&modes, &shared)
-            .map_err(|e| ConfigError::Invalid { flag: "authorization-mode", reason: e.to_string() })?;
+        let chain = config::chain(&modes, &shared).map_err(ConfigError::load("authorization-mode"))?;
         let AuthorizerState { rbac, graph, features } = shared;
         Ok(Authorization {
             chain: ArcSwap::from_pointee(chain),
@@ -80,15 +80,15 @@ impl Authorization {
         }
     }
 
-    fn reload(&self, options: &AuthorizationOptions, text: &[u8]) -> Result<(), String> {
+    fn reload(&self, options: &AuthorizationOptions, text: &[u8]) -> anyhow::Result<()> {
         let modes = config::parse(text, options.authorization_policy_file.as_deref());
-        let modes = modes.map_err(|errors| errors.join("; "))?;
+        let modes = modes.map_err(|errors| anyhow!(errors.join("; ")))?;
         if static_modes(&modes) != self.static_modes {
-            return Err("only webhook authorizers can be added or removed without a restart".to_owned());
+            bail!("only webhook authorizers can be added or removed without a restart");
         }
         let shared =
             AuthorizerState { rbac: self.rbac.clone(), graph: self.graph.clone(), features: self.features.clone() };
-        self.chain.store(Arc::new(config::chain(&modes, &shared).map_err(|e| e.to_string())?));
+        self.chain.store(Arc::new(config::chain(&modes, &shared)?));
         Ok(())
     }
 

@@ -242,7 +242,7 @@ pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
         return;
     };
     let apply = |text: &[u8]| {
-        let issuers = file.reload(config, text).map_err(|error| error.to_string())?;
+        let issuers = file.reload(config, text)?;
         authenticator.tokens.oidc.store(Arc::new(issuers));
         authenticator.tokens.cache.clear();
         // Dropping the previous tasks cancels the retries for the previous issuers.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kuorum_schema::messages::with_causes;
 use parking_lot::Mutex;
 
 use super::auth_metrics::record_reload;
@@ -28,12 +29,12 @@ impl WatchedFile {
     }
 
     /// Calls `apply` with each new content. If it fails, it must leave the previous configuration in effect.
-    pub async fn watch(&self, mut apply: impl FnMut(&[u8]) -> Result<(), String>) {
+    pub async fn watch(&self, mut apply: impl FnMut(&[u8]) -> anyhow::Result<()>) {
         let (subject, path) = (self.subject, self.path.display());
         loop {
-            let result = self.changed().await.and_then(|text| apply(&text));
+            let result = self.changed().await.map_err(anyhow::Error::msg).and_then(|text| apply(&text));
             record_reload(subject, result.is_ok());
-            match result {
+            match result.map_err(|error| with_causes(&error)) {
                 Ok(()) => tracing::info!(%path, "{subject} configuration reloaded"),
                 Err(error) => {
                     tracing::error!(%path, %error, "{subject} configuration failed to reload; keeping the old one")

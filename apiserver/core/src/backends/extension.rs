@@ -41,9 +41,9 @@ pub struct ExtensionEndpoint<'a> {
 
 impl ExtensionEndpoint<'_> {
     /// Sends a request as the aggregator. Any non-2xx response is an error.
-    pub async fn send(&self, method: Method, path: &str, accept: &'static str) -> Result<Bytes, String> {
+    pub async fn send(&self, method: Method, path: &str, accept: &'static str) -> Result<Bytes, CallError> {
         let aggregator = User::new("system:kube-aggregator", &[MASTERS.to_owned()]);
-        self.send_as(&aggregator, method, path, accept, None).await.map_err(|error| error.message)
+        self.send_as(&aggregator, method, path, accept, None).await
     }
 
     /// Like [`ExtensionEndpoint::send`], on behalf of a built-in controller. The body of a PATCH is a merge patch.
@@ -62,25 +62,26 @@ impl ExtensionEndpoint<'_> {
         let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url.clone(), TIMEOUT) };
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         let verb = if method == Method::GET { "Get" } else { method.as_str() };
-        let (status, body, error) = match self.client.call(method.clone(), &endpoint, headers, body).await {
-            Ok(response) if response.status().is_success() => return Ok(response.into_body()),
+        match self.client.call(method.clone(), &endpoint, headers, body).await {
+            Ok(response) if response.status().is_success() => Ok(response.into_body()),
             Ok(response) => {
-                let status = response.status();
-                (Some(status), response.into_body(), bad_status(&url, status))
+                Err(CallError::Status { url: url.to_string(), status: response.status(), body: response.into_body() })
             }
-            Err(error) => (None, Bytes::new(), error.format_with_request(verb, &url.to_string())),
-        };
-        Err(CallError { status, body, message: format!("failing or missing response from {url}: {error}") })
+            Err(source) => Err(CallError::NoResponse { url: url.to_string(), verb: verb.to_owned(), source }),
+        }
     }
 
     /// Opens a watch on behalf of a built-in controller. The caller must limit its duration and size.
-    pub async fn stream_as(&self, user: &User, path: &str, accept: &'static str) -> Result<Incoming, String> {
+    pub async fn stream_as(&self, user: &User, path: &str, accept: &'static str) -> Result<Incoming, CallError> {
         let url = self.url(path)?;
         let mut request = http::Request::new(Body::default());
         (*request.uri_mut(), *request.headers_mut()) = (url.clone(), request_headers(user, accept)?);
         let response = self.client.stream(request).await;
         let response = response.map_err(|error| error.format_with_request("Get", &url.to_string()))?;
-        if response.status().is_success() { Ok(response.into_body()) } else { Err(bad_status(&url, response.status())) }
+        if !response.status().is_success() {
+            return Err(format!("bad status from {url}: {}", response.status().as_u16()).into());
+        }
+        Ok(response.into_body())
     }
 
     fn url(&self, path: &str) -> Result<Uri, String> {
@@ -95,28 +96,31 @@ fn request_headers(user: &User, accept: &'static str) -> Result<HeaderMap, Strin
     Ok(headers)
 }
 
-fn bad_status(url: &Uri, status: StatusCode) -> String {
-    format!("bad status from {url}: {}", status.as_u16())
-}
-
 /// A failed request to an extension API server.
-pub struct CallError {
-    /// `None` if there was no response.
-    pub status: Option<StatusCode>,
-    pub body: Bytes,
-    pub message: String,
+#[derive(Debug, thiserror::Error)]
+pub enum CallError {
+    #[error("failing or missing response from {url}: bad status from {url}: {}", status.as_u16())]
+    Status { url: String, status: StatusCode, body: Bytes },
+    #[error("failing or missing response from {url}: {}", source.format_with_request(verb, url))]
+    NoResponse { url: String, verb: String, source: kuorum_outbound::CallError },
+    #[error(transparent)]
+    Body(#[from] hyper::Error),
+    #[error("the response is not JSON: {0}")]
+    NotJson(#[from] serde_json::Error),
+    #[error("{0}")]
+    Other(String),
 }
 
 impl CallError {
     /// Whether the object is gone, or the server lacks a resource or verb that its discovery document lists.
     pub fn is_not_served(&self) -> bool {
-        matches!(self.status, Some(StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED))
+        matches!(self, CallError::Status { status: StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED, .. })
     }
 }
 
 impl From<String> for CallError {
     fn from(message: String) -> Self {
-        Self { status: None, body: Bytes::new(), message }
+        CallError::Other(message)
     }
 }
 

@@ -160,7 +160,7 @@ pub async fn request_upgrade(
         .map_err(|_| ApiError::timeout("error dialing backend: context deadline exceeded"))?
         .map_err(|error| match error {
             CallError::NotSent(cause) => ApiError::unavailable(cause, 1),
-            error if error.to_string() == "EOF" => ApiError::plain_500("unexpected EOF"),
+            CallError::Closed => ApiError::plain_500("unexpected EOF"),
             error => ApiError::plain_500(format!("error dialing backend: {error}")),
         })?;
     match backend_response.status().as_u16() {

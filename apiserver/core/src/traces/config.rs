@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use anyhow::{Context, bail};
 use http::Uri;
 use http::uri::Authority;
 use kuorum_schema::configuration;
@@ -42,26 +43,25 @@ struct TracingConfiguration {
 }
 
 impl TracingConfig {
-    pub fn load(path: &Path) -> Result<Self, String> {
-        let text = std::fs::read(path).map_err(|error| format!("cannot read {}: {error}", path.display()))?;
+    pub fn load(path: &Path) -> anyhow::Result<Self> {
+        let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
         let variable =
             ENDPOINT_VARIABLES.iter().find_map(|name| std::env::var(name).ok().filter(|url| !url.is_empty()));
         let default_endpoint = variable.as_deref().map_or(DEFAULT_ENDPOINT, |url| url.trim_start_matches("http://"));
         Self::parse(&text, default_endpoint)
     }
 
-    fn parse(text: &[u8], default_endpoint: &str) -> Result<Self, String> {
-        let file: TracingConfiguration =
-            configuration::File::parse(text).map_err(|error| error.to_string())?.decode_strictly()?;
+    fn parse(text: &[u8], default_endpoint: &str) -> anyhow::Result<Self> {
+        let file: TracingConfiguration = configuration::File::parse(text)?.decode_strictly()?;
         if !VERSIONS.contains(&file.api_version.as_str()) || !matches!(file.kind.as_str(), "" | "TracingConfiguration")
         {
-            return Err(format!("is not a TracingConfiguration of {}", VERSIONS[0]));
+            bail!("is not a TracingConfiguration of {}", VERSIONS[0]);
         }
         if !(0..=MILLION).contains(&file.sampling_rate_per_million) {
-            return Err(format!("samplingRatePerMillion must be from 0 to {MILLION}"));
+            bail!("samplingRatePerMillion must be from 0 to {MILLION}");
         }
         let collector = Collector::parse(file.endpoint.as_deref().unwrap_or(default_endpoint))
-            .ok_or("endpoint must be host:port, dns:///host:port, unix:///path or unix-abstract:name")?;
+            .context("endpoint must be host:port, dns:///host:port, unix:///path or unix-abstract:name")?;
         // Upstream takes an endpoint without `//` for a host and port.
         if let Some(endpoint) = file.endpoint.filter(|endpoint| !endpoint.contains("//"))
             && Url::parse_relative(&format!("dns://{endpoint}")).is_err()
@@ -96,7 +96,7 @@ mod tests {
 
     use super::*;
 
-    fn parse(fields: &str) -> Result<TracingConfig, String> {
+    fn parse(fields: &str) -> anyhow::Result<TracingConfig> {
         let text = format!("apiVersion: apiserver.config.k8s.io/v1\nkind: TracingConfiguration\n{fields}");
         TracingConfig::parse(text.as_bytes(), DEFAULT_ENDPOINT)
     }
@@ -112,7 +112,7 @@ mod tests {
             ("endpoint: unix:///run/otel.sock", Collector::Unix("/run/otel.sock".to_owned())),
             ("endpoint: unix-abstract:otel", Collector::Unix("@otel".to_owned())),
         ] {
-            assert_eq!(parse(fields), Ok(TracingConfig { collector, sampling_ratio: 0.0 }), "{fields}");
+            assert_eq!(parse(fields).unwrap(), TracingConfig { collector, sampling_ratio: 0.0 }, "{fields}");
         }
     }
 
@@ -127,9 +127,9 @@ mod tests {
             ("endpoint: ''", "endpoint must be"),
             ("endpont: otel.test:1", "unknown field"),
         ] {
-            assert!(parse(fields).unwrap_err().contains(error), "{fields}");
+            assert!(parse(fields).unwrap_err().to_string().contains(error), "{fields}");
         }
-        assert!(TracingConfig::parse(b"kind: Other", DEFAULT_ENDPOINT).unwrap_err().contains("is not a"));
+        assert!(TracingConfig::parse(b"kind: Other", DEFAULT_ENDPOINT).unwrap_err().to_string().contains("is not a"));
     }
 
     #[test]

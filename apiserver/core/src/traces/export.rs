@@ -30,13 +30,13 @@ pub struct Exporter {
 
 impl Exporter {
     /// Connects lazily, so a collector that is down does not prevent a start.
-    pub fn new(collector: &Collector, resource: &Resource) -> Result<Self, String> {
+    pub fn new(collector: &Collector, resource: &Resource) -> anyhow::Result<Self> {
         let channel = match collector {
             Collector::Tcp(url) => egress::grpc_channel(url.clone(), TIMEOUT),
             Collector::Unix(socket) => unix::channel(socket),
         };
         let builder = opentelemetry_otlp::SpanExporter::builder().with_tonic().with_channel(channel);
-        let mut otlp = builder.build().map_err(|error| error.to_string())?;
+        let mut otlp = builder.build()?;
         otlp.set_resource(resource);
         Ok(Exporter { otlp: Arc::new(otlp), runtime: Handle::current(), is_failing: AtomicBool::new(false) })
     }

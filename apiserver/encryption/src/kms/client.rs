@@ -10,24 +10,12 @@ use tonic::transport::Channel;
 use super::proto;
 use super::proto::key_management_service_client::KeyManagementServiceClient;
 use crate::config::KmsConfig;
+use crate::error::CallError;
 
 /// Connects lazily, and reconnects when the connection breaks.
 pub struct Client {
     client: KeyManagementServiceClient<Channel>,
     timeout: Duration,
-}
-
-/// A failed call.
-pub struct CallError {
-    pub message: String,
-    /// Whether the plugin was unreachable or busy, which says nothing about the request.
-    pub is_transient: bool,
-}
-
-impl From<CallError> for String {
-    fn from(error: CallError) -> String {
-        error.message
-    }
 }
 
 impl Client {

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use prost::Message;
 
 use super::proto::{DecryptRequest, EncryptResponse, EncryptedDekSourceType, EncryptedObject};
+use crate::error::TransformError;
 
 /// Limits on plugin responses, as in Kubernetes.
 const KEY_ID_LEN_MAX: usize = 1024;
@@ -17,7 +18,7 @@ pub struct Envelope(EncryptedObject);
 
 impl Envelope {
     /// Creates the envelope for a seed that the plugin has just encrypted.
-    pub fn new(response: EncryptResponse) -> Result<Self, String> {
+    pub fn new(response: EncryptResponse) -> Result<Self, TransformError> {
         let EncryptResponse { ciphertext, key_id, annotations } = response;
         Self::validated(EncryptedObject {
             encrypted_data: Bytes::new(),
@@ -29,33 +30,39 @@ impl Envelope {
     }
 
     /// Decodes a stored value into its envelope and its encrypted data.
-    pub fn decode(stored: &Bytes) -> Result<(Self, Bytes), String> {
-        let mut object = EncryptedObject::decode(stored.clone()).map_err(|e| e.to_string())?;
+    pub fn decode(stored: &Bytes) -> Result<(Self, Bytes), TransformError> {
+        let mut object = EncryptedObject::decode(stored.clone())?;
         let data = std::mem::take(&mut object.encrypted_data);
         if data.is_empty() {
-            return Err("encrypted data is empty".to_owned());
+            return Err(TransformError::Invalid("encrypted data is empty".to_owned()));
         }
         Ok((Self::validated(object)?, data))
     }
 
-    fn validated(object: EncryptedObject) -> Result<Self, String> {
+    fn validated(object: EncryptedObject) -> Result<Self, TransformError> {
         if EncryptedDekSourceType::try_from(object.encrypted_dek_source_type).is_err() {
-            return Err(format!("unknown encryptedDEKSourceType: {}", object.encrypted_dek_source_type));
+            return Err(TransformError::Invalid(format!(
+                "unknown encryptedDEKSourceType: {}",
+                object.encrypted_dek_source_type
+            )));
         }
         let source = object.encrypted_dek_source.len();
         if source == 0 {
-            return Err("failed to validate encrypted DEK source: encrypted DEK source is empty".to_owned());
-        }
-        if source > SOURCE_LEN_MAX {
-            return Err(format!(
-                "failed to validate encrypted DEK source: it has {source} bytes, more than {SOURCE_LEN_MAX}"
+            return Err(TransformError::Invalid(
+                "failed to validate encrypted DEK source: encrypted DEK source is empty".to_owned(),
             ));
         }
-        check_key_id(&object.key_id).map_err(|detail| format!("failed to validate key id: {detail}"))?;
+        if source > SOURCE_LEN_MAX {
+            return Err(TransformError::Invalid(format!(
+                "failed to validate encrypted DEK source: it has {source} bytes, more than {SOURCE_LEN_MAX}"
+            )));
+        }
+        check_key_id(&object.key_id)
+            .map_err(|detail| TransformError::Invalid(format!("failed to validate key id: {detail}")))?;
         let annotations: usize = object.annotations.iter().map(|(key, value)| key.len() + value.len()).sum();
         if annotations > ANNOTATIONS_LEN_MAX {
             let detail = format!("they have {annotations} bytes, more than {ANNOTATIONS_LEN_MAX}");
-            return Err(format!("failed to validate annotations: {detail}"));
+            return Err(TransformError::Invalid(format!("failed to validate annotations: {detail}")));
         }
         Ok(Envelope(object))
     }
@@ -101,12 +108,12 @@ impl Envelope {
     }
 }
 
-pub fn check_key_id(id: &str) -> Result<(), String> {
+pub fn check_key_id(id: &str) -> Result<(), TransformError> {
     match id.len() {
-        0 => Err("keyID is empty".to_owned()),
-        len if len > KEY_ID_LEN_MAX => {
-            Err(format!("keyID is {len} bytes, which exceeds the max size of {KEY_ID_LEN_MAX}"))
-        }
+        0 => Err(TransformError::Invalid("keyID is empty".to_owned())),
+        len if len > KEY_ID_LEN_MAX => Err(TransformError::Invalid(format!(
+            "keyID is {len} bytes, which exceeds the max size of {KEY_ID_LEN_MAX}"
+        ))),
         _ => Ok(()),
     }
 }

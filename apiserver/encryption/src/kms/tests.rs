@@ -96,12 +96,12 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
     assert_ne!(values[0], values[1]);
     let (plaintext, key_tag) = kms.decrypt(&values[0], b"key").unwrap();
     assert_eq!((plaintext.as_slice(), Some(key_tag)), (&b"value"[..], kms.write_key_tag()));
-    assert!(kms.decrypt(&values[0], b"another key").unwrap_err().contains("authentication failed"));
+    assert!(kms.decrypt(&values[0], b"another key").unwrap_err().to_string().contains("authentication failed"));
     assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 0, "the provider's own seed is cached");
 
     let other = Kms::new(&config, key_tags);
     other.poll().await.unwrap();
-    assert!(other.decrypt(&values[0], b"key").unwrap_err().starts_with("failed to decrypt DEK"));
+    assert!(other.decrypt(&values[0], b"key").unwrap_err().to_string().starts_with("failed to decrypt DEK"));
     for value in &values {
         other.prepare(value).await;
         assert_eq!(other.decrypt(value, b"key").unwrap().0, b"value");
@@ -133,7 +133,10 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
     let value = encrypted_value(&kms);
     plugin.broken.store(true, Ordering::SeqCst);
     let error = kms.poll().await.unwrap_err();
-    assert_eq!(error, "kmsv2 Provider test is not healthy, error: got unexpected healthz status: no quorum");
+    assert_eq!(
+        error.to_string(),
+        "kmsv2 Provider test is not healthy, error: got unexpected healthz status: no quorum"
+    );
     assert_eq!(kms.health(), Err(error));
     // The current seed stays valid for a while.
     assert_eq!(kms.decrypt(&encrypted_value(&kms), b"key").unwrap().0, b"value");
@@ -141,7 +144,7 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
     let other = Kms::new(&config, Arc::default());
     other.prepare(&value).await;
     other.prepare(&value).await;
-    let error = other.decrypt(&value, b"key").unwrap_err();
+    let error = other.decrypt(&value, b"key").unwrap_err().to_string();
     assert!(error.starts_with("failed to decrypt DEK, error: rpc error") && error.ends_with("sealed"), "{error}");
     assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 1, "a failure is cached briefly");
     plugin.broken.store(false, Ordering::SeqCst);

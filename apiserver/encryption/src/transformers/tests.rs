@@ -56,7 +56,10 @@ fn first_provider_encrypts_and_all_providers_decrypt() {
         assert_eq!(plain.unwrap(), PLAIN);
         assert!(new.is_stale(SECRETS, key_tag));
         // Without the identity provider, plaintext values are rejected.
-        assert_eq!(new.decrypt(SECRETS, KEY, &Bytes::from_static(PLAIN)).unwrap_err(), NO_PREFIX);
+        assert_eq!(
+            new.decrypt(SECRETS, KEY, &Bytes::from_static(PLAIN)).unwrap_err(),
+            TransformError::NoMatchingPrefix
+        );
 
         // Disable encryption again.
         let off = secrets(&key_tags, &format!("{{identity: {{}}}}, {}", keys(algorithm, &[("one", A)])));
@@ -112,15 +115,15 @@ fn decryption_errors_match_kubernetes() {
         ("{identity: {}}".to_owned(), &gcm, "identity transformer tried to read encrypted data"),
     ];
     for (providers, stored, want) in table {
-        assert_eq!(error_for(&providers, stored), want, "{providers}");
+        assert_eq!(error_for(&providers, stored).to_string(), want, "{providers}");
     }
     // A value moved to another store key fails to decrypt.
     let moved =
         secrets(&key_tags, &keys("aesgcm", &[("one", A)])).decrypt(SECRETS, b"/registry/core/secrets/default/t", &gcm);
-    assert_eq!(moved.unwrap_err(), "cipher: message authentication failed");
+    assert_eq!(moved.unwrap_err().to_string(), "cipher: message authentication failed");
     // So does an encrypted value of a resource without a rule.
     let elsewhere = secrets(&key_tags, &keys("aesgcm", &[("one", A)])).decrypt("/registry/core/pods/", KEY, &gcm);
-    assert_eq!(elsewhere.unwrap_err(), IDENTITY_READ_ENCRYPTED);
+    assert_eq!(elsewhere.unwrap_err(), TransformError::IdentityReadEncrypted);
     // With two providers of one algorithm, the second is tried if the first fails.
     let both = format!("{}, {}", keys("aesgcm", &[("one", B)]), keys("aesgcm", &[("one", A)]));
     assert!(secrets(&key_tags, &both).decrypt(SECRETS, KEY, &gcm).is_ok());

@@ -335,7 +335,11 @@ impl CelEvaluation<'_> {
                 Err(source) => format!("{OVER_CALL_LIMIT} messageExpression: {}", quote(source)),
             },
             Err(Error::Evaluation(cause)) => {
-                self.errors.push(invalid(evaluation_failure(rule, &cause)));
+                self.errors.push(invalid(format!("{cause} evaluating rule: {}", rule.name())));
+                return Ok(());
+            }
+            Err(Error::NoOverload(cause)) => {
+                self.errors.push(invalid(format!("'{cause}': {NO_OVERLOAD} for rule: {}", rule.name())));
                 return Ok(());
             }
             Err(Error::OverBudget) if self.budget_left == 0 => format!("validation {OUT_OF_BUDGET}"),
@@ -365,14 +369,7 @@ impl CelEvaluation<'_> {
 
 const OUT_OF_BUDGET: &str = "failed due to running out of cost budget, no further validation rules will be run";
 const OVER_CALL_LIMIT: &str = "no further validation rules will be run due to call cost exceeds limit for";
-
-fn evaluation_failure(rule: &Rule, cause: &str) -> String {
-    if cause.starts_with("no such overload") {
-        let explanation = "call arguments did not match a supported operator, function or macro signature";
-        return format!("'{cause}': {explanation} for rule: {}", rule.name());
-    }
-    format!("{cause} evaluating rule: {}", rule.name())
-}
+const NO_OVERLOAD: &str = "call arguments did not match a supported operator, function or macro signature";
 
 /// Reports a rule that gave no result. Such an error is never ratcheted.
 fn unevaluated_error(validator: &CelValidator, path: ValuePath<'_>, cause: &str) -> FieldError {

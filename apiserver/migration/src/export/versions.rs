@@ -21,9 +21,9 @@ static OLDER_VERSIONS: LazyLock<HashMap<String, Arc<Kind>>> = LazyLock::new(|| {
 });
 
 /// Converts the JSON of a stored object, if a supported release cannot read it.
-pub fn readable_by_all_releases(store_prefix: &str, json: Bytes) -> Result<Bytes, String> {
+pub fn readable_by_all_releases(store_prefix: &str, json: Bytes) -> serde_json::Result<Bytes> {
     let Some(kind) = OLDER_VERSIONS.get(store_prefix) else { return Ok(json) };
-    let mut object = codec::parse(&json).map_err(|error| error.to_string())?;
+    let mut object = codec::parse(&json)?;
     kind.from_storage(&mut object);
     let mut converted = Vec::with_capacity(json.len());
     codec::encode(&object, &kind.schema, &mut converted);

@@ -15,7 +15,7 @@ use crate::konnectivity::wire::packet::Kind;
 use crate::konnectivity::wire::proxy_service_server::{ProxyService, ProxyServiceServer};
 use crate::konnectivity::wire::{Dialed, Packet};
 
-fn tunnels(name: &str, connection: Value) -> Result<Vec<(Network, Tunnel)>, String> {
+fn tunnels(name: &str, connection: Value) -> anyhow::Result<Vec<(Network, Tunnel)>> {
     let selection = json!({"name": name, "connection": connection});
     let file = json!({"apiVersion": "apiserver.k8s.io/v1beta1", "kind": "EgressSelectorConfiguration", "egressSelections": [selection]});
     parse(file.to_string().as_bytes())

@@ -4,6 +4,7 @@ use http::Method;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::apiextensions_v1::{WebhookClientConfig, WebhookConversion};
 use kuorum_schema::api::meta_v1::Status;
+use kuorum_schema::messages::with_causes;
 use kuorum_schema::value::name;
 use kuorum_schema::{Value, json};
 
@@ -26,7 +27,7 @@ pub(super) fn convert(webhook: &Value, object: &Value, desired: &str, api: &dyn 
 /// A Service is reached through the API's proxy, since its address is inside the cluster.
 fn send(config: &WebhookClientConfig, review: &Value, api: &dyn Api) -> Result<Result<Value, String>> {
     if let Some(url) = config.url() {
-        return Ok(api.call_webhook(url, config.ca_bundle(), review));
+        return Ok(api.call_webhook(url, config.ca_bundle(), review).map_err(|error| with_causes(&error)));
     }
     let service = config.service();
     let (namespace, name, port) = (service.namespace(), service.name(), service.port().unwrap_or(443));
@@ -71,7 +72,7 @@ mod tests {
             Ok(Response { code: StatusCode::OK, body: json!({"response": response}) })
         }
 
-        fn call_webhook(&self, url: &str, _: &str, _: &Value) -> Result<Value, String> {
+        fn call_webhook(&self, url: &str, _: &str, _: &Value) -> anyhow::Result<Value> {
             unreachable!("{url} is called directly")
         }
     }

@@ -198,8 +198,8 @@ impl MockApi {
 }
 
 impl Api for MockApi {
-    fn call_webhook(&self, url: &str, _: &str, _: &Value) -> Result<Value, String> {
-        Err(format!("nothing listens at {url}"))
+    fn call_webhook(&self, url: &str, _: &str, _: &Value) -> anyhow::Result<Value> {
+        anyhow::bail!("nothing listens at {url}")
     }
 
     fn call(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Response> {

@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use smallvec::SmallVec;
 
-use self::errors::StrictError;
+use self::errors::{Problem, StrictError};
 use super::type_error::TypeError;
 use super::type_meta::json_type_name;
 use super::{DecodeError, Decoded, STRICT_ERRORS_MAX, embedded, raw, scalar};
@@ -196,13 +196,13 @@ impl<'s, 't> Decoder<'s, 't> {
             let Some(position) = object.position_from(expected, &key) else {
                 // Go decodes a custom resource into maps, where it notices a repeated name of any field.
                 if object.custom && (pruned.contains(&key) || members.get(&key).is_some()) {
-                    self.record_strict_error("duplicate", &key);
+                    self.record_strict_error(Problem::Duplicate, &key);
                 }
                 if object.preserve_unknown_fields {
                     let value = self.decode_any()?;
                     members.insert(key.into(), value);
                 } else {
-                    self.record_strict_error("unknown", &key);
+                    self.record_strict_error(Problem::Unknown, &key);
                     self.reader.skip(self.depth)?;
                     if pruned.len() < STRICT_ERRORS_MAX {
                         pruned.push(key);
@@ -216,7 +216,7 @@ impl<'s, 't> Decoder<'s, 't> {
             let repeated = seen[position / 64] & bit != 0;
             seen[position / 64] |= bit;
             if repeated {
-                self.record_strict_error("duplicate", field.name());
+                self.record_strict_error(Problem::Duplicate, field.name());
             }
             self.path.push(PathSegment::Field(field, schema));
             let value = self.decode_value(field.schema(), &old[&field.key])?;
@@ -276,7 +276,7 @@ impl<'s, 't> Decoder<'s, 't> {
             first = false;
             let key = self.reader.key()?;
             if members.get(&key).is_some() {
-                self.record_strict_error("duplicate", &key);
+                self.record_strict_error(Problem::Duplicate, &key);
             }
             let old = &old[&key];
             self.path.push(PathSegment::Key(key));
@@ -504,7 +504,7 @@ impl<'s, 't> Decoder<'s, 't> {
                 while self.reader.next_element(b'}', first)? {
                     first = false;
                     let key = self.reader.key()?;
-                    self.record_strict_error("unknown", &key);
+                    self.record_strict_error(Problem::Unknown, &key);
                     self.reader.skip(self.depth)?;
                 }
                 self.depth -= 1;

@@ -12,26 +12,36 @@ use crate::gofmt;
 use crate::messages;
 use crate::model::{AnyKind, Node, ScalarKind, Schema};
 
+/// A value that does not fit its schema.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct TypeError {
+    message: String,
+    /// Whether a keyed list or a set has duplicate items.
+    pub has_duplicates: bool,
+}
+
 /// Validates an apply configuration for unknown fields, JSON types and duplicate items in keyed lists and sets.
 ///
 /// # Errors
 /// The text that follows "failed to create typed patch object (…): ".
-pub fn validate(schema: &Schema, value: &Value) -> Result<(), String> {
+pub fn validate(schema: &Schema, value: &Value) -> Result<(), TypeError> {
     validate_in(None, schema, value)
 }
 
 /// Like [`validate`]. Given a release, the fields that it lacks are unknown too.
-pub(super) fn validate_in(release: Option<Release>, schema: &Schema, value: &Value) -> Result<(), String> {
+pub(super) fn validate_in(release: Option<Release>, schema: &Schema, value: &Value) -> Result<(), TypeError> {
     let mut validator = TypeValidator { release, ..TypeValidator::default() };
     validator.validate_value(TypeUse::new(schema), value, false);
     if messages::is_full(validator.errors.len(), validator.bytes) {
         validator.errors.push(messages::omitted());
     }
-    match validator.errors.as_slice() {
-        [] => Ok(()),
-        [one] => Err(one.clone()),
-        many => Err(format!("errors:\n  {}", many.join("\n  "))),
-    }
+    let message = match validator.errors.as_slice() {
+        [] => return Ok(()),
+        [one] => one.clone(),
+        many => format!("errors:\n  {}", many.join("\n  ")),
+    };
+    Err(TypeError { message, has_duplicates: validator.has_duplicates })
 }
 
 /// Like [`validate`], but for a complete object, in which duplicate items are allowed.
@@ -67,6 +77,7 @@ struct TypeValidator<'v> {
     bytes: usize,
     /// Duplicate items are allowed.
     allow_duplicates: bool,
+    has_duplicates: bool,
     release: Option<Release>,
 }
 
@@ -151,6 +162,7 @@ impl<'v> TypeValidator<'v> {
                 Err(reason) => return self.error(format!("element {at}: {reason}")),
             };
             if !self.allow_duplicates && !seen.insert(key.clone()) {
+                self.has_duplicates = true;
                 self.error(format!("duplicate entries for key {}", format_path(&[&key])));
             }
             let item_type = if matches!(relation, Relation::Keyed(_)) { item_type } else { deduced() };

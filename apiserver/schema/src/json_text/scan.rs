@@ -15,8 +15,8 @@ pub(crate) fn check(json: &[u8]) -> Result<(), String> {
     scanner.document()
 }
 
-/// Checks that `json` is an object or null, as Go does when decoding into a map. The error is Go's message.
-pub fn check_object(json: &[u8]) -> Result<(), String> {
+/// Checks that `json` is an object or null, as Go does when decoding into `go_type`. The error is Go's message.
+pub fn check_object(json: &[u8], go_type: &str) -> Result<(), String> {
     check(json)?;
     let kind = match json.trim_ascii_start().first() {
         Some(b'{' | b'n') => return Ok(()),
@@ -25,7 +25,7 @@ pub fn check_object(json: &[u8]) -> Result<(), String> {
         Some(b't' | b'f') => "bool",
         _ => "number",
     };
-    Err(format!("json: cannot unmarshal {kind} into Go value of type map[string]interface {{}}"))
+    Err(format!("json: cannot unmarshal {kind} into Go value of type {go_type}"))
 }
 
 #[derive(Clone, Copy, PartialEq)]

@@ -25,8 +25,6 @@ const STEPS_MAX: usize = 200_000_000;
 /// The cost of measuring one byte of a document, in shifted items.
 const STEPS_PER_BYTE: usize = 4;
 
-const MISSING_PATH: &str = "doc is missing path: ";
-
 /// A decoded JSON Patch.
 #[derive(Clone, Debug, PartialEq)]
 pub struct JsonPatch {
@@ -60,6 +58,21 @@ enum Kind {
     Copy,
     Test,
     Unknown(String),
+}
+
+/// Why an operation does not apply.
+enum OperationError {
+    /// The parent of this path does not exist.
+    MissingPath(String),
+    TestFailed,
+    /// The message of upstream's library.
+    Other(String),
+}
+
+impl From<String> for OperationError {
+    fn from(message: String) -> Self {
+        OperationError::Other(message)
+    }
 }
 
 impl JsonPatch {
@@ -143,9 +156,7 @@ impl JsonPatch {
     pub fn apply(&self, mut doc: Value) -> Result<Value, PatchError> {
         let mut budget = Budget { copied: 0, steps: 0, depth: depth(&doc) };
         for operation in &self.operations {
-            operation
-                .apply(&mut doc, &mut budget)
-                .map_err(|reason| PatchError::Unprocessable(operation.format_error(reason)))?;
+            operation.apply(&mut doc, &mut budget).map_err(|error| operation.patch_error(error))?;
             budget.check()?;
         }
         Ok(doc)
@@ -235,7 +246,7 @@ impl Operation {
         Ok(Operation { kind, path, from, value })
     }
 
-    fn apply(&self, doc: &mut Value, budget: &mut Budget) -> Result<(), String> {
+    fn apply(&self, doc: &mut Value, budget: &mut Budget) -> Result<(), OperationError> {
         match &self.kind {
             Kind::Add => {
                 let path = self.path()?;
@@ -269,30 +280,33 @@ impl Operation {
             Kind::Test => {
                 let path = self.path()?;
                 let actual = if path.is_empty() { &*doc } else { get(doc, path)? };
-                if *actual == self.value { Ok(()) } else { Err(format!("testing value {path} failed: test failed")) }
+                if *actual == self.value { Ok(()) } else { Err(OperationError::TestFailed) }
             }
-            Kind::Unknown(kind) => Err(format!("Unexpected kind: {kind}")),
+            Kind::Unknown(kind) => Err(format!("Unexpected kind: {kind}").into()),
         }
     }
 
     /// Formats an error like upstream's library, because authors of webhooks and policies see it.
-    fn format_error(&self, reason: String) -> String {
+    fn patch_error(&self, error: OperationError) -> PatchError {
         let path = self.path.as_deref().unwrap_or_default();
-        let Some(missing) = reason.strip_prefix(MISSING_PATH) else {
-            return match self.kind {
-                Kind::Add => format!("error in add for path: '{path}': {reason}"),
-                Kind::Remove => format!("error in remove for path: '{path}': {reason}"),
-                _ => reason,
-            };
-        };
+        PatchError::Unprocessable(match (error, &self.kind) {
+            (OperationError::TestFailed, _) => return PatchError::TestFailed(path.to_owned()),
+            (OperationError::MissingPath(missing), _) => self.format_missing_path(&missing),
+            (OperationError::Other(reason), Kind::Add) => format!("error in add for path: '{path}': {reason}"),
+            (OperationError::Other(reason), Kind::Remove) => format!("error in remove for path: '{path}': {reason}"),
+            (OperationError::Other(reason), _) => reason,
+        })
+    }
+
+    fn format_missing_path(&self, missing: &str) -> String {
         let end = if self.from.as_deref() == Some(missing) { "from" } else { "destination" };
         let (name, detail) = match self.kind {
-            Kind::Add => ("add", format!("{MISSING_PATH}\"{missing}\"")),
-            Kind::Remove => ("remove", format!("{MISSING_PATH}\"{missing}\"")),
+            Kind::Add => ("add", format!("doc is missing path: \"{missing}\"")),
+            Kind::Remove => ("remove", format!("doc is missing path: \"{missing}\"")),
             Kind::Move => ("move", format!("doc is missing {end} path: {missing}")),
             Kind::Copy => ("copy", format!("doc is missing {end} path: {missing}")),
             Kind::Test => ("test", format!("is missing path: {missing}")),
-            Kind::Replace | Kind::Unknown(_) => ("replace", reason),
+            Kind::Replace | Kind::Unknown(_) => ("replace", format!("doc is missing path: {missing}")),
         };
         format!("{name} operation does not apply: {detail}: missing value")
     }
@@ -309,8 +323,8 @@ impl Operation {
 /// Returns the parent container of `path` and the last path segment.
 ///
 /// Text before the first slash is ignored. A path without a slash is missing.
-fn find_parent<'d>(doc: &'d mut Value, path: &str) -> Result<(&'d mut Value, String), String> {
-    let missing = || format!("{MISSING_PATH}{path}");
+fn find_parent<'d>(doc: &'d mut Value, path: &str) -> Result<(&'d mut Value, String), OperationError> {
+    let missing = || OperationError::MissingPath(path.to_owned());
     let (_, tail) = path.split_once('/').ok_or_else(missing)?;
     let mut container = doc;
     let mut segments = tail.split('/');
@@ -337,16 +351,16 @@ fn find_parent<'d>(doc: &'d mut Value, path: &str) -> Result<(&'d mut Value, Str
 }
 
 /// The value at `path`; a missing member of an object reads as `null`.
-fn get<'d>(doc: &'d mut Value, path: &str) -> Result<&'d Value, String> {
+fn get<'d>(doc: &'d mut Value, path: &str) -> Result<&'d Value, OperationError> {
     let (container, key) = find_parent(doc, path)?;
     match container {
         Value::Object(fields) => Ok(fields.get(&key).unwrap_or(&Value::Null)),
         Value::Array(items) => Ok(&items[existing_index(&key, items.len())?]),
-        _ => Err(format!("{MISSING_PATH}{path}")),
+        _ => Err(OperationError::MissingPath(path.to_owned())),
     }
 }
 
-fn add(doc: &mut Value, path: &str, value: Value, budget: &mut Budget) -> Result<(), String> {
+fn add(doc: &mut Value, path: &str, value: Value, budget: &mut Budget) -> Result<(), OperationError> {
     let (container, key) = find_parent(doc, path)?;
     match container {
         Value::Object(fields) => {
@@ -359,28 +373,28 @@ fn add(doc: &mut Value, path: &str, value: Value, budget: &mut Budget) -> Result
             budget.steps += items.len() - at;
             items.insert(at, value);
         }
-        _ => return Err(format!("{MISSING_PATH}{path}")),
+        _ => return Err(OperationError::MissingPath(path.to_owned())),
     }
     Ok(())
 }
 
 /// Removes and returns the value at `path`, which must exist.
-fn remove(doc: &mut Value, path: &str, budget: &mut Budget) -> Result<Value, String> {
+fn remove(doc: &mut Value, path: &str, budget: &mut Budget) -> Result<Value, OperationError> {
     let (container, key) = find_parent(doc, path)?;
     match container {
         Value::Object(fields) => {
-            fields.remove(&key).ok_or_else(|| format!("Unable to remove nonexistent key: {key}: missing value"))
+            fields.remove(&key).ok_or_else(|| format!("Unable to remove nonexistent key: {key}: missing value").into())
         }
         Value::Array(items) => {
             let at = existing_index(&key, items.len())?;
             budget.steps += items.len() - at;
             Ok(items.remove(at))
         }
-        _ => Err(format!("{MISSING_PATH}{path}")),
+        _ => Err(OperationError::MissingPath(path.to_owned())),
     }
 }
 
-fn replace(doc: &mut Value, path: &str, value: &Value) -> Result<(), String> {
+fn replace(doc: &mut Value, path: &str, value: &Value) -> Result<(), OperationError> {
     if path.is_empty() {
         // Upstream's library ignores a replacement document that is not an object or a list.
         if matches!(value, Value::Object(_) | Value::Array(_)) {
@@ -397,7 +411,7 @@ fn replace(doc: &mut Value, path: &str, value: &Value) -> Result<(), String> {
             let at = existing_index(&key, items.len())?;
             items[at] = value.clone();
         }
-        _ => return Err(format!("{MISSING_PATH}{path}")),
+        _ => return Err(OperationError::MissingPath(path.to_owned())),
     }
     Ok(())
 }

@@ -160,10 +160,10 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
             let expected = match error {
                 PatchError::BadRequest(_) => 400,
                 PatchError::TooLarge(_) => 413,
-                PatchError::Unprocessable(_) => 422,
+                PatchError::Unprocessable(_) | PatchError::TestFailed(_) => 422,
                 PatchError::Internal(_) => 500,
             };
-            let same_message = matches!(error, PatchError::Unprocessable(_)) || error.to_string() == message
+            let same_message = expected == 422 || error.to_string() == message
                 // The recordings do not preserve the exact object for every message.
                 || message.contains("list element types");
             (status != expected || !same_message)

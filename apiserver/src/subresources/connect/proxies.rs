@@ -11,7 +11,7 @@ use kuorum_apiserver_core::request::upgrade::is_upgrade;
 use kuorum_apiserver_core::response::compression::accepts_gzip;
 use kuorum_apiserver_core::response::respond;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_outbound::{Client, NOT_ALLOWED};
+use kuorum_outbound::{CallError, Client};
 use kuorum_schema::api::core_v1::{ContainerPort, EndpointAddress, Endpoints, Pod, Service};
 use kuorum_schema::names::ip::{is_global_unicast, parse_ip_sloppy};
 use kuorum_schema::url::clean_path;
@@ -64,9 +64,9 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
     proxy::set_header(outgoing.headers_mut(), "x-forwarded-uri", &format!("{prefix}{path}"));
     let front_end_host =
         outgoing.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default().to_owned();
-    let backend_response = proxy::send(base, client, outgoing).await.map_err(|message| match message.to_string() {
-        message if message == NOT_ALLOWED => ApiError::bad_request(message),
-        message => unavailable(format!("error trying to reach service: {message}")),
+    let backend_response = proxy::send(base, client, outgoing).await.map_err(|error| match error {
+        CallError::AddressNotAllowed => ApiError::bad_request(error.to_string()),
+        error => unavailable(format!("error trying to reach service: {error}")),
     })?;
     let mut response = proxy::relay_response(base, backend_response);
     if let Some(entry) = response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private")) {
@@ -124,7 +124,7 @@ fn check_allowed(host: &str) -> Result<String, ApiError> {
     match parse_ip_sloppy(host) {
         Some(ip) if is_global_unicast(ip) => Ok(ip.to_string()),
         None if !host.is_empty() && !host.contains(':') => Ok(host.to_owned()),
-        _ => Err(ApiError::bad_request(NOT_ALLOWED)),
+        _ => Err(ApiError::bad_request(CallError::AddressNotAllowed.to_string())),
     }
 }
 

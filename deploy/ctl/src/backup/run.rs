@@ -11,8 +11,8 @@ use futures_util::future::select_ok;
 use kuorum_backup::{Error, Event, Options, Writer, format_time, now_ms, parse_duration};
 use kuorum_proto::v1::Member;
 use serde_json::json;
-use tonic::Code;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use crate::cli::signals;
 use crate::client::{Client, list_members};
@@ -63,7 +63,9 @@ pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Res
     let options = Options { name: backup_name, base_interval, segment_interval, retention, new_base, take_over };
     let writer = Writer::new(location, options, &report);
     let members = RefCell::default();
-    let connect = async || connect_to_leader(connection, &members).await.map_err(|error| format!("{error:#}"));
+    let connect = async || {
+        connect_to_leader(connection, &members).await.map_err(|error| Status::unavailable(format!("{error:#}")))
+    };
     writer.run(connect, &signals::shutdown()?).await.map_err(|error| match &error {
         Error::Store(status) if status.code() == Code::PermissionDenied => {
             anyhow!("{error}. Pass store/backup.crt and store/backup.key of `kuorum pki init` as --cert and --key")

@@ -90,14 +90,14 @@ impl Workspace {
         let config = write_encryption_config(self.0.path(), providers)?;
         let encryption = tokio::runtime::Runtime::new()?.block_on(Encryption::load(&config, false))?;
         let value = encryption.encrypt(SECRETS, secret_key(name).as_bytes(), &secret(name));
-        value.map_err(anyhow::Error::msg)?.context("the Secret was not encrypted")
+        value?.context("the Secret was not encrypted")
     }
 
     fn decrypt(&self, key: &str, value: Vec<u8>) -> Result<Value> {
         tokio::runtime::Runtime::new()?.block_on(async {
             let (encryption, value) = (Encryption::load(&self.path("encryption.yaml"), false).await?, value.into());
             encryption.prepare(SECRETS, &value).await;
-            let (plaintext, _) = encryption.decrypt(SECRETS, key.as_bytes(), &value).map_err(anyhow::Error::msg)?;
+            let (plaintext, _) = encryption.decrypt(SECRETS, key.as_bytes(), &value)?;
             Ok(serde_json::from_slice(&plaintext.context("the Secret is not encrypted")?)?)
         })
     }

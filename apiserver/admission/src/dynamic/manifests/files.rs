@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::{Context as _, anyhow};
 use aws_lc_rs::digest::{Context, SHA256};
 use kuorum_schema::{Value, text, yaml};
 
@@ -12,14 +13,14 @@ pub struct Files(pub Vec<(PathBuf, Vec<u8>)>);
 
 impl Files {
     /// Follows symbolic links, of which a mounted ConfigMap consists, and skips subdirectories.
-    pub fn read(directory: &Path) -> Result<Self, String> {
-        let unreadable = |path: &Path, error: std::io::Error| format!("cannot read {}: {error}", path.display());
+    pub fn read(directory: &Path) -> anyhow::Result<Self> {
+        let unreadable = |path: &Path| format!("cannot read {}", path.display());
         let mut files = Vec::new();
-        for entry in std::fs::read_dir(directory).map_err(|error| unreadable(directory, error))? {
-            let path = entry.map_err(|error| unreadable(directory, error))?.path();
+        for entry in std::fs::read_dir(directory).with_context(|| unreadable(directory))? {
+            let path = entry.with_context(|| unreadable(directory))?.path();
             let extension = path.extension().unwrap_or_default();
             if EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)) && !path.is_dir() {
-                let contents = std::fs::read(&path).map_err(|error| unreadable(&path, error))?;
+                let contents = std::fs::read(&path).with_context(|| unreadable(&path))?;
                 files.push((path, contents));
             }
         }
@@ -43,8 +44,8 @@ impl Files {
 }
 
 /// Parses the documents of a YAML or JSON file, without the empty ones. Duplicate keys are errors.
-pub fn documents(contents: &[u8]) -> Result<Vec<Value>, String> {
-    let text = text::decode(contents).map_err(|error| error.to_string())?;
+pub fn documents(contents: &[u8]) -> anyhow::Result<Vec<Value>> {
+    let text = text::decode(contents)?;
     let (mut starts, mut offset) = (vec![0], 0);
     for line in text.split_inclusive('\n') {
         if line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
@@ -54,8 +55,8 @@ pub fn documents(contents: &[u8]) -> Result<Vec<Value>, String> {
     }
     starts.push(offset);
     let parse = |bounds: &[usize]| {
-        let document = yaml::to_json(&text.as_bytes()[bounds[0]..bounds[1]]).map_err(|error| error.to_string())?;
-        document.strict_error().map_or(Ok(document.value), Err)
+        let document = yaml::to_json(&text.as_bytes()[bounds[0]..bounds[1]])?;
+        document.strict_error().map_or(Ok(document.value), |error| Err(anyhow!(error)))
     };
     starts.windows(2).map(parse).filter(|document| !matches!(document, Ok(Value::Null))).collect()
 }
@@ -69,8 +70,8 @@ mod tests {
     #[test]
     fn every_document_of_a_file_is_read() {
         let text = "# head\n---\na: 1\n--- # note\r\n# nothing\n--- {b: 2}\n---\nc: |\n  ---\n---";
-        assert_eq!(documents(text.as_bytes()), Ok(vec![json!({"a": 1}), json!({"b": 2}), json!({"c": "---\n"})]));
-        assert!(documents(b"a: 1\n---\nb: 1\nb: 2\n").unwrap_err().contains("already set"));
+        assert_eq!(documents(text.as_bytes()).unwrap(), [json!({"a": 1}), json!({"b": 2}), json!({"c": "---\n"})]);
+        assert!(documents(b"a: 1\n---\nb: 1\nb: 2\n").unwrap_err().to_string().contains("already set"));
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 
+use anyhow::{Context as _, bail};
 use kuorum_kinds::builtin::admissionregistration_v1::reserved_names::SUFFIX;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::hooks::Context;
@@ -23,13 +24,13 @@ const API_VERSION: &str = "admissionregistration.k8s.io/v1";
 const LIST_FIELDS: [&str; 4] = ["apiVersion", "kind", "metadata", "items"];
 
 /// Returns the objects in `files`, sorted by name. Fails unless all are valid and have one of `kinds`.
-pub fn decode(files: &Files, kinds: &[Arc<Kind>], features: Features) -> Result<Vec<Value>, String> {
+pub fn decode(files: &Files, kinds: &[Arc<Kind>], features: Features) -> anyhow::Result<Vec<Value>> {
     // With the gate on, validation would reject the suffix that manifests must have.
     let features = features.with(Gate::ManifestBasedAdmissionControlConfig, false);
     let mut loader = Loader { kinds, features, objects: BTreeMap::new() };
     for (path, contents) in &files.0 {
         let added = documents(contents).and_then(|all| all.iter().try_for_each(|document| loader.add(document, path)));
-        added.map_err(|cause| format!("error loading {}: {cause}", path.display()))?;
+        added.with_context(|| format!("error loading {}", path.display()))?;
     }
     loader.check_bindings()?;
     Ok(loader.objects.into_values().map(|(object, _)| object).collect())
@@ -44,7 +45,7 @@ struct Loader<'a> {
 
 impl<'a> Loader<'a> {
     /// Adds an object, or the items of a `List` or of a kind's own list type.
-    fn add(&mut self, document: &Value, path: &'a Path) -> Result<(), String> {
+    fn add(&mut self, document: &Value, path: &'a Path) -> anyhow::Result<()> {
         let (header, kinds) = (PartialObjectMetadata::of(document), self.kinds);
         let (version, name) = (header.api_version(), header.kind());
         let find = |name: &str| kinds.iter().find(|kind| version == API_VERSION && kind.descriptor.kind == name);
@@ -57,46 +58,42 @@ impl<'a> Loader<'a> {
         } else {
             let supported: Vec<_> = kinds.iter().map(|kind| kind.descriptor.kind).collect();
             let supported = supported.join(" and ");
-            Err(format!(
-                "unsupported resource type \"{version} {name}\": this plugin loads {supported} of {API_VERSION}"
-            ))
+            bail!("unsupported resource type \"{version} {name}\": this plugin loads {supported} of {API_VERSION}")
         }
     }
 
-    fn add_object(&mut self, document: &Value, kind: &Kind, path: &'a Path) -> Result<(), String> {
+    fn add_object(&mut self, document: &Value, kind: &Kind, path: &'a Path) -> anyhow::Result<()> {
         let (kind_name, name) = (kind.descriptor.kind, object_meta(document).name());
-        let object = self.decode_object(document, kind).map_err(|cause| format!("{kind_name} {name:?}: {cause}"))?;
+        let object = self.decode_object(document, kind).with_context(|| format!("{kind_name} {name:?}"))?;
         match self.objects.insert((name.to_owned(), kind_name), (object, path)) {
-            Some((_, earlier)) => Err(format!("duplicate name {name:?} (previously seen in {})", earlier.display())),
+            Some((_, earlier)) => bail!("duplicate name {name:?} (previously seen in {})", earlier.display()),
             None => Ok(()),
         }
     }
 
-    fn decode_object(&self, document: &Value, kind: &Kind) -> Result<Value, String> {
-        let decoded = codec::decode_value(document, &kind.schema).map_err(|error| error.to_string())?;
+    fn decode_object(&self, document: &Value, kind: &Kind) -> anyhow::Result<Value> {
+        let decoded = codec::decode_value(document, &kind.schema)?;
         if !decoded.strict_errors.is_empty() {
-            return Err(format!("strict decoding error: {}", decoded.strict_errors.join(", ")));
+            bail!("strict decoding error: {}", decoded.strict_errors.join(", "));
         }
         let mut object = decoded.value;
         if !object_meta(&object).name().ends_with(SUFFIX) {
-            return Err(format!("must have a name ending with {SUFFIX:?}"));
+            bail!("must have a name ending with {SUFFIX:?}");
         }
         kind.set_type_meta(&mut object);
         kind.default(&mut object);
         check_self_contained(&object)?;
         let errors = kind.validate_create(&object, &Context { features: self.features, ..Context::default() });
         let messages: Vec<String> = errors.iter().map(FieldError::full_message).collect();
-        if messages.is_empty() { Ok(object) } else { Err(aggregate(&messages)) }
+        if messages.is_empty() { Ok(object) } else { bail!(aggregate(&messages)) }
     }
 
-    fn check_bindings(&self) -> Result<(), String> {
+    fn check_bindings(&self) -> anyhow::Result<()> {
         for ((name, kind), (object, _)) in &self.objects {
             let Some(policy_kind) = kind.strip_suffix("Binding") else { continue };
             let policy = ValidatingAdmissionPolicyBinding::of(object).spec().policy_name();
             if !self.objects.keys().any(|(name, kind)| name == policy && *kind == policy_kind) {
-                return Err(format!(
-                    "binding {name:?} references policy {policy:?} which does not exist in the manifest directory"
-                ));
+                bail!("binding {name:?} references policy {policy:?} which does not exist in the manifest directory");
             }
         }
         Ok(())
@@ -104,20 +101,20 @@ impl<'a> Loader<'a> {
 }
 
 /// Returns the items of a list. A misspelled `items` must not pass for an empty list.
-fn list_items(list: &Value) -> Result<&[Value], String> {
+fn list_items(list: &Value) -> anyhow::Result<&[Value]> {
     let mut names = list.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
     if let Some(name) = names.find(|name| !LIST_FIELDS.contains(name)) {
-        return Err(format!("strict decoding error: unknown field {name:?}"));
+        bail!("strict decoding error: unknown field {name:?}");
     }
     match &list["items"] {
         Value::Null => Ok(&[]),
-        items => items.as_array().map(|items| &items[..]).ok_or_else(|| "items must be a list".to_owned()),
+        items => items.as_array().map(|items| &items[..]).context("items must be a list"),
     }
 }
 
 /// Rejects references to objects in the API, through which a client could change what the manifest does. The mutating
 /// and the validating kinds have these fields in common.
-fn check_self_contained(object: &Value) -> Result<(), String> {
+fn check_self_contained(object: &Value) -> anyhow::Result<()> {
     let mut webhooks = MutatingWebhookConfiguration::of(object).webhooks().iter();
     let field = if ValidatingAdmissionPolicy::of(object).spec().param_kind().present().is_some() {
         "spec.paramKind"
@@ -128,5 +125,5 @@ fn check_self_contained(object: &Value) -> Result<(), String> {
     } else {
         return Ok(());
     };
-    Err(format!("{field} is not supported for static manifests"))
+    bail!("{field} is not supported for static manifests")
 }

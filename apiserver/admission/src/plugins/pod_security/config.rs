@@ -1,5 +1,6 @@
 //! Parses `PodSecurityConfiguration`: the default policy for namespaces without labels, and the exemptions.
 
+use anyhow::bail;
 use kuorum_schema::Value;
 use kuorum_schema::names::{is_dns1123_label, is_dns1123_subdomain};
 use serde::Deserialize;
@@ -31,18 +32,18 @@ pub struct Exemptions {
 }
 
 /// Parses the plugin's configuration. Without one, the default level is privileged and nothing is exempt.
-pub fn parse(settings: Option<&Value>) -> Result<(Policy, Exemptions), String> {
+pub fn parse(settings: Option<&Value>) -> anyhow::Result<(Policy, Exemptions)> {
     let PodSecurityConfiguration { defaults, exemptions } = settings::decode_strict(settings, &VERSIONS)?;
     const KEYS: [&str; 6] = ["enforce", "enforce-version", "audit", "audit-version", "warn", "warn-version"];
     if let Some(unknown) = defaults.keys().find(|key| !KEYS.contains(&key.as_str())) {
-        return Err(format!("unknown field \"defaults.{unknown}\""));
+        bail!("unknown field \"defaults.{unknown}\"");
     }
     let default_for = |label: &str| label.strip_prefix(PREFIX).and_then(|key| defaults.get(key)).map(String::as_str);
     let non_empty_default = |label: &str| default_for(label).filter(|value| !value.is_empty());
     let (policy, errors) = Policy::PRIVILEGED.with_labels(non_empty_default);
     if let Some(error) = errors.first() {
         let key = error.label.strip_prefix(PREFIX).unwrap_or_default();
-        return Err(format!("defaults.{key}: Invalid value: {:?}: {}", error.value, error.reason));
+        bail!("defaults.{key}: Invalid value: {:?}: {}", error.value, error.reason);
     }
     for (list, name) in [
         (&exemptions.usernames, "usernames"),
@@ -51,10 +52,10 @@ pub fn parse(settings: Option<&Value>) -> Result<(Policy, Exemptions), String> {
     ] {
         for (index, entry) in list.iter().enumerate() {
             if entry.is_empty() {
-                return Err(format!("exemptions.{name}[{index}]: Invalid value: \"\": must not be empty"));
+                bail!("exemptions.{name}[{index}]: Invalid value: \"\": must not be empty");
             }
             if list[..index].contains(entry) {
-                return Err(format!("exemptions.{name}[{index}]: Duplicate value: {entry:?}"));
+                bail!("exemptions.{name}[{index}]: Duplicate value: {entry:?}");
             }
         }
     }
@@ -76,7 +77,7 @@ mod tests {
 
     use super::*;
 
-    fn parse_v1(mut settings: Value) -> Result<(Policy, Exemptions), String> {
+    fn parse_v1(mut settings: Value) -> anyhow::Result<(Policy, Exemptions)> {
         settings["apiVersion"] = json!("pod-security.admission.config.k8s.io/v1");
         settings["kind"] = json!("PodSecurityConfiguration");
         parse(Some(&settings))
@@ -113,7 +114,7 @@ mod tests {
             (json!({"exemptions": {"namespaces": ["a", "a"]}}), "exemptions.namespaces[1]: Duplicate value: \"a\""),
         ];
         for (settings, part) in cases {
-            let reason = parse_v1(settings).unwrap_err();
+            let reason = parse_v1(settings).unwrap_err().to_string();
             assert!(reason.contains(part), "{reason}");
         }
     }

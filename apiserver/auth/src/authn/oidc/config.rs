@@ -4,9 +4,11 @@ mod file;
 
 use std::path::Path;
 
+use kuorum_outbound::TrustError;
 use kuorum_outbound::egress::Network;
-use kuorum_schema::configuration;
+use kuorum_schema::configuration::{self, ConfigDecodeError, StrictError};
 use kuorum_schema::url::Url;
+use kuorum_schema::yaml::YamlError;
 
 use super::mapping::{ClaimRule, Mapping, Mappings, UserRule};
 
@@ -20,6 +22,14 @@ const VERSIONS: [&str; 3] = ["v1", "v1beta1", "v1alpha1"];
 pub enum ConfigError {
     #[error("cannot read {}: {source}", path.display())]
     Unreadable { path: std::path::PathBuf, source: std::io::Error },
+    #[error("{}: {source}", path.display())]
+    InFile { path: std::path::PathBuf, source: Box<ConfigError> },
+    #[error(transparent)]
+    Syntax(#[from] YamlError),
+    #[error(transparent)]
+    Decode(#[from] ConfigDecodeError),
+    #[error("issuer {url}: {source}")]
+    Issuer { url: String, source: TrustError },
     #[error("{0}")]
     Invalid(String),
 }
@@ -113,22 +123,23 @@ impl Flags {
 impl AuthenticationConfiguration {
     pub fn load(path: &Path, disallowed_issuers: &[String]) -> Result<Self, ConfigError> {
         let text = std::fs::read(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })?;
-        Self::parse(&text, disallowed_issuers).map_err(|e| ConfigError::Invalid(format!("{}: {e}", path.display())))
+        Self::parse(&text, disallowed_issuers)
+            .map_err(|error| ConfigError::InFile { path: path.to_owned(), source: Box::new(error) })
     }
 
     /// Parses YAML. No issuer may be in `disallowed`, which holds the service account issuers.
     pub fn parse(yaml: &[u8], disallowed: &[String]) -> Result<Self, ConfigError> {
-        let file = configuration::File::parse(yaml).map_err(|e| ConfigError::Invalid(e.to_string()))?;
+        let file = configuration::File::parse(yaml)?;
         let (version, kind) = file.version_and_kind();
         let known = version.strip_prefix(GROUP).is_some_and(|version| VERSIONS.contains(&version));
         if kind != "AuthenticationConfiguration" || !known {
             return Err(ConfigError::Invalid(format!("no kind {kind:?} is registered for version {version:?}")));
         }
-        let (file, strict_errors) = file.decode::<file::Configuration>().map_err(ConfigError::Invalid)?;
+        let (file, strict_errors) = file.decode::<file::Configuration>()?;
         // Release 0.3 accepted this field, and ignoring it lets nobody in.
-        let is_tolerated = |error: &String| error.ends_with(".claimMappings.uid.prefix\"");
+        let is_tolerated = |error: &StrictError| error.path().ends_with(".claimMappings.uid.prefix");
         if !strict_errors.iter().all(is_tolerated) {
-            return Err(ConfigError::Invalid(format!("strict decoding error: {}", strict_errors.join(", "))));
+            return Err(ConfigError::Invalid(format!("strict decoding error: {}", StrictError::join(&strict_errors))));
         }
         strict_errors.iter().for_each(|error| warn_refused(&format!("{error}, which is ignored")));
         file.validate(disallowed)

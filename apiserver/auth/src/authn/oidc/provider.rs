@@ -21,6 +21,25 @@ const FETCH_TIMEOUT: Duration = Duration::from_secs(30);
 /// The minimum interval between key fetches, however many tokens have unknown keys.
 const FETCH_INTERVAL: Duration = Duration::from_secs(2);
 
+/// Why an issuer's keys are not available, or do not verify a token.
+#[derive(Debug, thiserror::Error)]
+pub enum ProviderError {
+    #[error("{url}: {source}")]
+    Fetch { url: String, source: CallError },
+    #[error("oidc: issuer did not match the issuer returned by provider, expected {expected:?} got {got:?}")]
+    WrongIssuer { expected: String, got: String },
+    #[error("the issuer's document has no jwks_uri")]
+    NoKeysUrl,
+    #[error("{0}: no keys")]
+    NoKeys(String),
+    #[error("authenticator not initialized")]
+    NotInitialized,
+    #[error("fetching keys {0}")]
+    Refetch(#[source] Box<ProviderError>),
+    #[error("failed to verify id token signature")]
+    Signature,
+}
+
 pub struct Provider {
     issuer: String,
     discovery_url: String,
@@ -83,27 +102,24 @@ impl Provider {
         match self.keys.load().is_some() {
             true => Ok(()),
             false if self.has_failed_discovery.load(Ordering::Relaxed) => {
-                Err("authenticator not initialized".to_owned().into())
+                Err(ProviderError::NotInitialized.to_string().into())
             }
             false => Err(Undecided::Unavailable("the keys of the token's issuer are not loaded yet".to_owned()).into()),
         }
     }
 
     /// Fetches the issuer's discovery document and then its keys.
-    pub async fn discover(&self) -> Result<(), String> {
+    pub async fn discover(&self) -> Result<(), ProviderError> {
         self.load_keys().await.inspect_err(|_| self.has_failed_discovery.store(true, Ordering::Relaxed))
     }
 
-    async fn load_keys(&self) -> Result<(), String> {
+    async fn load_keys(&self) -> Result<(), ProviderError> {
         let document = self.fetch(&self.discovery_url).await?;
         let issuer = document["issuer"].as_str().unwrap_or_default();
         if issuer != self.issuer {
-            let expected = &self.issuer;
-            return Err(format!(
-                "oidc: issuer did not match the issuer returned by provider, expected {expected:?} got {issuer:?}"
-            ));
+            return Err(ProviderError::WrongIssuer { expected: self.issuer.clone(), got: issuer.to_owned() });
         }
-        let url = document["jwks_uri"].as_str().ok_or("the issuer's document has no jwks_uri")?;
+        let url = document["jwks_uri"].as_str().ok_or(ProviderError::NoKeysUrl)?;
         let keys = self.fetch_keys(url).await?;
         self.keys.store(Some(Arc::new(Keys { url: url.to_owned(), keys })));
         *self.fetched.lock().await = Some(Instant::now());
@@ -111,8 +127,8 @@ impl Provider {
     }
 
     /// Verifies a token's signature and returns its payload. Refetches the keys if none of the cached ones matches.
-    pub async fn verify(&self, jwt: &Jwt<'_>) -> Result<Vec<u8>, String> {
-        let cached = self.keys.load_full().ok_or("authenticator not initialized")?;
+    pub async fn verify(&self, jwt: &Jwt<'_>) -> Result<Vec<u8>, ProviderError> {
+        let cached = self.keys.load_full().ok_or(ProviderError::NotInitialized)?;
         if let Some(payload) = verify_with(jwt, &cached) {
             return Ok(payload);
         }
@@ -124,15 +140,15 @@ impl Provider {
             tokio::time::sleep_until(last + FETCH_INTERVAL).await;
         }
         // Another task may have fetched the keys while this one waited for the lock.
-        let mut current = self.keys.load_full().ok_or("authenticator not initialized")?;
+        let mut current = self.keys.load_full().ok_or(ProviderError::NotInitialized)?;
         if Arc::ptr_eq(&cached, &current) && fetched.is_none_or(|at| at.elapsed() >= FETCH_INTERVAL) {
             *fetched = Some(Instant::now());
-            let keys = self.fetch_keys(&cached.url).await.map_err(|e| format!("fetching keys {e}"))?;
+            let keys = self.fetch_keys(&cached.url).await.map_err(|e| ProviderError::Refetch(Box::new(e)))?;
             current = Arc::new(Keys { url: cached.url.clone(), keys });
             self.keys.store(Some(current.clone()));
         }
         drop(fetched);
-        verify_with(jwt, &current).ok_or_else(|| "failed to verify id token signature".to_owned())
+        verify_with(jwt, &current).ok_or(ProviderError::Signature)
     }
 
     /// Fetches the token from a distributed claim's endpoint.
@@ -144,16 +160,17 @@ impl Provider {
             .map_err(|_| "could not decode distributed claim response".to_owned().into())
     }
 
-    async fn fetch(&self, url: &str) -> Result<Value, String> {
-        self.client.get_object(url, FETCH_TIMEOUT).await.map_err(|e| format!("{url}: {e}"))
+    async fn fetch(&self, url: &str) -> Result<Value, ProviderError> {
+        let document = self.client.get_object(url, FETCH_TIMEOUT).await;
+        document.map_err(|source| ProviderError::Fetch { url: url.to_owned(), source })
     }
 
-    async fn fetch_keys(&self, url: &str) -> Result<Vec<PublicKey>, String> {
+    async fn fetch_keys(&self, url: &str) -> Result<Vec<PublicKey>, ProviderError> {
         let set = self.fetch(url).await;
         self.fetches.observe(set.as_ref().ok().filter(|set| set["keys"].is_array()));
         let set = set?;
         let mut keys = Vec::new();
-        for jwk in set["keys"].as_array().ok_or_else(|| format!("{url}: no keys"))? {
+        for jwk in set["keys"].as_array().ok_or_else(|| ProviderError::NoKeys(url.to_owned()))? {
             match PublicKey::from_jwk(jwk) {
                 Ok(Some(key)) => keys.push(key),
                 Ok(None) => {}

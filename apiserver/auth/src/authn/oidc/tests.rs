@@ -272,7 +272,7 @@ async fn discovery_verifies_the_issuer() {
     issuer.server.responses.set("/.well-known/openid-configuration", 200, document);
     let oidc = Oidc::new(issuer.flags().spec().unwrap()).unwrap();
     assert!(matches!(oidc.authenticate(&issuer.token(|_| {}), 0).await, Err(AuthnError::Undecided(_))));
-    assert!(oidc.provider.discover().await.unwrap_err().contains("issuer did not match"));
+    assert!(oidc.provider.discover().await.unwrap_err().to_string().contains("issuer did not match"));
     assert_eq!(user(&oidc, &issuer.token(|_| {})).await.unwrap_err(), "oidc: authenticator not initialized");
     // The issuer's certificate is not trusted without its CA.
     let untrusted = Oidc::new(Flags { certificate_authority: None, ..issuer.flags() }.spec().unwrap()).unwrap();

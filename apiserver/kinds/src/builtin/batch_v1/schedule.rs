@@ -112,8 +112,8 @@ fn parse_int_or_name(text: &str, field: &CronField) -> Result<u64, String> {
 }
 
 fn parse_int(text: &str) -> Result<u64, String> {
-    let number = validators::parse_int(text)
-        .map_err(|cause| format!("failed to parse int from {text}: {}", cause.replacen("ParseInt", "Atoi", 1)))?;
+    let number =
+        validators::parse_int_as("Atoi", text).map_err(|cause| format!("failed to parse int from {text}: {cause}"))?;
     u64::try_from(number).map_err(|_| format!("negative number ({number}) not allowed: {text}"))
 }
 

@@ -34,8 +34,7 @@ pub fn validate(node: &Node, taints: fn(Items<&Taint>, &Path, &mut Errors), erro
 
 /// Requires each entry to name a controller. Upstream: `ValidateAvoidPodsInNodeAnnotations`.
 fn validate_avoid_pods(avoid_pods: &str, path: &Path, errors: &mut Errors) {
-    if let Err(cause) = codec::check_object(avoid_pods.as_bytes()) {
-        let cause = cause.replace("map[string]interface {}", "v1.AvoidPods");
+    if let Err(cause) = codec::check_object(avoid_pods.as_bytes(), "v1.AvoidPods") {
         errors.push(FieldError::invalid(path.child("AvoidPods"), &AVOID_PODS.into(), &cause));
         return;
     }

@@ -87,7 +87,7 @@ fn validate_type(secret: &Secret, errors: &mut Errors) {
             return;
         };
         let decoded = STANDARD.decode(encoded).unwrap_or_default();
-        if let Err(cause) = codec::check_object(&decoded) {
+        if let Err(cause) = codec::check_object(&decoded, "map[string]interface {}") {
             errors.push(FieldError::invalid(format!("data[{key}]"), &"<secret contents redacted>".into(), &cause));
         }
     };

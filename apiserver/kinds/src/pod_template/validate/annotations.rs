@@ -81,9 +81,7 @@ fn parse_tolerations(text: &str) -> Result<Value, String> {
 
 /// Parses an annotation that lists structs of the Go type `item_type`, with the errors of Go's decoder.
 pub fn parse_legacy_list(text: &str, item_type: &str, fields: &[Name]) -> Result<Value, String> {
-    let check = |text: &str, go_type: &str| {
-        codec::check_object(text.as_bytes()).map_err(|cause| cause.replace("map[string]interface {}", go_type))
-    };
+    let check = |text: &str, go_type: &str| codec::check_object(text.as_bytes(), go_type);
     let list = codec::parse(text.as_bytes()).unwrap_or_default();
     match &list {
         Value::Array(items) => items.iter().try_for_each(|item| check(&item.to_string(), item_type))?,

@@ -9,9 +9,17 @@ use crate::codec::type_meta::json_type_name;
 use crate::messages::{LISTED_BYTES_MAX, abbreviate};
 use crate::value::Value;
 
+#[derive(Clone, Copy)]
+pub(super) enum Problem {
+    Unknown,
+    Duplicate,
+}
+
 /// An unknown or duplicate field.
 pub(super) struct StrictError {
     pub message: String,
+    problem: Problem,
+    is_in_metadata: bool,
     /// Whether the field's parent has a Go type. In a custom resource, only metadata does.
     is_typed: bool,
 }
@@ -20,10 +28,10 @@ impl StrictError {
     /// Upstream reports duplicate fields first. The unknown ones follow: in the metadata, elsewhere, and in the metadata
     /// of embedded resources.
     pub fn rank_in_custom_resource(&self) -> (u8, String) {
-        match self.message.strip_prefix("unknown field ") {
-            None => (0, String::new()),
-            Some(path) if path.starts_with("\"metadata.") => (1, path.to_owned()),
-            Some(path) => (if self.is_typed { 3 } else { 2 }, path.to_owned()),
+        match self.problem {
+            Problem::Duplicate => (0, String::new()),
+            Problem::Unknown if self.is_in_metadata => (1, self.message.clone()),
+            Problem::Unknown => (if self.is_typed { 3 } else { 2 }, self.message.clone()),
         }
     }
 }
@@ -75,17 +83,22 @@ impl Decoder<'_, '_> {
     }
 
     #[cold]
-    pub(super) fn record_strict_error(&mut self, problem: &str, key: &str) {
+    pub(super) fn record_strict_error(&mut self, problem: Problem, key: &str) {
         if !self.record_strict || self.strict_errors.len() >= STRICT_ERRORS_MAX || self.strict_bytes >= LISTED_BYTES_MAX
         {
             return;
         }
         let in_custom_metadata = !self.lenient
             && matches!(self.path.first(), Some(PathSegment::Field(_, root)) if root.as_object().is_some_and(|root| root.custom));
-        let error = format!("{problem} field \"{}\"", self.path_to(key, in_custom_metadata));
+        let path = self.path_to(key, in_custom_metadata);
+        let error = match problem {
+            Problem::Unknown => format!("unknown field \"{path}\""),
+            Problem::Duplicate => format!("duplicate field \"{path}\""),
+        };
         self.strict_bytes += error.len();
         if self.strict_errors.iter().all(|earlier| earlier.message != error) {
-            self.strict_errors.push(StrictError { message: error, is_typed: !self.lenient });
+            let is_in_metadata = path.starts_with("metadata.");
+            self.strict_errors.push(StrictError { message: error, problem, is_in_metadata, is_typed: !self.lenient });
         }
     }
 

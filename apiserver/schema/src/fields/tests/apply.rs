@@ -291,5 +291,6 @@ fn a_crd_is_checked_against_its_published_schema() {
     let check = |version: Value| validate(&schema, &json!({"spec": {"versions": [version]}}));
     assert_eq!(check(json!({"subresources": {"status": {"anything": 1}}})), Ok(()));
     let rules = json!({"x-kubernetes-validations": [{"rule": "true"}, {"rule": "true"}]});
-    assert!(check(json!({"schema": {"openAPIV3Schema": rules}})).unwrap_err().contains("duplicate entries"));
+    let error = check(json!({"schema": {"openAPIV3Schema": rules}})).unwrap_err();
+    assert!(error.has_duplicates && error.to_string().contains("duplicate entries"), "{error}");
 }

@@ -99,7 +99,10 @@ fn invalid_operations_are_unprocessable() {
         ("{}", r#"[{"path":"/a"}]"#),
         ("{}", "[null]"),
     ] {
-        assert!(matches!(check(doc, patch), Err(PatchError::Unprocessable(_))), "{doc} {patch}");
+        assert!(
+            matches!(check(doc, patch), Err(PatchError::Unprocessable(_) | PatchError::TestFailed(_))),
+            "{doc} {patch}"
+        );
     }
 }
 

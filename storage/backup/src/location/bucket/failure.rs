@@ -60,7 +60,11 @@ impl Failure {
 
     pub fn into_error(self, operation: &'static str, url: &str) -> Error {
         let (path, reason) = (url.to_owned(), self.to_string());
-        if self.is_denial() { Error::Denied { operation, path, reason } } else { Error::Io { operation, path, reason } }
+        if self.is_denial() {
+            Error::Denied { operation, path, reason }
+        } else {
+            Error::Io { operation, path, source: reason.into() }
+        }
     }
 }
 
