@@ -1,13 +1,7 @@
 //! Additional authorization checks that admission plugins make for the requesting user.
 
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::permission;
 use kuorum_schema::request::{Attributes, Undecided};
-
-/// Returns the authorizer's reason, which may be empty, if `attributes` are not allowed.
-pub async fn denial(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<Option<String>, Undecided> {
-    Ok(permission::denial(request.base, attributes).await?.map(|denial| denial.error.unwrap_or(denial.reason)))
-}
 
 /// Whether the user has `verb` on a certificate signer, or on all signers of its domain (`example.com/*`). Upstream:
 /// `IsAuthorizedForSignerName`.

@@ -9,7 +9,7 @@ use kuorum_schema::request::Undecided;
 
 use crate::audit;
 use crate::auth::authorizer::{Attributes, Decision, Denial, Reason};
-use crate::context::Request;
+use crate::context::{Request, ResourceRequest};
 use crate::status::ApiError;
 
 /// Authorizes a request. On success, returns the reason for the audit log.
@@ -47,8 +47,15 @@ pub async fn authorize_in_handler(request: &Request, verb: &str) -> Result<(), A
     }
 }
 
+impl ResourceRequest<'_> {
+    /// Returns the authorizer's error or its reason, which may be empty, if `attributes` are not allowed.
+    pub async fn denial(&self, attributes: &Attributes<'_>) -> Result<Option<String>, Undecided> {
+        Ok(denial(self.base, attributes).await?.map(|denial| denial.error.unwrap_or(denial.reason)))
+    }
+}
+
 /// Returns why `attributes` are not allowed, or `None` if they are.
-pub async fn denial(request: &Request, attributes: &Attributes<'_>) -> Result<Option<Denial>, Undecided> {
+async fn denial(request: &Request, attributes: &Attributes<'_>) -> Result<Option<Denial>, Undecided> {
     Ok(match request.authorize(attributes).await? {
         Decision::Allow(_) => None,
         Decision::Deny(denial) | Decision::NoOpinion(denial) => Some(denial),

@@ -12,7 +12,7 @@ use kuorum_schema::api::meta_v1::OwnerReference;
 use kuorum_schema::request::Attributes;
 use kuorum_schema::{Value, Verb};
 
-use crate::{AdmissionFuture, Operation, Plugin, Review, permission};
+use crate::{AdmissionFuture, Operation, Plugin, Review};
 
 pub struct OwnerReferencesPermissionEnforcement;
 
@@ -52,7 +52,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
     // A create is exempt: its owner references can only cause the deletion of the user's own object.
     let delete = Attributes { verb: Verb::Delete.as_str(), ..**review };
     if review.operation == Operation::Update
-        && let Some(reason) = permission::denial(review.request, &delete).await?
+        && let Some(reason) = review.request.denial(&delete).await?
     {
         return forbid(format!("cannot set an ownerRef on a resource you can't delete: {reason}, <nil>"));
     }
@@ -84,7 +84,7 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
             name: owner.name(),
             ..Attributes::for_resource(user, Verb::Update.as_str(), group, kind.descriptor.plural)
         };
-        if let Some(reason) = permission::denial(review.request, &finalizers).await? {
+        if let Some(reason) = review.request.denial(&finalizers).await? {
             return forbid(format!(
                 "cannot set blockOwnerDeletion if an ownerReference refers to a resource you can't set finalizers on: {reason}, <nil>"
             ));

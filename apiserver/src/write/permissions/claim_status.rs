@@ -7,7 +7,6 @@ use std::collections::{BTreeSet, HashMap};
 use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::auth::authorizer::Attributes;
 use kuorum_apiserver_core::context::ResourceRequest;
-use kuorum_apiserver_core::permission;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::authn::service_account::{NODE_NAME, split_username};
 use kuorum_auth::authz::message::forbidden;
@@ -31,7 +30,7 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
         .any(|field| !equality::equal_field(status, old, *field))
     {
         let binding = Attributes { subresource: "binding", namespace: "", name: "", ..attributes };
-        if let Some(message) = denial(request, &binding).await? {
+        if let Some(message) = forbidden_message(request, &binding).await? {
             let (verb, changed) = (attributes.verb, "status.allocation or status.reservedFor");
             let detail = format!(
                 r#"changing {changed} requires resource="resourceclaims/binding", verb="{verb}" permission: {message}"#
@@ -62,7 +61,7 @@ async fn check_driver(
     let mut first_error = None;
     for verb in verbs {
         let attributes = Attributes { verb, subresource: "driver", name: driver, ..*attributes };
-        let Some(message) = denial(request, &attributes).await? else { return Ok(None) };
+        let Some(message) = forbidden_message(request, &attributes).await? else { return Ok(None) };
         first_error.get_or_insert(message);
     }
     let (verbs, message) = (verbs.join(" "), first_error.unwrap_or_default());
@@ -73,9 +72,12 @@ async fn check_driver(
 }
 
 /// Returns the message of the 403 that a request would get, if it is not allowed.
-async fn denial(request: &ResourceRequest<'_>, attributes: &Attributes<'_>) -> Result<Option<String>, ApiError> {
-    Ok(permission::denial(request.base, attributes).await?.map(|denial| {
-        let message = forbidden(attributes, &denial.error.unwrap_or(denial.reason));
+async fn forbidden_message(
+    request: &ResourceRequest<'_>,
+    attributes: &Attributes<'_>,
+) -> Result<Option<String>, ApiError> {
+    Ok(request.denial(attributes).await?.map(|reason| {
+        let message = forbidden(attributes, &reason);
         ApiError::forbidden(attributes.group, attributes.resource, attributes.name, message).to_string()
     }))
 }
