@@ -160,18 +160,24 @@ impl Client {
         backoff: Backoff,
     ) -> Result<Value, GuardError<CallError>> {
         let endpoint = Endpoint::new(self.base.clone(), timeout);
-        let response = self.post_in_task(owner, endpoint, review.to_string().into(), backoff).await?;
+        let response = self.post_in_task(owner, move || Ok(endpoint), review.to_string().into(), backoff).await?;
         Ok(document::review_status(review, document::parse_review(&response)?)?)
     }
 
     /// POSTs JSON and returns the object in the response. The call is retried only if the server asks for that.
     pub async fn post(&self, endpoint: &Endpoint, body: Bytes) -> Result<Value, CallError> {
-        document::parse_review(&self.post_with_retries(OWN_CALLS, endpoint, body, Backoff::NONE).await?)
+        let _slot = self.queue.acquire(OWN_CALLS).await?;
+        document::parse_review(&self.post_with_retries(endpoint, body, Backoff::NONE).await?)
     }
 
     /// Like [`Client::post`], for a client's request. The call counts against the share of `owner`: the user's name, or
-    /// before authentication the client's address.
-    pub async fn post_for(&self, owner: &str, endpoint: Endpoint, body: Bytes) -> Result<Value, GuardError<CallError>> {
+    /// before authentication the client's address. `endpoint` is called when the call's turn has come.
+    pub async fn post_for(
+        &self,
+        owner: &str,
+        endpoint: impl FnOnce() -> Result<Endpoint, CallError> + Send + 'static,
+        body: Bytes,
+    ) -> Result<Value, GuardError<CallError>> {
         Ok(document::parse_review(&self.post_in_task(owner, endpoint, body, Backoff::NONE).await?)?)
     }
 
@@ -180,12 +186,16 @@ impl Client {
     async fn post_in_task(
         &self,
         owner: &str,
-        endpoint: Endpoint,
+        endpoint: impl FnOnce() -> Result<Endpoint, CallError> + Send + 'static,
         body: Bytes,
         backoff: Backoff,
     ) -> Result<Response<Bytes>, GuardError<CallError>> {
         let (client, owner, mut task) = (self.clone(), owner.to_owned(), JoinSet::new());
-        task.spawn(async move { client.post_with_retries(&owner, &endpoint, body, backoff).await });
+        task.spawn(async move {
+            let _slot = client.queue.acquire(&owner).await?;
+            let endpoint = endpoint()?;
+            client.post_with_retries(&endpoint, body, backoff).await
+        });
         match task.join_next().await {
             Some(Ok(result)) => Ok(result?),
             _ => Err(Undecided::Unavailable("the call of a webhook was canceled".to_owned()).into()),
@@ -193,15 +203,13 @@ impl Client {
     }
 
     /// Retries after the delay in `Retry-After`, within the endpoint's timeout, and after other transient errors as
-    /// `backoff` allows. The call keeps its slot during a delay.
+    /// `backoff` allows. The caller has a slot in the queue, and keeps it during a delay.
     async fn post_with_retries(
         &self,
-        owner: &str,
         endpoint: &Endpoint,
         body: Bytes,
         backoff: Backoff,
     ) -> Result<Response<Bytes>, CallError> {
-        let _slot = self.queue.acquire(owner).await?;
         let timed_out = |_| CallError::Timeout(endpoint.timeout);
         let attempt = |deadline| timeout_at(deadline, self.post_once(endpoint, body.clone(), Redirects::SameServer));
         let (mut deadline, mut delays) = (Instant::now() + endpoint.timeout, backoff.delays());

@@ -1,10 +1,11 @@
 //! The client for a `clientConfig`, shared by admission and conversion webhooks.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use http::Uri;
+use http::{HeaderMap, Uri};
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_outbound::{CallError, Client, Endpoint, HostCredentials, Kubeconfig, Pem, Protocols, Route};
 use kuorum_schema::Value;
@@ -14,6 +15,7 @@ use kuorum_schema::request::{GuardError, Undecided};
 use tokio::time::{Instant, timeout_at};
 
 use super::service::ServiceRef;
+use crate::app::App;
 use crate::context::Request;
 use crate::request::info::group_version;
 use crate::traces::Span;
@@ -25,6 +27,10 @@ const GROWTH_MAX: usize = 4;
 
 pub struct Webhook {
     client: Client,
+    target: Arc<Target>,
+}
+
+struct Target {
     url: Uri,
     service: Option<ServiceRef>,
 }
@@ -65,7 +71,10 @@ impl Webhook {
         let protocols =
             if is_loopback_host(url.host().unwrap_or_default()) { Protocols::Any } else { Protocols::Http1 };
         let route = Route { protocols, ..if service.is_some() { Route::CLUSTER } else { Route::CONTROL_PLANE } };
-        Ok(Webhook { client: Client::with_route(route, &settings).map_err(client_error)?, url, service })
+        Ok(Webhook {
+            client: Client::with_route(route, &settings).map_err(client_error)?,
+            target: Arc::new(Target { url, service }),
+        })
     }
 
     /// Posts a review. Only the webhook's own `timeout` is its failure; the client chooses `deadline`. The webhook is
@@ -78,28 +87,18 @@ impl Webhook {
         deadline: Instant,
         span: &Span,
     ) -> Result<Value, GuardError<WebhookCallError>> {
-        let host = self.url.authority().map_or("", |authority| authority.as_str());
-        let seconds = timeout.min(deadline.saturating_duration_since(Instant::now())).as_secs_f64().ceil();
-        let url_for = |address: &str| format!("https://{address}{}?timeout={}s", self.url.path(), seconds);
-        let exchange = async {
-            let address = self
-                .service
-                .as_ref()
-                .map(|service| service.resolve(&request.app))
-                .transpose()
-                .map_err(CallError::Transport)?;
-            let url = url_for(address.as_deref().unwrap_or(host))
-                .parse()
-                .map_err(|message| CallError::Transport(format!("{message}")))?;
-            let response_bytes_max = RESPONSE_LIMIT_BYTES_MIN.max(GROWTH_MAX * review.len());
-            let host = address.and_then(|_| host.parse().ok());
-            let mut endpoint = Endpoint { host, response_bytes_max, ..Endpoint::new(url, timeout) };
-            span.inject(&mut endpoint.headers);
-            self.client.post_for(&request.user.name, endpoint, review.into()).await
-        };
+        let time_left = move || timeout.min(deadline.saturating_duration_since(Instant::now()));
+        let (app, target, initial_timeout) = (request.app.clone(), self.target.clone(), time_left());
+        let response_bytes_max = RESPONSE_LIMIT_BYTES_MIN.max(GROWTH_MAX * review.len());
+        let mut headers = HeaderMap::new();
+        span.inject(&mut headers);
+        // While the call waits for its turn, time passes and the Service's endpoints may change.
+        let endpoint =
+            move || Ok(Endpoint { headers, response_bytes_max, ..target.resolve(&app, timeout, time_left())? });
+        let exchange = self.client.post_for(&request.user.name, endpoint, review.into());
         let describe = |error| match error {
             CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
-            error => error.format_with_request("Post", &url_for(host)).into(),
+            error => error.format_with_request("Post", &self.target.url_at(self.target.host(), initial_timeout)).into(),
         };
         let result = match timeout_at(deadline, exchange).await {
             // A webhook may give up at the timeout that it was told.
@@ -107,6 +106,25 @@ impl Webhook {
             _ => Err(Undecided::Deadline.into()),
         };
         result.inspect_err(|_| span.fail()).map_err(|error| error.map(describe))
+    }
+}
+
+impl Target {
+    fn host(&self) -> &str {
+        self.url.authority().map_or("", |authority| authority.as_str())
+    }
+
+    fn url_at(&self, address: &str, timeout: Duration) -> String {
+        format!("https://{address}{}?timeout={}s", self.url.path(), timeout.as_secs_f64().ceil())
+    }
+
+    /// Picks the address to dial, for a call that fails after `timeout` and tells the webhook `time_left`.
+    fn resolve(&self, app: &App, timeout: Duration, time_left: Duration) -> Result<Endpoint, CallError> {
+        let address = self.service.as_ref().map(|service| service.resolve(app));
+        let address = address.transpose().map_err(CallError::Transport)?;
+        let url = self.url_at(address.as_deref().unwrap_or(self.host()), time_left).parse::<Uri>();
+        let url = url.map_err(|error| CallError::Transport(error.to_string()))?;
+        Ok(Endpoint { host: address.and_then(|_| self.host().parse().ok()), ..Endpoint::new(url, timeout) })
     }
 }
 
