@@ -29,7 +29,7 @@ const COPIED_NODES_MAX: usize = 200_000;
 enum SyntaxError {
     /// An error that is among the [`Errors`] already, and after which parsing can resume.
     Reported,
-    /// An error that ends parsing, with cel-go's message.
+    /// An error that is not reported yet, with cel-go's message.
     Other { offset: usize, message: String },
 }
 

@@ -95,10 +95,13 @@ impl Tokens {
 
     /// Reports that nothing in the grammar begins with the next two tokens.
     pub fn no_viable_alternative(&mut self) -> SyntaxError {
-        let text = &self.source[self.offset()..self.get(1).0.end];
+        let (first, second) = (self.get(0).0.clone(), self.get(1).0.clone());
+        // The message omits text that is no token.
+        let gap = self.source[first.end..second.start].split(|c: char| !c.is_ascii_whitespace()).next();
+        let text = [&self.source[first], gap.unwrap_or_default(), &self.source[second]].concat();
         let message = match text.strip_prefix('.') {
             Some(keyword @ ("true" | "false" | "null")) => format!("mismatched input '{keyword}' expecting IDENTIFIER"),
-            _ => format!("no viable alternative at input {}", quote(text)),
+            _ => format!("no viable alternative at input {}", quote(&text)),
         };
         self.report(1, &message);
         SyntaxError::Reported

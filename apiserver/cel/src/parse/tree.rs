@@ -2,7 +2,7 @@
 
 use super::lexer::Token;
 use super::tokens::{END, Kinds, OUTER, Tokens};
-use super::{DEPTH_MAX, Errors, Extensions, Parsed, SyntaxError, TREE_DEPTH_MAX, macros};
+use super::{COPIED_NODES_MAX, DEPTH_MAX, Errors, Extensions, Parsed, SyntaxError, TREE_DEPTH_MAX, macros};
 use crate::ast::{Call, Expr, ListItem, Literal, MapEntry, Node, Select, Struct, operators};
 use crate::{declarations, types};
 
@@ -298,13 +298,25 @@ impl Parser {
     /// Builds a macro expansion, a namespaced function call or a method call.
     fn method(&mut self, offset: usize, target: Node, name: String, args: Vec<Node>) -> ParseResult {
         if let Some(expand) = macros::receiver_macro(&name, &target, args.len(), self.extensions) {
-            return expand(&mut macros::MacroBuilder { parser: self, offset }, target, args);
+            let expansion = expand(&mut macros::MacroBuilder { parser: self, offset }, target, args);
+            return self.resume_after_macro(expansion);
         }
         let namespaced = target.qualified_name().map(|namespace| format!("{namespace}.{name}"));
         if let Some(function) = namespaced.filter(|function| declarations::is_namespaced(function, self.extensions)) {
             return Ok(self.node(offset, Expr::Call(Call { function, target: None, args })));
         }
         Ok(self.node(offset, Expr::Call(Call { function: name, target: Some(Box::new(target)), args })))
+    }
+
+    /// An invalid argument of a macro does not end parsing. The limit on copies does.
+    fn resume_after_macro(&mut self, expansion: ParseResult) -> ParseResult {
+        match expansion {
+            Err(SyntaxError::Other { offset, message }) if self.copied <= COPIED_NODES_MAX => {
+                self.tokens.errors.push(offset, message);
+                Ok(self.node(offset, Expr::Literal(Literal::Null)))
+            }
+            expansion => expansion,
+        }
     }
 
     /// Parses call arguments after the opening parenthesis.
@@ -358,7 +370,8 @@ impl Parser {
         let Some(open) = self.tokens.take("(") else { return Ok(self.node(offset, Expr::Ident(name))) };
         let args = self.arguments()?;
         if name == "has" && args.len() == 1 {
-            return macros::has(&mut macros::MacroBuilder { parser: self, offset: open }, args);
+            let expansion = macros::has(&mut macros::MacroBuilder { parser: self, offset: open }, args);
+            return self.resume_after_macro(expansion);
         }
         Ok(self.operation(open, &name, args))
     }
