@@ -54,7 +54,7 @@ release-test: ## Install and run the files in RELEASE_DIR (deploy/out/release); 
 	deploy/release/verify $(or $(RELEASE_DIR),deploy/out/release) $(ARGS)
 
 .PHONY: figures
-figures: ## Run all benchmarks and long tests on KUORUM_BIN, and update the manual; TOOLS=DIR has prebuilt tools; docs/performance.md
+figures: ## Run the benchmarks in ARGS, or those without a result, on KUORUM_BIN, and update the manual; TOOLS=DIR has prebuilt tools; docs/performance.md
 	@deploy/scripts/setup bench
 	$(if $(TOOLS),,benches/build-tools $(KUORUM_TOOLS)/figures)
 	benches/figures --tools $(or $(TOOLS),$(KUORUM_TOOLS)/figures) $(ARGS)
