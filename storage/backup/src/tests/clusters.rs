@@ -143,7 +143,7 @@ async fn a_second_writer_is_refused_unless_it_takes_over() {
 
 /// Unpacks what `tests/fixtures/generate-backup` has made with commit 3cfb3ef3, and starts its store.
 async fn written_by_0_2_0(location: &str) -> Fixture {
-    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/0.2-backup.tar.xz");
+    let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/0.2-backup.tar.gz");
     let unpack =
         |root: &Path| assert!(Command::new("tar").args(["-xf", archive]).current_dir(root).status().unwrap().success());
     let fixture = Fixture::start().await.switch_to("restored", unpack).await;
