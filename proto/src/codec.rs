@@ -4,7 +4,7 @@
 
 mod write;
 
-use std::any::Any;
+use std::any::{Any, TypeId};
 use std::marker::PhantomData;
 
 use prost::Message;
@@ -14,6 +14,7 @@ use tonic::codec::{DecodeBuf, Decoder};
 use tonic_prost::ProstEncoder;
 
 pub use self::write::TXN_OPS_MAX;
+use crate::compression;
 use crate::v1::{AppendRequest, WriteRequest};
 
 /// Encodes `T` and decodes `U`.
@@ -45,7 +46,10 @@ impl<T, U: Message + Default + 'static> Decoder for Codec<T, U> {
     type Error = Status;
 
     fn decode(&mut self, buffer: &mut DecodeBuf<'_>) -> Result<Option<U>, Status> {
-        let received = buffer.copy_to_bytes(buffer.remaining());
+        let mut received = buffer.copy_to_bytes(buffer.remaining());
+        if may_be_compressed::<U>() {
+            received = compression::decompress(received)?;
+        }
         let mut message = U::default();
         if let Some(request) = (&mut message as &mut dyn Any).downcast_mut::<WriteRequest>() {
             *request = write::decode(received)?;
@@ -57,6 +61,11 @@ impl<T, U: Message + Default + 'static> Decoder for Codec<T, U> {
         }
         Ok(Some(message))
     }
+}
+
+/// Only the messages that have the field `compressed` may grow after their size was checked.
+fn may_be_compressed<M: 'static>() -> bool {
+    [TypeId::of::<AppendRequest>()].contains(&TypeId::of::<M>())
 }
 
 /// Returns whether `message` holds everything that was `received`. Protobuf encoders write the shortest form, so a

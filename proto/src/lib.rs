@@ -3,6 +3,7 @@
 
 pub mod codec;
 mod command_result;
+pub mod compression;
 pub mod error;
 mod event;
 mod history;

@@ -381,7 +381,7 @@ mod tests {
             payload: Some(v1::log_entry::Payload::Blank(v1::log_entry::Blank {})),
         };
         let prev = Some(v1::LogId { term: 1, node_id: 7, index: 4 });
-        let good = v1::AppendRequest { vote, prev, entries: vec![entry(5), entry(6)], commit: None };
+        let good = v1::AppendRequest { vote, prev, entries: vec![entry(5), entry(6)], ..Default::default() };
         let check = |request: v1::AppendRequest| append_from_wire(request, 7).map(|_| ());
         assert!(check(good.clone()).is_ok());
         assert!(check(v1::AppendRequest { vote: None, ..good.clone() }).is_err());

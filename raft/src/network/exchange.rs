@@ -311,6 +311,7 @@ fn request_to_wire(request: AppendEntriesRequest<TypeConfig>) -> v1::AppendReque
         prev: request.prev_log_id.map(id_to_wire),
         entries: request.entries.into_iter().map(entry_to_wire).collect(),
         commit: request.leader_commit.map(id_to_wire),
+        ..v1::AppendRequest::default()
     }
 }
 

@@ -65,6 +65,7 @@ impl MockLeader {
             prev: Some(last),
             entries: vec![v1::LogEntry { id, payload: Some(Payload::Command(UNKNOWN_COMMAND.into())) }],
             commit: id,
+            ..Default::default()
         };
         member.append(self.request(futures_util::stream::iter([append]))).await?.into_inner().message().await?;
         Ok(())

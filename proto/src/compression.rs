@@ -1,0 +1,94 @@
+//! Compresses large messages with LZ4, which shrinks objects to about a third for a few microseconds. That is cheap enough
+//! to do on every link, so nothing has to guess which links cross zones.
+//!
+//! A compressed message has one field, `bytes compressed = 2047`, which holds the whole message. [`crate::codec`]
+//! unwraps it for the receiver. Release 0.3 cannot, so a sender first checks [`is_accepted`].
+
+use prost::Message;
+use prost::bytes::{Buf, Bytes};
+use tonic::Status;
+use tonic::metadata::{MetadataMap, MetadataValue};
+
+use crate::MESSAGE_BYTES_MAX;
+
+/// Shorter messages have too few repetitions.
+const COMPRESSED_BYTES_MIN: usize = 1024;
+/// The encoded key of the field `compressed`.
+const FIELD_KEY: [u8; 2] = [0xfa, 0x7f];
+const ACCEPTS: &str = "kuorum-accepts-lz4";
+
+/// Tells the other end of a call that it may send compressed messages.
+pub fn accept(metadata: &mut MetadataMap) {
+    metadata.insert(ACCEPTS, MetadataValue::from_static("1"));
+}
+
+pub fn is_accepted(metadata: &MetadataMap) -> bool {
+    metadata.contains_key(ACCEPTS)
+}
+
+/// Returns the value of the field `compressed` for `message`, unless that would save little, as with encrypted values.
+pub fn compress(message: &impl Message) -> Option<Bytes> {
+    let length = message.encoded_len();
+    if length < COMPRESSED_BYTES_MIN {
+        return None;
+    }
+    let compressed = lz4_flex::block::compress_prepend_size(&message.encode_to_vec());
+    (compressed.len() < length - length / 8).then(|| compressed.into())
+}
+
+/// Returns the encoded message within `received` if that is compressed, and otherwise `received` itself.
+pub(crate) fn decompress(mut received: Bytes) -> Result<Bytes, Status> {
+    if !received.starts_with(&FIELD_KEY) {
+        return Ok(received);
+    }
+    received.advance(FIELD_KEY.len());
+    let is_whole = prost::decode_length_delimiter(&mut received).is_ok_and(|length| length == received.len());
+    let length = received.try_get_u32_le().ok().map(|length| length as usize);
+    let length = length.filter(|length| is_whole && *length <= MESSAGE_BYTES_MAX);
+    let message = length.and_then(|length| lz4_flex::block::decompress(&received, length).ok());
+    message.map(Bytes::from).ok_or_else(|| Status::invalid_argument("the compressed message is malformed or too large"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::v1::{AppendRequest, LogEntry, log_entry::Payload};
+
+    fn append(command: Vec<u8>) -> AppendRequest {
+        let entry = LogEntry { id: None, payload: Some(Payload::Command(command.into())) };
+        AppendRequest { entries: vec![entry], ..AppendRequest::default() }
+    }
+
+    fn wrap(compressed: Bytes) -> Bytes {
+        AppendRequest { compressed, ..AppendRequest::default() }.encode_to_vec().into()
+    }
+
+    #[test]
+    fn a_large_message_is_compressed_and_restored() {
+        let message = append(b"repeated ".repeat(500));
+        let sent = wrap(compress(&message).unwrap());
+        assert!(sent.len() < 100, "{} bytes", sent.len());
+        assert_eq!(decompress(sent).unwrap(), message.encode_to_vec());
+    }
+
+    #[test]
+    fn short_and_random_messages_stay_as_they_are() {
+        let random = (0..1000_u32).flat_map(|index| crc32fast::hash(&index.to_le_bytes()).to_le_bytes()).collect();
+        for message in [append(vec![0; 100]), append(random)] {
+            assert_eq!(compress(&message), None);
+            assert_eq!(decompress(message.encode_to_vec().into()).unwrap(), message.encode_to_vec());
+        }
+    }
+
+    #[test]
+    fn malformed_and_oversized_messages_are_rejected() {
+        let compressed = compress(&append(vec![0; 5000])).unwrap();
+        let oversized = [&u32::MAX.to_le_bytes(), &compressed[4..]].concat();
+        let with_another_field = [&wrap(compressed.clone())[..], &[0x08, 1]].concat();
+        let truncated = compressed.slice(..compressed.len() - 3);
+        for received in [wrap(oversized.into()), wrap(truncated), with_another_field.into(), FIELD_KEY.to_vec().into()]
+        {
+            assert!(decompress(received.clone()).is_err(), "{received:?}");
+        }
+    }
+}
