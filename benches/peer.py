@@ -12,7 +12,7 @@ import sys
 import tempfile
 import time
 import urllib.request
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
@@ -46,6 +46,17 @@ class Processes(ExitStack):
         file.write_text(json.dumps({"name": name, "data-dir": str(self.directory / name), **settings}))
         return self.start(name, program, "--config-file", file)
 
+    def start_haproxy(self, addresses: Mapping[str, str]) -> None:
+        """Balances from the base port to these front-ends, as `deploy/local/up` does."""
+        lines, servers = [], []
+        for name, address in addresses.items():
+            servers += [f"server {name} {address}", f"server unready-{name} {address} backup no-check"]
+        for line in HAPROXY_TEMPLATE.read_text().replace("@PORT@", str(self.base_port)).splitlines(keepends=True):
+            lines += [line.replace("@SERVERS@", server) for server in servers] if "@SERVERS@" in line else [line]
+        file = self.directory / "haproxy.cfg"
+        file.write_text("".join(lines))
+        self.start("haproxy", shutil.which("haproxy") or "/usr/sbin/haproxy", "-db", "-f", file)
+
     def pid(self, name: str) -> int:
         return self.started[name].pid
 
@@ -68,6 +79,23 @@ def etcd_urls(client: str, peer: str) -> dict[str, str]:
     }
 
 
+def member_settings(pki: Path, name: str, url: str, peer_urls: Mapping[str, str]) -> dict[str, object]:
+    tls = {
+        "cert-file": f"{pki}/{name}.crt",
+        "key-file": f"{pki}/{name}.key",
+        "trusted-ca-file": f"{pki}/ca.crt",
+        "client-cert-auth": True,
+    }
+    return {
+        **etcd_urls(url, peer_urls[name]),
+        "initial-cluster": ",".join(map("=".join, peer_urls.items())),
+        "client-transport-security": tls,
+        "peer-transport-security": tls,
+        "quota-backend-bytes": 8 << 30,
+        "log-level": "error",
+    }
+
+
 class Etcd:
     """Three members with mutual TLS and kuorum's quota. They are healthy when the constructor returns."""
 
@@ -77,25 +105,12 @@ class Etcd:
         self.urls = {name: f"https://127.0.0.1:{port + 100}" for name, port in ports.items()}
         self.peer_urls = {name: f"https://127.0.0.1:{port + 200}" for name, port in ports.items()}
         run(KUORUM, "pki", "init", "--dir", self.pki.parent, *(f"--member={name}=127.0.0.1" for name in ports))
-        self.pids = [processes.start_etcd(name, ETCD, self.settings(name)) for name in ports]
+        self.pids = [
+            processes.start_etcd(name, ETCD, member_settings(self.pki, name, url, self.peer_urls))
+            for name, url in self.urls.items()
+        ]
         for name in ports:
             self.get(name, "/health")
-
-    def settings(self, name: str) -> dict[str, object]:
-        tls = {
-            "cert-file": f"{self.pki}/{name}.crt",
-            "key-file": f"{self.pki}/{name}.key",
-            "trusted-ca-file": f"{self.pki}/ca.crt",
-            "client-cert-auth": True,
-        }
-        return {
-            **etcd_urls(self.urls[name], self.peer_urls[name]),
-            "initial-cluster": ",".join(map("=".join, self.peer_urls.items())),
-            "client-transport-security": tls,
-            "peer-transport-security": tls,
-            "quota-backend-bytes": 8 << 30,
-            "log-level": "error",
-        }
 
     def get(self, name: str, path: str) -> bytes:
         tls = ssl.create_default_context(cafile=self.pki / "ca.crt")
@@ -111,34 +126,14 @@ class Peer(Server):
         self.base_port, self.pki = processes.base_port, self.directory / "pki"
         self.tls = ssl.create_default_context(cafile=self.pki / "ca.crt")
         serving = [f"--tls-cert-file={self.pki}/apiserver.crt", f"--tls-private-key-file={self.pki}/apiserver.key"]
-        flags = self.flags() + (rsa_serving_flags(self.pki) if rsa else serving) + [PORT_SHARING] * port_sharing
+        flags = [*standalone_flags(self.pki, self.base_port + 1), *cluster_flags(self.pki, self.etcd.urls.values())]
+        flags += [token_flag(self.directory), *(rsa_serving_flags(self.pki) if rsa else serving)]
+        flags += [PORT_SHARING] * port_sharing
         pids = [processes.start("kube-apiserver", APISERVER, *flags), *self.etcd.pids]
         # `measure` names a column after the kubeconfig.
         super().__init__(self.directory / "kube-apiserver", pids)
         self.connect("kube-apiserver", self.base_port + 1, self.kubeconfig)
-        self.start_haproxy()
-
-    def flags(self) -> list[str]:
-        return [
-            *COMMON_FLAGS,
-            *standalone_flags(self.pki, self.base_port + 1),
-            token_flag(self.directory),
-            "--authorization-mode=Node,RBAC",
-            "--enable-admission-plugins=NodeRestriction",
-            f"--etcd-servers={','.join(self.etcd.urls.values())}",
-            f"--etcd-cafile={self.etcd.pki}/ca.crt",
-            f"--etcd-certfile={self.etcd.pki}/front-end.crt",
-            f"--etcd-keyfile={self.etcd.pki}/front-end.key",
-        ]
-
-    def start_haproxy(self) -> None:
-        address, lines = f"127.0.0.1:{self.base_port + 1}", []
-        servers = f"server apiserver {address}", f"server unready {address} backup no-check"
-        for line in HAPROXY_TEMPLATE.read_text().replace("@PORT@", str(self.base_port)).splitlines(keepends=True):
-            lines += [line.replace("@SERVERS@", server) for server in servers] if "@SERVERS@" in line else [line]
-        file = self.directory / "haproxy.cfg"
-        file.write_text("".join(lines))
-        self.processes.start("haproxy", shutil.which("haproxy") or "/usr/sbin/haproxy", "-db", "-f", file)
+        processes.start_haproxy({"apiserver": f"127.0.0.1:{self.base_port + 1}"})
         self.connect("haproxy", self.base_port, self.directory / "kubeconfig")
 
     def connect(self, name: str, port: int, kubeconfig: Path) -> None:
@@ -152,11 +147,23 @@ class Peer(Server):
         return self.processes.pid(next(leaders))
 
 
-def standalone_flags(pki: Path, port: int) -> list[str]:
+def cluster_flags(pki: Path, member_urls: Iterable[str]) -> list[str]:
+    return [
+        *COMMON_FLAGS,
+        "--authorization-mode=Node,RBAC",
+        "--enable-admission-plugins=NodeRestriction",
+        f"--etcd-servers={','.join(member_urls)}",
+        f"--etcd-cafile={pki}/store/ca.crt",
+        f"--etcd-certfile={pki}/store/front-end.crt",
+        f"--etcd-keyfile={pki}/store/front-end.key",
+    ]
+
+
+def standalone_flags(pki: Path, port: int, address: str = "127.0.0.1") -> list[str]:
     """What kube-apiserver needs to run on loopback, which is no valid endpoint of the `kubernetes` Service."""
     return [
-        "--bind-address=127.0.0.1",
-        "--advertise-address=127.0.0.1",
+        f"--bind-address={address}",
+        f"--advertise-address={address}",
         "--endpoint-reconciler-type=none",
         f"--secure-port={port}",
         "--allow-privileged=true",
