@@ -7,7 +7,7 @@ from suite import chart
 from suite.results import Block, Failure, Results, Setup
 from suite.steps import STEPS
 
-PAGES = "README.md", "docs/performance.md", "docs/reliability.md"
+PAGES = "README.md", "docs/performance.md", "docs/reliability.md", "docs/hardware.md"
 CHART = "docs/images/comparison.svg"
 BEGIN, END = "<!-- figures:", "<!-- end -->"
 MARKED = re.compile(rf"{BEGIN} (\S+) -->(?:(?!{BEGIN}).)*?{END}", re.DOTALL)
@@ -20,6 +20,12 @@ FIGURES = {
 } | {
     "simulation.seeds": ("simulation", "seeds that passed", "count"),
     "failover.median": ("failover", "SIGKILL", "median"),
+}
+# The row and column of each figure of the step `faults`.
+ZONE_FIGURES = {
+    "zones.near": ("near-20ms", "p50"),
+    "zones.far": ("far-20ms", "p50"),
+    "zones.bytes": ("near-2ms", "kB per write"),
 }
 
 
@@ -52,11 +58,19 @@ def torture_verdict(results: Results) -> str:
     return f"found no violation in {results.cell('torture', 'all', 'operations checked')} operations"
 
 
+def zone_figure(results: Results, name: str) -> str:
+    """Returns kuorum's side of a cell that shows both stacks."""
+    cell = results.cell("faults", *ZONE_FIGURES[name]) if "faults" in results.steps else None
+    return cell.strip("*").partition(" / ")[0] if cell else "(not measured)"
+
+
 def contents(results: Results, name: str) -> str:
     if name == "torture.verdict":
         return torture_verdict(results)
     if name == "headlines.setup":
         return chart.measured_with(results)
+    if name in ZONE_FIGURES:
+        return zone_figure(results, name)
     if name in FIGURES:
         return results.cell(*FIGURES[name]) or "(the benchmark failed)"
     return "\n\n".join(["", *map(markdown, blocks(results, name)), ""])

@@ -17,6 +17,11 @@ from suite.results import FILE, Failure, Results
 from suite.steps import STEPS
 
 START = "| time | kuorum | kube-apiserver | ratio |\n|---|---|---|---|\n| median | 500 ms | 2 s | 4.0 × |"
+FAULTS = """| scenario | p50 | kB per write |
+|---|---|---|
+| near-2ms | 4 / 9 | **30 / 20** |
+| near-20ms | 22 / 60 | 9 / 20 |
+| far-20ms | 43 / 80 | 9 / 20 |"""
 
 
 class Manual(unittest.TestCase):
@@ -53,6 +58,7 @@ class Command(unittest.TestCase):
         (self.root / "README.md").write_text("It starts in <!-- figures: start.kuorum --><!-- end -->.")
         self.mock("server", "Server v1.2.3")
         self.mock("benches/start", START)
+        self.mock("benches/faults", FAULTS)
 
     def mock(self, name, output, status=0, redirection=""):
         (self.root / name).write_text(f"#!/bin/sh\necho '{output}' {redirection}\nexit {status}\n")
@@ -79,6 +85,11 @@ class Command(unittest.TestCase):
         svg, panel = ElementTree.fromstring(self.read(pages.CHART)), list(chart.PANELS).index("start")
         ours, theirs = (svg.findall(f"*[@class='{side}']")[panel].get("width") for side in ("kuorum", "peer"))
         self.assertEqual(float(theirs) / float(ours), 4)
+
+    def test_the_sizing_page_quotes_kuorums_side_of_the_faults(self):
+        self.figures("faults")
+        self.assertIn(FAULTS, self.read("docs/reliability.md"))
+        self.assertRegex(self.read("docs/hardware.md"), "(?s)near -->22<.*far -->43<.*bytes -->30<")
 
     def test_one_step_is_repeated_alone_and_has_its_own_setup(self):
         before = Results.load(self.root).steps

@@ -7,3 +7,8 @@ use kuorum_tests::script;
 fn the_manual_shows_the_recorded_results() -> Result<()> {
     script::run("figures", &mut script::python("figures/test_figures.py")).map(drop)
 }
+
+#[test]
+fn the_comparison_of_faults_measures_and_judges_correctly() -> Result<()> {
+    script::run("faults", &mut script::python("figures/test_faults.py")).map(drop)
+}
