@@ -51,7 +51,7 @@ pub use ids::{cluster_id, member_id};
 pub use monitor::lag::{Follower, Lag};
 pub use node::{Node, PROPOSAL_BYTES_MAX, Proposal, Unavailable};
 pub use peers::transfer::{Direction, Transfer, TransferCount};
-pub use service::RaftService;
+pub use service::{RaftService, WithProgress};
 pub use shutdown_log::is_shutdown_noise;
 pub use snapshot::last_snapshot_entry;
 pub use status::{Leader, Status};

@@ -103,6 +103,7 @@ impl LogStore {
         peers.saved_vote.set(loaded.vote.unwrap_or_default().into());
         peers.commit_guard.record(loaded.committed.map(Into::into));
         peers.commit_guard.set_log(&reader.disk);
+        peers.commit_guard.set_log_end(reader.end());
         Ok((Self { io, reader, peers }, thread))
     }
 
@@ -171,6 +172,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             callback.io_completed(Ok(()));
             return Ok(());
         };
+        self.peers.commit_guard.set_log_end(last + 1);
         let (shared, pending) = (self.reader.shared.clone(), self.peers.log_writes.begin());
         let done = move |result: io::Result<()>| {
             drop(pending);

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use crate::{
     log_store::tail::entry_size,
-    peers::announcements::Announcements,
+    peers::Peers,
     ports::{self, LogEntry, Payload, SnapshotBuild, StateMachine},
     snapshot::{SnapshotDir, SnapshotStore},
     threads::{blocking, catch_panic},
@@ -38,7 +38,7 @@ pub struct Machine {
     machine: Mutex<Box<dyn StateMachine>>,
     snapshots: Arc<SnapshotStore>,
     applied_below: watch::Sender<u64>,
-    announcements: Arc<Announcements>,
+    peers: Arc<Peers>,
 }
 
 impl Machine {
@@ -47,27 +47,27 @@ impl Machine {
         machine: Box<dyn StateMachine>,
         snapshots: Arc<SnapshotStore>,
         applied_below: watch::Sender<u64>,
-        announcements: Arc<Announcements>,
+        peers: Arc<Peers>,
     ) -> Self {
-        Self { machine: Mutex::new(machine), snapshots, applied_below, announcements }
+        Self { machine: Mutex::new(machine), snapshots, applied_below, peers }
     }
 
     fn state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let applied = blocking(|| self.machine.get_mut().applied())?;
-        let membership = applied.membership.try_into().map_err(io::Error::other)?;
-        Ok((applied.log_id.map(Into::into), membership))
+        self.peers.removals.set(&applied.removed);
+        let SnapshotMeta { last_log_id, last_membership } = snapshot_meta(applied)?;
+        Ok((last_log_id, last_membership))
     }
 
     fn publish_applied(&mut self, applied: Option<LogId>) {
-        self.announcements.set_cluster_level(self.machine.get_mut().feature_level());
+        self.peers.announcements.set_cluster_level(self.machine.get_mut().feature_level());
         self.applied_below.send_replace(applied.map_or(0, |id| id.index + 1));
     }
 
     fn start_build(&mut self) -> io::Result<PendingSnapshot> {
-        let (last_log_id, last_membership) = self.state()?;
         let dir = self.snapshots.create_partial()?;
         let build = blocking(|| self.machine.get_mut().snapshot(dir.path()))?;
-        Ok(PendingSnapshot { build, dir, meta: SnapshotMeta { last_log_id, last_membership } })
+        Ok(PendingSnapshot { build, dir })
     }
 }
 
@@ -104,6 +104,9 @@ impl RaftStateMachine<TypeConfig> for Machine {
             }
             let apply = || self.machine.get_mut().apply(&batch);
             let responses = if bytes <= INLINE_BYTES_MAX { catch_panic(apply) } else { blocking(apply) }?;
+            if batch.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
+                self.peers.removals.set(&self.machine.get_mut().applied()?.removed);
+            }
             self.publish_applied(last);
             send_responses(batch.drain(..), responders.drain(..), responses)?;
         }
@@ -169,18 +172,22 @@ fn send_responses(
     Ok(())
 }
 
-/// A snapshot in progress: its log position is fixed but its files are incomplete.
+fn snapshot_meta(applied: ports::Applied) -> io::Result<SnapshotMeta> {
+    let last_membership = applied.membership.try_into().map_err(io::Error::other)?;
+    Ok(SnapshotMeta { last_log_id: applied.log_id.map(Into::into), last_membership })
+}
+
+/// A snapshot whose files are incomplete.
 struct PendingSnapshot {
     build: Box<dyn SnapshotBuild>,
     dir: SnapshotDir,
-    meta: SnapshotMeta,
 }
 
 impl PendingSnapshot {
     fn finish(self, snapshots: &SnapshotStore) -> io::Result<SmSnapshot> {
-        self.build.finish()?;
-        let snapshot = snapshots.publish(self.dir, self.meta.clone())?;
-        Ok(Snapshot { meta: self.meta, snapshot })
+        let meta = snapshot_meta(self.build.finish()?)?;
+        let snapshot = snapshots.publish(self.dir, meta.clone())?;
+        Ok(Snapshot { meta, snapshot })
     }
 }
 

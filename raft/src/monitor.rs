@@ -102,6 +102,7 @@ impl Monitor {
             let has_exited = tokio::select! {
                 biased;
                 diverged = self.peers.commit_guard.diverged() => return self.fail(diverged.to_string()),
+                reason = self.peers.removals.own() => return self.fail(reason.to_owned()),
                 changed = changes.changed() => changed.is_err(),
                 _ = link.changed() => false,
                 () = tokio::time::sleep(INTERVAL) => false,

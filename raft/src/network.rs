@@ -36,12 +36,15 @@ const WINDOW_BYTES: u32 = 4 << 20;
 /// Applies the timeouts, keepalives and flow-control windows of a connection between members. Every
 /// [`ports::Connector`] uses it.
 pub fn tune(endpoint: Endpoint) -> Endpoint {
+    let endpoint = tune_without_pings(endpoint);
+    endpoint.http2_keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE).keep_alive_while_idle(true)
+}
+
+/// Like [`tune`], for a snapshot, behind which a ping could wait for any time.
+pub fn tune_without_pings(endpoint: Endpoint) -> Endpoint {
     endpoint
         .connect_timeout(CONNECT_TIMEOUT)
         .tcp_nodelay(true)
-        .http2_keep_alive_interval(KEEPALIVE)
-        .keep_alive_timeout(KEEPALIVE)
-        .keep_alive_while_idle(true)
         .initial_stream_window_size(WINDOW_BYTES)
         .initial_connection_window_size(WINDOW_BYTES)
 }
@@ -62,6 +65,8 @@ pub mod header {
     /// Marks an append stream whose requests only ask whether the recipient has voted for a newer leader. Release 0.1
     /// ignores it and takes the requests for heartbeats, whose responses answer the same question.
     pub const READS: &str = "kuorum-reads";
+    /// Marks an append stream whose sender wants to be told while a request is still arriving.
+    pub const PROGRESS: &str = "kuorum-progress";
 }
 
 pub(crate) fn id_to_wire(id: LogId) -> v1::LogId {

@@ -37,7 +37,7 @@ use crate::{
     },
     ports::{DiskStatus, NodeId},
     read::ReadIndex,
-    service::{LocalIds, RaftService},
+    service::{LocalIds, RaftService, WithProgress},
     snapshot::SnapshotStore,
     status::{Leader, Status, leader_of},
 };
@@ -73,7 +73,7 @@ struct NodeInner {
 
 impl Node {
     /// The gRPC service for the other members. Every request must carry a [`crate::ports::PeerIdentity`] extension.
-    pub fn service(&self) -> RaftServer<RaftService> {
+    pub fn service(&self) -> WithProgress<RaftServer<RaftService>> {
         let NodeInner { config, raft, reads, snapshots, peers, .. } = &*self.inner;
         let (reads, snapshots, peers) = (reads.clone(), snapshots.clone(), peers.clone());
         let local = LocalIds { cluster_id: config.cluster_id, id: config.id, directory_id: config.directory_id };
@@ -86,6 +86,16 @@ impl Node {
             self.inner.transport.verifier.clone(),
             peers,
         )
+    }
+
+    /// Returns whether enough followers to commit have reported within `interval` that an entry is still arriving. A
+    /// proposal then takes long because of its size, and not because of a fault.
+    pub fn is_transmitting(&self, interval: std::time::Duration) -> bool {
+        let is_receiving = |id| self.inner.peers.last_receiving_at(id).is_some_and(|at| at.elapsed() < interval);
+        let status = self.inner.status.borrow();
+        let membership = &status.membership.membership;
+        membership.members.keys().any(|id| is_receiving(*id))
+            && membership.is_quorum(|id| id == status.id || is_receiving(id))
     }
 
     /// This member's id.

@@ -6,6 +6,7 @@ pub(crate) mod byte_counters;
 mod commit_guard;
 pub(crate) mod leader_link;
 mod log_writes;
+mod removals;
 mod saved_vote;
 pub(crate) mod transfer;
 
@@ -22,7 +23,7 @@ use tokio::{sync::Notify, time::Instant};
 
 use self::{
     announcements::Announcements, commit_guard::CommitGuard, leader_link::LeaderLink, log_writes::LogWrites,
-    saved_vote::SavedVote, transfer::Transfers,
+    removals::Removals, saved_vote::SavedVote, transfer::Transfers,
 };
 use crate::ports::{DiskSpace, DiskStatus, LogId, NodeId};
 
@@ -41,6 +42,7 @@ pub(crate) struct Peers {
     pub(crate) leader: LeaderLink,
     pub(crate) saved_vote: SavedVote,
     pub(crate) commit_guard: CommitGuard,
+    pub(crate) removals: Removals,
     /// The highest commit index known, plus one. It is raised before this member applies or announces that index.
     committed_below: AtomicU64,
     states: Mutex<HashMap<NodeId, PeerState>>,
@@ -54,6 +56,8 @@ struct PeerState {
     conflict: Option<(LogId, u32)>,
     short_of_disk: bool,
     responded_at: Option<Instant>,
+    /// When the peer last reported that an append is still arriving.
+    receiving_at: Option<Instant>,
     leader_contact: Option<Instant>,
     reads: Arc<Notify>,
 }
@@ -87,6 +91,15 @@ impl Peers {
         let peer = states.entry(id).or_default();
         peer.short_of_disk = short_of_disk;
         peer.responded_at = Some(now);
+    }
+
+    pub(crate) fn record_receiving(&self, id: NodeId, now: Instant) {
+        self.states.lock().entry(id).or_default().receiving_at = Some(now);
+    }
+
+    /// Returns when the peer last reported that an append is still arriving.
+    pub(crate) fn last_receiving_at(&self, id: NodeId) -> Option<Instant> {
+        self.states.lock().get(&id).and_then(|peer| peer.receiving_at)
     }
 
     /// Records a response on the peer's replication stream, which clears its error.

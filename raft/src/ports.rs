@@ -319,6 +319,21 @@ pub struct Applied {
     pub log_id: Option<LogId>,
     /// The last applied membership.
     pub membership: StoredMembership,
+    /// The members that have left, oldest first. Raft rejects their messages.
+    pub removed: Vec<NodeId>,
+}
+
+/// Bounds [`Applied::removed`], which is written with every batch.
+const REMOVED_MAX: usize = 64;
+
+impl Applied {
+    /// Records the membership of the entry `log_id`.
+    pub fn set_membership(&mut self, log_id: LogId, membership: Membership) {
+        self.removed.extend(self.membership.membership.members.keys());
+        self.removed.retain(|id| !membership.members.contains_key(id));
+        self.removed.drain(..self.removed.len().saturating_sub(REMOVED_MAX));
+        self.membership = StoredMembership { log_id: Some(log_id), membership };
+    }
 }
 
 /// Applies committed commands, in order, deterministically.
@@ -339,7 +354,7 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// Applies a batch of committed entries. Returns one response per [`Payload::Command`] entry, in order. The last
-    /// log id and membership must be recorded for [`applied`](Self::applied).
+    /// log id and each membership must be recorded for [`applied`](Self::applied).
     ///
     /// A command that fails (a failed compare, for example) produces a response, not an error. The response is
     /// dropped if no proposer is waiting, as on a follower or after a restart.
@@ -386,19 +401,19 @@ pub trait SnapshotVerifier: Send + Sync + 'static {
 
 /// The second half of building a snapshot.
 pub trait SnapshotBuild: Send {
-    /// Completes the files in the directory. When it returns, everything that was applied when
-    /// [`StateMachine::snapshot`] was called is durable, in the files *and in the live state machine* (a RocksDB
-    /// checkpoint that flushes the memtables does both): the log is purged up to there.
+    /// Completes the files in the directory, and returns the state that they hold: that at the call of
+    /// [`StateMachine::snapshot`], or a later one. It is then durable, in the files *and in the live state machine* (a
+    /// RocksDB checkpoint that flushes the memtables does both), because the log is purged up to there.
     ///
     /// # Errors
     /// Storage failures; the snapshot is dropped, and tried again later.
-    fn finish(self: Box<Self>) -> io::Result<()>;
+    fn finish(self: Box<Self>) -> io::Result<Applied>;
 }
 
 /// For snapshots that are already complete when [`StateMachine::snapshot`] returns.
-impl SnapshotBuild for () {
-    fn finish(self: Box<Self>) -> io::Result<()> {
-        Ok(())
+impl SnapshotBuild for Applied {
+    fn finish(self: Box<Self>) -> io::Result<Applied> {
+        Ok(*self)
     }
 }
 
@@ -425,4 +440,27 @@ pub trait Connector: Send + Sync + 'static {
     /// # Errors
     /// If a URL or the TLS configuration is invalid.
     fn channel(&self, id: NodeId, member: &Member) -> io::Result<tonic::transport::Channel>;
+
+    /// Like [`Self::channel`], tuned by [`crate::network::tune_without_pings`].
+    ///
+    /// # Errors
+    /// If a URL or the TLS configuration is invalid.
+    fn snapshot_channel(&self, id: NodeId, member: &Member) -> io::Result<tonic::transport::Channel> {
+        self.channel(id, member)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_latest_removed_members_are_remembered() {
+        let mut applied = Applied::default();
+        for id in 1..=100 {
+            let members = [0, id].map(|id| (id, Member::default())).into();
+            applied.set_membership(LogId::default(), Membership { voters: Vec::new(), members });
+        }
+        assert_eq!(applied.removed, Vec::from_iter(36..100));
+    }
 }

@@ -194,7 +194,9 @@ fn no_quorum() -> ReadError {
 async fn forward_to_leader(transport: &Transport, id: NodeId, leader: &Member) -> Result<u64, ReadError> {
     let no_response = |reason: String| ReadError::NoLeader(format!("{} is not responding: {reason}", leader.name));
     let mut client = transport.control(id, leader).map_err(|e| no_response(e.to_string()))?;
+    let committed = transport.peers.commit_guard.committed();
     let response = client.read_index(transport.request(id, leader, v1::ReadIndexRequest {}));
     let response = with_timeout(FORWARD_TIMEOUT, response).await.map_err(|e| no_response(e.message().to_owned()))?;
+    transport.peers.commit_guard.check_read_index(response.index, committed).map_err(|_| ReadError::Stopped)?;
     Ok(response.index)
 }

@@ -1,10 +1,12 @@
 //! The server side of the peer transport: authenticates the sender and passes the message to the Raft core.
 
+mod progress;
 mod receiver;
 
 use std::{pin::Pin, sync::Arc, time::Duration};
 
 use futures_util::{Stream, StreamExt, TryStreamExt};
+use kuorum_proto::compression;
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_server::RaftServer};
 use openraft::{
@@ -15,7 +17,8 @@ use prost::Message;
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming, metadata::MetadataMap};
 
-use self::receiver::SnapshotReceiver;
+pub use self::progress::WithProgress;
+use self::{progress::Arrivals, receiver::SnapshotReceiver};
 use crate::{
     core_state,
     machine::Raft,
@@ -64,11 +67,10 @@ impl RaftService {
         snapshots: Arc<SnapshotStore>,
         verifier: Option<Arc<dyn ports::SnapshotVerifier>>,
         peers: Arc<Peers>,
-    ) -> RaftServer<Self> {
+    ) -> WithProgress<RaftServer<Self>> {
         let receiver = SnapshotReceiver::new(raft.clone(), snapshots, verifier, peers.clone());
-        RaftServer::new(Self { raft, local, release, reads, peers, receiver })
-            .max_decoding_message_size(MESSAGE_BYTES_MAX)
-            .max_encoding_message_size(MESSAGE_BYTES_MAX)
+        let server = RaftServer::new(Self { raft, local, release, reads, peers, receiver });
+        WithProgress(server.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
     }
 
     /// Accepts an append stream, and announces this member's release.
@@ -81,6 +83,7 @@ impl RaftService {
         let responses = responses.inspect_ok(move |response| counters.record_sent(response.encoded_len()));
         let mut response = Response::<AppendResponses>::new(Box::pin(responses));
         self.release.announce(response.metadata_mut());
+        compression::accept(response.metadata_mut());
         response
     }
 
@@ -112,6 +115,10 @@ impl RaftService {
             .is_some_and(|member| member.has_other_directory(directory(header::FROM_DIRECTORY)))
         {
             return Err(Status::permission_denied("the sender's id belongs to another data directory"));
+        }
+        // A leader that has removed itself still hands over.
+        if metrics.vote.leader_id.node_id != from {
+            self.peers.removals.admit(from)?;
         }
         let admitted = self.peers.announcements.admit(&Release::from_metadata(metadata));
         admitted.map_err(|error| Status::failed_precondition(error.to_string()))?;
@@ -211,8 +218,9 @@ struct IncomingAppends {
 impl IncomingAppends {
     async fn next(&mut self) -> Result<Option<AppendEntriesRequest<TypeConfig>>, Status> {
         let Some(message) = self.input.try_next().await? else { return Ok(None) };
+        let prev_digest = message.prev_digest;
         let request = append_from_wire(message, self.from)?;
-        let checked = self.peers.commit_guard.check(&request, &self.peers.saved_vote);
+        let checked = self.peers.commit_guard.check(&request, prev_digest, &self.peers.saved_vote);
         checked.map_err(|rejection| Status::unavailable(rejection.to_string()))?;
         self.peers.record_leader_contact(self.from, Instant::now());
         self.open.get_or_insert_with(|| self.peers.leader.open(request.vote.into()));
@@ -233,6 +241,7 @@ impl v1::raft_server::Raft for RaftService {
         request: Request<Streaming<v1::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
         let from = self.authenticate(&request)?;
+        let arrivals = request.extensions().get::<Arrivals>().cloned();
         let (is_for_reads, counters) = (request.metadata().contains_key(header::READS), ByteCounters::new(from));
         let input =
             request.into_inner().inspect_ok(move |request| counters.record_received(request.encoded_len())).boxed();
@@ -268,7 +277,11 @@ impl v1::raft_server::Raft for RaftService {
         });
         let rejection =
             futures_util::stream::poll_fn(move |_| std::task::Poll::Ready(rejected.try_recv().ok().map(Err)));
-        Ok(self.announce(from, responses.chain(rejection)))
+        let responses = responses.chain(rejection);
+        Ok(match arrivals {
+            Some(arrivals) => self.announce(from, arrivals.report_in(responses)),
+            None => self.announce(from, responses),
+        })
     }
 
     async fn vote(&self, request: Request<v1::VoteRequest>) -> Result<Response<v1::VoteResponse>, Status> {
@@ -286,6 +299,7 @@ impl v1::raft_server::Raft for RaftService {
             vote: Some(vote_to_wire(response.vote)),
             granted: response.vote_granted,
             last: response.last_log_id.map(id_to_wire),
+            last_digest: self.peers.commit_guard.digest(response.last_log_id),
         }))
     }
 

@@ -17,7 +17,7 @@ use kuorum_raft::ports::{self, LogEntry, Payload, SnapshotBuild, SnapshotVerifie
 
 use self::feature_level::{check_state, decode_command};
 use self::prefix_quota::PrefixQuotas;
-use self::raft_snapshot::{TransferVerifier, UncheckedSnapshot};
+use self::raft_snapshot::{Checkpoint, TransferVerifier};
 use self::store::Counters;
 pub use self::store::Store;
 pub(crate) use self::store::load_applied;
@@ -107,10 +107,7 @@ impl Machine {
                         break;
                     }
                 },
-                Payload::Membership(membership) => {
-                    let membership = membership.clone();
-                    self.applied.membership = ports::StoredMembership { log_id: Some(entry.id), membership };
-                }
+                Payload::Membership(membership) => self.applied.set_membership(entry.id, membership.clone()),
             }
             self.applied.log_id = Some(entry.id);
         }
@@ -189,15 +186,12 @@ impl StateMachine for Machine {
     }
 
     fn snapshot(&mut self, directory: &Path) -> io::Result<Box<dyn SnapshotBuild>> {
-        // Snapshots are built when much was written and when the disk is nearly full, which is when the sizes change.
-        self.engine.tune(self.state.used_bytes());
-        // Flushing one memtable and creating hard links is quick, and captures exactly the applied state.
         let files = directory.join(STATE_FILES);
-        let applied_index = self.store.write_checkpoint(&files).map_err(io::Error::other)?;
-        Ok(match self.location {
-            StateLocation::Volume(_) => Box::new(()),
-            StateLocation::Disk(_) => Box::new(UncheckedSnapshot { store: self.store.clone(), files, applied_index }),
-        })
+        if let StateLocation::Volume(_) = self.location {
+            self.engine.checkpoint(&files).map_err(io::Error::other)?;
+            return Ok(Box::new(self.applied.clone()));
+        }
+        Ok(Box::new(Checkpoint { store: self.store.clone(), files }))
     }
 
     fn install(&mut self, directory: &Path) -> io::Result<()> {

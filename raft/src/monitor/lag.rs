@@ -145,7 +145,9 @@ impl MemberProgress {
         if entries > 0 && sending.is_none() && peers.has_reverted(id) {
             return with_cause("peer is not accepting entries", Some(REVERTED.to_owned()));
         }
-        if entries > 0 && is_stalled(idle, sending) {
+        let is_receiving =
+            peers.last_receiving_at(id).is_some_and(|at| now.saturating_duration_since(at) < STALL_TIMEOUT);
+        if entries > 0 && is_stalled(idle, sending) && !is_receiving {
             let reason = sending.and_then(|transfer| transfer.error.clone()).or_else(|| peers.error(id));
             return with_cause("peer is not accepting entries", reason);
         }

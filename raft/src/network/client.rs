@@ -20,7 +20,7 @@ use tokio::{sync::watch, time::Instant};
 use tonic::{Request, Status, metadata::MetadataValue, transport::Channel};
 
 use super::{
-    MESSAGE_BYTES_MAX,
+    KEEPALIVE, MESSAGE_BYTES_MAX,
     addresses::Addresses,
     exchange::{AppendSession, AppendStream, PeerReporter, StreamError},
     header, id_from_wire, id_to_wire, vote_from_wire, vote_to_wire,
@@ -33,7 +33,7 @@ use crate::{
     types::{Snapshot, TypeConfig, Vote},
 };
 
-/// Timeout for a follower to accept a stream or acknowledge an append. Longer than any fsync on a healthy disk.
+/// How long a follower may be silent while it owes a response. Longer than any fsync on a healthy disk.
 pub(super) const APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a vote or a leadership transfer. A later response is useless, because an election has happened by then.
 const RPC_TIMEOUT: Duration = Duration::from_secs(5);
@@ -99,8 +99,7 @@ impl Transport {
 
     /// Returns a client on a new, dedicated connection.
     pub(crate) fn dedicated(&self, to: NodeId, member: &Member) -> io::Result<RaftClient<Channel>> {
-        let client = RaftClient::new(self.connector.channel(to, &self.addresses.locate(to, member))?);
-        Ok(client.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+        self.connector.channel(to, &self.addresses.locate(to, member)).map(bulk_client)
     }
 
     /// Addresses a message to `to`.
@@ -116,6 +115,10 @@ impl Transport {
         self.metadata.iter().for_each(|further| further.add_to(metadata));
         request
     }
+}
+
+fn bulk_client(channel: Channel) -> RaftClient<Channel> {
+    RaftClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 /// Creates peer clients for the Raft core.
@@ -213,13 +216,24 @@ impl Peer {
         };
         let open = AppendStream::open(client?, self.id, |stream| {
             let mut request = self.transport.request(self.id, &self.member, stream);
-            if self.traffic == Traffic::Reads {
-                request.metadata_mut().insert(header::READS, MetadataValue::from(1));
-            }
+            match self.traffic {
+                Traffic::Entries => request.metadata_mut().insert(header::PROGRESS, MetadataValue::from(1)),
+                Traffic::Heartbeats => None,
+                Traffic::Reads => request.metadata_mut().insert(header::READS, MetadataValue::from(1)),
+            };
             request
         });
         let opened = tokio::time::timeout(APPEND_TIMEOUT, open).await.map_err(|_| StreamError::OpenTimeout)?;
-        opened.map_err(StreamError::Status)
+        opened.inspect_err(|status| self.transport.peers.removals.inspect(status)).map_err(StreamError::Status)
+    }
+
+    /// Resolves when the peer has been silent for as long as a ping would allow. Heartbeats do not wait behind a snapshot.
+    async fn heartbeats_stop(&self) {
+        let mut heard_at = Some(Instant::now());
+        while let Some(last) = heard_at {
+            tokio::time::sleep_until(last + 2 * KEEPALIVE).await;
+            heard_at = self.transport.peers.last_response_at(self.id).filter(|at| *at > last);
+        }
     }
 
     async fn request_vote(
@@ -235,9 +249,18 @@ impl Peer {
         };
         let mut client = self.control()?;
         let response = client.vote(self.transport.request(self.id, &self.member, message));
-        let response = with_timeout(RPC_TIMEOUT, response).await.map_err(unreachable)?;
-        let vote = vote_from_wire(response.vote).map_err(unreachable)?;
-        Ok(VoteResponse::new(vote, response.last.map(id_from_wire), response.granted))
+        let (response, peers) = (with_timeout(RPC_TIMEOUT, response).await, &self.transport.peers);
+        let response = response.inspect_err(|status| peers.removals.inspect(status)).map_err(unreachable)?;
+        let (vote, last) = (vote_from_wire(response.vote).map_err(unreachable)?, response.last.map(id_from_wire));
+        // Neither member knows which log the majority has. The leader that it elects will stop the other one.
+        if peers.commit_guard.differs(last, response.last_digest) {
+            tracing::warn!(
+                "the vote of {} does not count: its log has other entries under the same ids",
+                self.member.name
+            );
+            return Ok(VoteResponse::new(vote, last, false));
+        }
+        Ok(VoteResponse::new(vote, last, response.granted))
     }
 }
 
@@ -314,11 +337,12 @@ impl NetSnapshot<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.transport.peers.announcements.admit_by_id(self.id).map_err(unreachable)?;
-        let client = self.transport.dedicated(self.id, &self.member).map_err(unreachable)?;
+        let member = self.transport.addresses.locate(self.id, &self.member);
+        let client =
+            self.transport.connector.snapshot_channel(self.id, &member).map(bulk_client).map_err(unreachable)?;
         let envelope = self.transport.request(self.id, &self.member, ());
         let files = snapshot.snapshot.files().map_err(unreachable)?;
-        let name = self.transport.addresses.locate(self.id, &self.member).name;
-        let to = (Direction::Sending, self.id, name.as_str());
+        let to = (Direction::Sending, self.id, member.name.as_str());
         let last = snapshot.meta.last_log_id;
         let last_index = last.map_or(0, |id| id.index);
         let bytes = files.iter().map(|file| file.size_bytes).sum();
@@ -327,6 +351,7 @@ impl NetSnapshot<TypeConfig> for Peer {
         let outgoing = super::snapshot::OutgoingSnapshot { vote, meta: snapshot.meta, files, dir: dir.clone() };
         let sent = tokio::select! {
             sent = super::snapshot::send(client, envelope, outgoing, attempt.clone()) => sent,
+            () = self.heartbeats_stop() => Err(Status::unavailable("it does not respond to heartbeats")),
             closed = cancel => return Err(StreamingError::Closed(closed)),
         };
         let response = sent.and_then(|state| vote_from_wire(Some(state)).map_err(|e| Status::internal(e.to_string())));

@@ -17,6 +17,7 @@ use futures_util::{
     Stream, StreamExt,
     stream::{self, BoxStream},
 };
+use kuorum_proto::compression;
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::{self, append_response::Result as AppendResult, raft_client::RaftClient};
 use openraft::{
@@ -103,7 +104,10 @@ pub(super) struct AppendStream {
     counters: ByteCounters,
     /// What the peer announced when it accepted the stream.
     pub(super) release: Release,
-    /// Deadline of the oldest in-flight request.
+    accepts_compression: bool,
+    /// The end of the last request. The peer has compared its log with this member's up to there.
+    continues_at: Option<v1::LogId>,
+    /// When the peer's silence counts as a failure.
     deadline: Pin<Box<Sleep>>,
     /// Wakes the session when a delay of its [`Pacer`] ends.
     pacing: Pin<Box<Sleep>>,
@@ -121,9 +125,19 @@ impl AppendStream {
     ) -> Result<Self, Status> {
         let (requests, outgoing) = mpsc::channel(APPEND_WINDOW);
         let responses = client.append(into_request(ReceiverStream::new(outgoing))).await?;
+        let accepts_compression = compression::is_accepted(responses.metadata());
         let (release, responses) = (Release::from_metadata(responses.metadata()), responses.into_inner());
         let timer = || Box::pin(tokio::time::sleep(APPEND_TIMEOUT));
-        Ok(Self { requests, responses, counters: ByteCounters::new(peer), release, deadline: timer(), pacing: timer() })
+        Ok(Self {
+            requests,
+            responses,
+            counters: ByteCounters::new(peer),
+            release,
+            accepts_compression,
+            continues_at: None,
+            deadline: timer(),
+            pacing: timer(),
+        })
     }
 
     /// Sends one request and waits for its response. After an error, the stream must not be used again.
@@ -137,7 +151,7 @@ impl AppendStream {
     /// Polls for the next response. `awaited` is true if a request is in flight.
     fn poll_response(&mut self, cx: &mut Context<'_>, awaited: bool) -> Poll<Result<v1::AppendResponse, StreamError>> {
         Poll::Ready(match self.responses.poll_next_unpin(cx) {
-            Poll::Ready(Some(Ok(response))) if awaited => {
+            Poll::Ready(Some(Ok(response))) if awaited || is_progress_report(&response) => {
                 self.counters.record_received(response.encoded_len());
                 self.deadline.as_mut().reset(Instant::now() + APPEND_TIMEOUT);
                 Ok(response)
@@ -148,6 +162,19 @@ impl AppendStream {
             Poll::Pending if awaited && self.deadline.as_mut().poll(cx).is_ready() => Err(StreamError::ResponseTimeout),
             Poll::Pending => return Poll::Pending,
         })
+    }
+
+    /// Adds the digest where the peer has to compare its log, and compresses the request.
+    fn complete(&mut self, mut request: v1::AppendRequest, reporter: &PeerReporter) -> v1::AppendRequest {
+        // A heartbeat names an entry that the peer has acknowledged, so only its first one after a restart matters.
+        if request.prev != self.continues_at && (reporter.carries_entries || self.continues_at.is_none()) {
+            request.prev_digest = reporter.peers.commit_guard.digest(request.prev.map(id_from_wire));
+        }
+        self.continues_at = request.entries.last().map_or(request.prev, |entry| entry.id);
+        match self.accepts_compression.then(|| compression::compress(&request)).flatten() {
+            Some(compressed) => v1::AppendRequest { compressed, ..v1::AppendRequest::default() },
+            None => request,
+        }
     }
 
     /// Returns whether the stream is still open, as far as is known locally.
@@ -252,9 +279,9 @@ impl<'p, S> AppendSession<'p, S> {
             stream.deadline.as_mut().reset(now + APPEND_TIMEOUT);
         }
         let last_entry = request.entries.last().and_then(|entry| Some(entry.id?.index));
-        let bytes = request.encoded_len();
-        self.inflight.push_back(InflightRequest { bytes, last_entry });
-        stream.counters.record_sent(bytes);
+        self.inflight.push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
+        let request = stream.complete(request, &self.reporter);
+        stream.counters.record_sent(request.encoded_len());
         // If this fails, the request gets no response, which ends the session.
         let _ = stream.requests.try_send(request);
     }
@@ -284,7 +311,15 @@ where
             *this.idle_slot = this.stream.take().filter(AppendStream::is_open);
             return Poll::Ready(None);
         }
-        let item = match ready!(stream.poll_response(cx, !this.inflight.is_empty())) {
+        let response = loop {
+            match ready!(stream.poll_response(cx, !this.inflight.is_empty())) {
+                Ok(report) if is_progress_report(&report) => {
+                    this.reporter.peers.record_receiving(this.reporter.id, Instant::now());
+                }
+                response => break response,
+            }
+        };
+        let item = match response {
             Ok(response) => {
                 this.reporter.peers.announcements.record(this.reporter.id, &stream.release);
                 this.reporter.record_response(&response, this.started);
@@ -323,6 +358,10 @@ fn response_from_wire(response: v1::AppendResponse) -> AppendOutcome {
             let vote = vote_from_wire(Some(vote)).map_err(unreachable)?;
             Ok(Err(AppendError::HigherVote(vote)))
         }
-        None => Err(unreachable("empty append response")),
+        Some(AppendResult::Receiving(_)) | None => Err(unreachable("empty append response")),
     }
+}
+
+fn is_progress_report(response: &v1::AppendResponse) -> bool {
+    matches!(response.result, Some(AppendResult::Receiving(_)))
 }

@@ -29,10 +29,10 @@ use crate::{
     types::{SnapshotMeta, Vote},
 };
 
-/// Payload bytes per chunk: large enough for efficient IO, and small relative to a connection's buffers.
-const CHUNK_BYTES: usize = 1 << 20;
+/// Payload bytes per chunk: large enough for efficient IO, and small enough to cross a slow link within a timeout.
+const CHUNK_BYTES: usize = 256 << 10;
 /// Chunks read ahead of the network, or received ahead of the disk.
-const CHUNKS_AHEAD: usize = 4;
+const CHUNKS_AHEAD: usize = 16;
 /// Received data is synced in steps of this size. One large writeback would delay every other fsync on the disk,
 /// including those of the raft log.
 const SYNC_BYTES: u64 = 2 << 20;

@@ -56,7 +56,7 @@ async fn assemble(
     let verifier = machine.snapshot_verifier();
     let peers = Arc::new(Peers::new(DiskStatus::new(disk.blocked_flag())));
     peers.commit_guard.record(applied.map(Into::into));
-    let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.announcements.clone());
+    let machine = Machine::new(machine, snapshots.clone(), applied_tx, peers.clone());
     let (store, log_thread) = LogStore::open(disk, config.tail_bytes, peers.clone(), fatal_tx.clone()).await?;
     let mut log = store.reader();
     // A vote is persisted before anything is applied and is never removed, so a missing vote means a lost log.

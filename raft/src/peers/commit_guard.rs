@@ -3,29 +3,39 @@
 //! That happens only if a majority has lost acknowledged entries, as when it is reverted to VM snapshots. openraft
 //! takes every entry up to the local commit index for a match, so the member would skip the leader's entries and keep
 //! different data.
+//!
+//! Such a majority can also repeat an election, and then reuses the ids of entries. Members therefore compare contents
+//! wherever Raft relies on equal ids: in entries that are sent again, before the first entry of a stream, and in votes.
 
 use std::{
     io,
-    sync::{Arc, OnceLock, Weak},
+    sync::{
+        Arc, OnceLock, Weak,
+        atomic::{AtomicU64, Ordering},
+    },
 };
 
 use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use parking_lot::Mutex;
 use tokio::sync::SetOnce;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::saved_vote::SavedVote;
 use crate::{
     ports::{LogEntry, LogRead, Payload},
-    threads::blocking,
+    threads::{blocking, may_block},
     types::{Command, Entry, LogId, TypeConfig},
 };
 
 /// More than a leader puts into one request.
 const COMPARED_BYTES_MAX: usize = 4 << 20;
+/// How far a digest looks back for a command, past the entries of elections and membership changes.
+const DIGEST_ENTRIES_MAX: usize = 256;
 
 #[derive(Debug, Default)]
 pub(crate) struct CommitGuard {
     committed: Mutex<Option<LogId>>,
+    log_end: AtomicU64,
     /// Weak, so that an open connection does not keep the database of a stopped member locked.
     log: OnceLock<Weak<dyn LogRead>>,
     diverged: SetOnce<Diverged>,
@@ -59,25 +69,76 @@ impl CommitGuard {
         *committed = id.max(*committed);
     }
 
-    /// Rejects a request that contradicts the committed entries, and every request after it.
-    pub(crate) fn check(&self, request: &AppendEntriesRequest<TypeConfig>, vote: &SavedVote) -> Result<(), Rejection> {
-        let Some(committed) = *self.committed.lock() else { return Ok(()) };
+    /// Records the index after the last entry of the log.
+    pub(crate) fn set_log_end(&self, end: u64) {
+        self.log_end.store(end, Ordering::Relaxed);
+    }
+
+    /// Rejects a request that contradicts this member's entries, and every request after it. `prev_digest` is the
+    /// sender's [`Self::digest`].
+    pub(crate) fn check(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        prev_digest: u64,
+        vote: &SavedVote,
+    ) -> Result<(), Rejection> {
+        let committed = self.committed();
         let entries = request.entries.iter().map(|entry| entry.log_id);
         let mut ids = entries.chain(request.prev_log_id).chain(request.leader_commit);
-        let conflicts = ids.any(|id| contradicts(id, committed)) || self.reuses_an_id(&request.entries, committed)?;
+        let conflicts = committed.is_some_and(|committed| ids.any(|id| contradicts(id, committed)))
+            || self.differs(request.prev_log_id, prev_digest)
+            || self.reuses_an_id(&request.entries)?;
         // A deposed leader may have any entries. Its successor's vote is saved before anything is committed under it.
         if conflicts && vote.newer_than(request.vote) == Ok(None) {
-            let _ = self.diverged.set(Diverged { index: committed.index });
+            self.diverge();
         }
         self.diverged.get().map_or(Ok(()), |diverged| Err(Rejection::Diverged(*diverged)))
     }
 
-    /// A majority that was reverted to before an election can repeat it. Its new entries then reuse ids.
-    /// Only probes and retries carry entries that are committed here, so steady replication reads nothing.
-    fn reuses_an_id(&self, entries: &[Entry], committed: LogId) -> io::Result<bool> {
-        let resent = &entries[..entries.partition_point(|entry| entry.log_id.index <= committed.index)];
+    /// Rejects a leader's read index if it is below what this member had `committed` before it asked.
+    pub(crate) fn check_read_index(&self, index: u64, committed: Option<LogId>) -> Result<(), Diverged> {
+        if committed.is_some_and(|committed| index < committed.index) {
+            self.diverge();
+        }
+        self.diverged.get().map_or(Ok(()), |diverged| Err(*diverged))
+    }
+
+    pub(crate) fn committed(&self) -> Option<LogId> {
+        *self.committed.lock()
+    }
+
+    fn diverge(&self) {
+        let _ = self.diverged.set(Diverged { index: self.committed().map_or(0, |id| id.index) });
+    }
+
+    /// Returns a hash of the last command up to the entry `id`, or 0 if the log does not have both. Commands hold the
+    /// leader's clock and the clients' sequence numbers, so two logs with the same one have not diverged before it.
+    pub(crate) fn digest(&self, id: Option<LogId>) -> u64 {
+        let find = |id: LogId, log: Arc<dyn LogRead>| {
+            let mut entries = (0..=id.index)
+                .rev()
+                .take(DIGEST_ENTRIES_MAX)
+                .map_while(|index| log.read(index, index + 1, 0).ok()?.pop());
+            let last = entries.next().filter(|entry| LogId::from(entry.id) == id)?;
+            [last].into_iter().chain(entries).find_map(|entry| match entry.payload {
+                Payload::Command(command) => Some(xxh3_64_with_seed(&command, entry.id.index)),
+                Payload::Blank | Payload::Membership(_) => None,
+            })
+        };
+        id.zip(self.log()).and_then(|(id, log)| may_block(|| find(id, log))).unwrap_or_default()
+    }
+
+    /// Returns whether this member has an entry `id` too, but another log up to it than the peer with that `digest`.
+    pub(crate) fn differs(&self, id: Option<LogId>, digest: u64) -> bool {
+        digest != 0 && ![0, digest].contains(&self.digest(id))
+    }
+
+    /// Only probes and retries carry entries that this member has, so steady replication reads nothing.
+    fn reuses_an_id(&self, entries: &[Entry]) -> io::Result<bool> {
+        let end = self.log_end.load(Ordering::Relaxed);
+        let resent = &entries[..entries.partition_point(|entry| entry.log_id.index < end)];
         let (Some(first), Some(last)) = (resent.first(), resent.last()) else { return Ok(false) };
-        let log = self.log.get().and_then(Weak::upgrade).ok_or_else(|| io::Error::other("it is closed"))?;
+        let log = self.log().ok_or_else(|| io::Error::other("it is closed"))?;
         let stored = blocking(|| log.read(first.log_id.index, last.log_id.index + 1, COMPARED_BYTES_MAX))?;
         Ok(stored.iter().any(|stored| {
             let found = resent.binary_search_by_key(&LogId::from(stored.id), |entry| entry.log_id);
@@ -85,7 +146,11 @@ impl CommitGuard {
         }))
     }
 
-    /// Resolves when [`Self::check`] has failed.
+    fn log(&self) -> Option<Arc<dyn LogRead>> {
+        self.log.get().and_then(Weak::upgrade)
+    }
+
+    /// Resolves when a check has failed.
     pub(crate) async fn diverged(&self) -> Diverged {
         *self.diverged.wait().await
     }
@@ -137,9 +202,12 @@ mod tests {
         vote.set(matching.vote);
         guard.record(Some(id(2, 2)));
         guard.record(None);
-        assert!(guard.check(&heartbeat(3, id(3, 2)), &vote).is_ok());
-        assert!(guard.check(&matching, &vote).is_ok());
-        assert!(matches!(guard.check(&heartbeat(5, id(3, 2)), &vote), Err(Rejection::Diverged(Diverged { index: 2 }))));
-        assert!(matches!(guard.check(&matching, &vote), Err(Rejection::Diverged(Diverged { index: 2 }))));
+        assert!(guard.check(&heartbeat(3, id(3, 2)), 0, &vote).is_ok());
+        assert!(guard.check(&matching, 0, &vote).is_ok());
+        assert!(matches!(
+            guard.check(&heartbeat(5, id(3, 2)), 0, &vote),
+            Err(Rejection::Diverged(Diverged { index: 2 }))
+        ));
+        assert!(matches!(guard.check(&matching, 0, &vote), Err(Rejection::Diverged(Diverged { index: 2 }))));
     }
 }

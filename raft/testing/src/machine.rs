@@ -7,7 +7,7 @@ use kuorum_proto::{
     CommandResult,
     v1::{TxnResult, txn_result::Outcome},
 };
-use kuorum_raft::ports::{Applied, LogEntry, LogId, Payload, SnapshotBuild, StateMachine, StoredMembership};
+use kuorum_raft::ports::{Applied, LogEntry, LogId, Payload, SnapshotBuild, StateMachine};
 use parking_lot::Mutex;
 
 /// A state machine that records every command and responds with the command count. Clones share state.
@@ -119,10 +119,7 @@ impl StateMachine for MemoryMachine {
                     state.commands.push(command.clone());
                     responses.push(response(state.commands.len()));
                 }
-                Payload::Membership(membership) => {
-                    state.applied.membership =
-                        StoredMembership { log_id: Some(entry.id), membership: membership.clone() };
-                }
+                Payload::Membership(membership) => state.applied.set_membership(entry.id, membership.clone()),
             }
         }
         Ok(responses)
@@ -148,9 +145,10 @@ struct MemorySnapshotBuild {
 }
 
 impl SnapshotBuild for MemorySnapshotBuild {
-    fn finish(self: Box<Self>) -> io::Result<()> {
+    fn finish(self: Box<Self>) -> io::Result<Applied> {
         self.path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
-        std::fs::write(&self.path, encoding::encode(&self.state))
+        std::fs::write(&self.path, encoding::encode(&self.state))?;
+        Ok(self.state.applied)
     }
 }
 
@@ -183,8 +181,11 @@ mod encoding {
         while !bytes.is_empty() {
             commands.push(Bytes::decode_length_delimited(&mut bytes).ok()?);
         }
-        let applied =
-            Applied { log_id: head.last.map(LogId::from), membership: head.membership.unwrap_or_default().into() };
+        let applied = Applied {
+            log_id: head.last.map(LogId::from),
+            membership: head.membership.unwrap_or_default().into(),
+            removed: Vec::new(),
+        };
         Some(MachineState { applied, commands, ..MachineState::default() })
     }
 }

@@ -6,7 +6,7 @@ use std::{io, sync::Arc, time::Duration};
 use bytes::Bytes;
 use kuorum_proto::{release::Release, v1::raft_client::RaftClient};
 use kuorum_raft::{
-    Node, NodeConfig, ProposeError, ReadError, cluster_id, member_id,
+    Node, NodeConfig, ProposeError, ReadError, cluster_id, member_id, network,
     ports::{Connector, Member, NodeId, PeerIdentity},
 };
 use kuorum_raft_testing::{MemoryLog, MemoryMachine};
@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tonic::{
     Request, Status,
     service::Interceptor,
-    transport::{Channel, Server},
+    transport::{Channel, Endpoint, Server},
 };
 
 use crate::links::{Links, MEMBERS_MAX};
@@ -29,10 +29,20 @@ struct PlainConnector {
     links: Arc<Links>,
 }
 
+impl PlainConnector {
+    fn open(&self, id: NodeId, member: &Member, tune: fn(Endpoint) -> Endpoint) -> io::Result<Channel> {
+        let to = index_of(id).ok_or_else(|| io::Error::other("no member of a test cluster"))?;
+        self.links.channel(self.from, to, member, tune)
+    }
+}
+
 impl Connector for PlainConnector {
     fn channel(&self, id: NodeId, member: &Member) -> io::Result<Channel> {
-        let to = index_of(id).ok_or_else(|| io::Error::other("no member of a test cluster"))?;
-        self.links.channel(self.from, to, member)
+        self.open(id, member, network::tune)
+    }
+
+    fn snapshot_channel(&self, id: NodeId, member: &Member) -> io::Result<Channel> {
+        self.open(id, member, network::tune_without_pings)
     }
 }
 
@@ -101,7 +111,7 @@ impl TestMember {
 
     /// Returns a client through which a test sends Raft messages to this member.
     pub fn client(&self) -> RaftClient<Channel> {
-        RaftClient::new(self.links.channel(self.index, self.index, &self.as_member()).unwrap())
+        RaftClient::new(self.links.channel(self.index, self.index, &self.as_member(), network::tune).unwrap())
     }
 
     async fn run(&mut self) {

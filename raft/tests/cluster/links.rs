@@ -12,7 +12,7 @@ use std::{
     time::Duration,
 };
 
-use kuorum_raft::{network, ports::Member};
+use kuorum_raft::ports::Member;
 use parking_lot::Mutex;
 use tokio::{
     io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, DuplexStream},
@@ -45,6 +45,9 @@ pub struct Links {
 struct Link {
     state: watch::Sender<State>,
     delay_ms: AtomicU64,
+    /// The limit of each connection, or 0.
+    bytes_per_second: AtomicU64,
+    bytes: AtomicU64,
     chunks: AtomicU64,
     refusals: AtomicU64,
 }
@@ -78,6 +81,15 @@ impl Links {
     /// Sets the one-way latency of all links.
     pub fn set_latency(&self, delay: Duration) {
         self.links.iter().for_each(|link| link.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed));
+    }
+
+    /// Limits the bandwidth of each connection, behind buffers of megabytes.
+    pub fn set_bandwidth(&self, bytes_per_second: u64) {
+        self.links.iter().for_each(|link| link.bytes_per_second.store(bytes_per_second, Ordering::Relaxed));
+    }
+
+    pub fn bytes_between(&self, from: usize, to: usize) -> u64 {
+        self.link(from, to).bytes.load(Ordering::Relaxed)
     }
 
     /// Returns the number of chunks sent between members.
@@ -116,9 +128,15 @@ impl Links {
     }
 
     /// A channel between two members that connects when it is used.
-    pub fn channel(self: &Arc<Self>, from: usize, to: usize, member: &Member) -> io::Result<Channel> {
+    pub fn channel(
+        self: &Arc<Self>,
+        from: usize,
+        to: usize,
+        member: &Member,
+        tune: fn(Endpoint) -> Endpoint,
+    ) -> io::Result<Channel> {
         let url = member.peer_urls.first().ok_or_else(|| io::Error::other("no address"))?;
-        let endpoint = network::tune(Endpoint::from_shared(url.clone()).map_err(io::Error::other)?);
+        let endpoint = tune(Endpoint::from_shared(url.clone()).map_err(io::Error::other)?);
         let links = self.clone();
         let connect = move |url: Uri| {
             let links = links.clone();
@@ -170,6 +188,7 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
         let mut buffer = vec![0; IN_FLIGHT_BYTES];
         while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
             link.chunks.fetch_add(1, Ordering::Relaxed);
+            link.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
             if sent.send((Instant::now() + link.delay(), buffer[..bytes].to_vec())).await.is_err() {
                 return;
             }
@@ -178,6 +197,9 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
     let arrive = async move {
         while let Some((arrival, bytes)) = arriving.recv().await {
             tokio::time::sleep_until(arrival).await;
+            if let Some(ms) = (1000 * bytes.len() as u64).checked_div(link.bytes_per_second.load(Ordering::Relaxed)) {
+                tokio::time::sleep(Duration::from_millis(ms)).await;
+            }
             link.wait_until(State::Up).await;
             if to.write_all(&bytes).await.is_err() {
                 return;

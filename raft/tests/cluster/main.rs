@@ -10,6 +10,7 @@ mod partitions;
 mod reads;
 mod replication;
 mod rollbacks;
+mod slow_links;
 mod snapshots;
 mod storage;
 mod transfers;

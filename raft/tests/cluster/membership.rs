@@ -6,7 +6,7 @@ use kuorum_raft::{
     AdminError,
     ports::{LogDisk, LogEntry, LogId, LogOp, Member, Payload},
 };
-use kuorum_test_support::wait::until_true;
+use kuorum_test_support::wait::{until_some, until_true};
 
 use crate::harness::{Cluster, TestMember};
 
@@ -147,5 +147,27 @@ async fn concurrent_changes_take_turns_and_none_is_overwritten() {
     let (first, second, conflicting) = tokio::join!(update(one, "a"), update(other, "b"), update(one, "c"));
     assert!(first.is_ok() && second.is_ok(), "{first:?}, {second:?}");
     assert!(rejection(conflicting).contains("changed meanwhile"));
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn removed_members_that_return_with_old_logs_stop_and_disturb_nobody() {
+    let mut cluster = Cluster::start(3).await;
+    let [leader, one, other] = roles(&cluster).await;
+    for index in [one, other] {
+        let copy = cluster.member(index).log.after_power_loss();
+        cluster.member(leader).node().remove(cluster.member(index).id).await.unwrap();
+        cluster.replace_log(index, copy).await;
+    }
+    cluster.propose_many("a", 5).await;
+    for index in [one, other] {
+        cluster.restart(index).await;
+    }
+    for index in [one, other] {
+        let fatal = cluster.member(index).node().fatal();
+        let reason = until_some("a fatal error", async || fatal.borrow().clone()).await;
+        assert!(reason.contains("removed from the cluster"), "{reason}");
+    }
+    cluster.member(leader).node().propose("b".into()).await.unwrap().await.unwrap();
     cluster.stop().await;
 }

@@ -1,7 +1,7 @@
 //! A majority that was reverted to old copies of its logs, beside a member that was not.
 
 use bytes::Bytes;
-use kuorum_test_support::wait::until_some;
+use kuorum_test_support::wait::{until_some, until_true};
 
 use crate::harness::Cluster;
 
@@ -32,28 +32,69 @@ async fn a_member_stops_if_the_leader_lacks_its_committed_entries() {
 async fn a_member_stops_if_a_repeated_election_reuses_the_ids_of_its_entries() {
     // The term begins at the same index as the first time, or at a lower one.
     for before_election in [0, 3] {
-        let mut cluster = Cluster::start(3).await;
-        move_leader(&cluster, NEWER).await;
-        // Of the two copies, only the longer one can win an election.
-        let shorter = cluster.member(0).log.after_power_loss();
-        let mut kept = cluster.propose_many("kept", 5).await;
-        cluster.converge().await;
-        let longer = cluster.member(1).log.after_power_loss();
-        kept.extend(cluster.propose_many("early", before_election).await);
-        move_leader(&cluster, 1).await;
-        kept.extend(cluster.propose_many("forgotten", 10).await);
-        cluster.converge().await;
-        let election = last_election(&cluster).await;
-
-        cluster.kill(NEWER).await;
-        cluster.replace_log(0, shorter).await;
-        cluster.replace_log(1, longer).await;
-        cluster.restart(0).await;
-        cluster.restart(1).await;
-        cluster.propose_many("later", 30).await;
-        assert_eq!(last_election(&cluster).await, election);
+        let (cluster, kept) = repeat_an_election(before_election, 30).await;
         assert_newer_member_stops(cluster, &kept).await;
     }
+}
+
+/// After another election, the first probe starts in the middle of the log. For some length, it resends nothing.
+#[tokio::test(start_paused = true)]
+async fn a_member_stops_if_the_leader_continues_exactly_where_its_other_log_ends() {
+    for later in 10..45 {
+        let (cluster, kept) = repeat_an_election(0, later).await;
+        move_leader(&cluster, 0).await;
+        assert_newer_member_stops(cluster, &kept).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_with_more_entries_under_the_same_ids_is_not_elected() {
+    let (mut cluster, kept) = repeat_an_election(0, 3).await;
+    cluster.kill(1).await;
+    cluster.restart(NEWER).await;
+    let before = cluster.links.chunks_between(NEWER, 0);
+    until_true("several campaigns", async || cluster.links.chunks_between(NEWER, 0) > before + 40).await;
+    assert!(!cluster.member(NEWER).node().is_leader() && cluster.member(0).node().fatal().borrow().is_none());
+    cluster.kill(NEWER).await;
+    cluster.restart(1).await;
+    cluster.converge().await;
+    assert_newer_member_stops(cluster, &kept).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_ahead_of_a_repeated_leader_serves_no_read() {
+    let (mut cluster, _) = repeat_an_election(0, 0).await;
+    cluster.restart(NEWER).await;
+    let newer = cluster.member(NEWER).node();
+    assert!(newer.read_index().await.is_err());
+    until_true("a fatal error", async || newer.fatal().borrow().is_some()).await;
+    cluster.stop().await;
+}
+
+/// Reverts two members, which elect the same leader in the same term again and commit `later` commands. Returns the
+/// commands of the third, which is stopped.
+async fn repeat_an_election(before_election: usize, later: usize) -> (Cluster, Vec<Bytes>) {
+    let mut cluster = Cluster::start(3).await;
+    move_leader(&cluster, NEWER).await;
+    // Of the two copies, only the longer one can win an election.
+    let shorter = cluster.member(0).log.after_power_loss();
+    let mut kept = cluster.propose_many("kept", 5).await;
+    cluster.converge().await;
+    let longer = cluster.member(1).log.after_power_loss();
+    kept.extend(cluster.propose_many("early", before_election).await);
+    move_leader(&cluster, 1).await;
+    kept.extend(cluster.propose_many("forgotten", 10).await);
+    cluster.converge().await;
+    let election = last_election(&cluster).await;
+
+    cluster.kill(NEWER).await;
+    cluster.replace_log(0, shorter).await;
+    cluster.replace_log(1, longer).await;
+    cluster.restart(0).await;
+    cluster.restart(1).await;
+    cluster.propose_many("later", later).await;
+    assert_eq!(last_election(&cluster).await, election);
+    (cluster, kept)
 }
 
 async fn move_leader(cluster: &Cluster, to: usize) {

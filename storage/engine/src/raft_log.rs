@@ -26,13 +26,16 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kuorum_raft::ports::{LogDisk, LogDiskState, LogEntry, LogId, LogOp, LogRead};
+use name::SegmentName;
 use parking_lot::RwLock;
 use record::{RecordContent, WriteStamp};
 use watermark::Watermark;
 
+use crate::data_dir::FormatFile;
 use crate::{Error, Result};
 
 pub(crate) mod codec;
+mod name;
 mod record;
 mod watermark;
 
@@ -80,6 +83,7 @@ pub struct RaftLog {
     buffer: Vec<u8>,
     /// Set while a write waits for space.
     blocked: Arc<AtomicBool>,
+    format: Option<FormatFile>,
 }
 
 /// The in-memory index of the log.
@@ -103,6 +107,8 @@ struct EntryLocation {
 
 struct LogFile {
     number: u32,
+    /// Distinguishes this segment's records from stale bytes in a recycled file.
+    tag: u64,
     path: PathBuf,
     /// Open only for the last segment, because a log of large entries has more segments than a process may have files.
     file: RwLock<Option<File>>,
@@ -114,9 +120,9 @@ fn to_io_error(e: Error) -> io::Error {
 }
 
 impl LogFile {
-    fn new(path: PathBuf, number: u32) -> Result<Self> {
+    fn new(path: PathBuf, name: SegmentName) -> Result<Self> {
         let size = fs::metadata(&path).map_err(Error::io("stat", &path))?.len();
-        Ok(Self { number, path, file: RwLock::default(), size })
+        Ok(Self { number: name.number, tag: name.tag(), path, file: RwLock::default(), size })
     }
 
     /// Holds the file open until [`Self::close`]. A failed write-back is reported only to descriptors that were open.
@@ -137,12 +143,6 @@ impl LogFile {
             None => File::open(&self.path).and_then(|file| call(&file)),
         };
         result.map_err(Error::io(operation, &self.path))
-    }
-
-    /// Returns the tag that distinguishes this segment's records from stale ones in a recycled file. It is hashed so
-    /// that accidental matches are improbable.
-    fn tag(&self) -> u64 {
-        xxhash_rust::xxh3::xxh3_64(&self.number.to_le_bytes())
     }
 
     fn write(&self, bytes: &[u8], offset: u64) -> Result<()> {
@@ -222,10 +222,10 @@ impl RaftLog {
         let mut spares = Vec::new();
         for file in fs::read_dir(directory).map_err(Error::io("list", directory))? {
             let path = file.map_err(Error::io("list", directory))?.path();
-            let number = path.file_stem().and_then(|stem| stem.to_str()?.parse().ok());
-            match (number, path.extension().and_then(|e| e.to_str())) {
-                (Some(number), Some(IN_USE)) => {
-                    drop(contents.files.insert(number, Arc::new(LogFile::new(path, number)?)))
+            let name = path.file_stem().and_then(|stem| SegmentName::parse(stem.to_str()?));
+            match (name, path.extension().and_then(|e| e.to_str())) {
+                (Some(name), Some(IN_USE)) => {
+                    drop(contents.files.insert(name.number, Arc::new(LogFile::new(path, name)?)))
                 }
                 (Some(_), Some(SPARE)) => spares.push(path),
                 _ => {}
@@ -242,7 +242,14 @@ impl RaftLog {
             watermark: Watermark::open(&directory.join("WATERMARK"))?,
             buffer: Vec::new(),
             blocked: Arc::default(),
+            format: None,
         })
+    }
+
+    /// Makes new segments use what the data directory's format allows.
+    #[must_use]
+    pub fn with_format(self, format: FormatFile) -> Self {
+        Self { format: Some(format), ..self }
     }
 
     /// Replays and verifies all segments. A member starts only on an intact log.
@@ -255,7 +262,7 @@ impl RaftLog {
         for file in &files {
             let bytes = file.read(0, file.size as usize)?;
             let end = replay(&mut contents, file, &bytes, &mut self.written)?;
-            let later_durable = record::durable_before(&bytes[end..], file.tag());
+            let later_durable = record::durable_before(&bytes[end..], file.tag);
             ends.push((file, end, later_durable.is_some()));
             acknowledged = acknowledged.max(later_durable);
         }
@@ -346,7 +353,8 @@ impl RaftLog {
 
     /// Creates a segment whose space is allocated and whose name is durable.
     fn create_file(&mut self, number: u32, size: usize) -> Result<LogFile> {
-        let path = self.directory.join(format!("{number:010}.{IN_USE}"));
+        let name = SegmentName::new(number, self.format.as_ref())?;
+        let path = self.directory.join(format!("{name}.{IN_USE}"));
         let standard_size = size == self.tuning.file_bytes;
         let prepared =
             || standard_size && size == FILE_BYTES && fs::rename(self.directory.join(PREPARED), &path).is_ok();
@@ -363,7 +371,7 @@ impl RaftLog {
             let directory = File::open(&self.directory).and_then(|directory| directory.sync_all());
             directory.map_err(Error::io("sync", &self.directory))?;
         }
-        let file = LogFile::new(path, number)?;
+        let file = LogFile::new(path, name)?;
         file.open_for_writing()?;
         Ok(file)
     }
@@ -378,7 +386,7 @@ impl RaftLog {
 
     /// Returns the header fields for the records of the next write.
     fn stamp(&self, file: &LogFile) -> WriteStamp {
-        WriteStamp { file: file.tag(), write: self.written + 1, durable: self.durable }
+        WriteStamp { file: file.tag, write: self.written + 1, durable: self.durable }
     }
 
     /// Recycles or deletes fully purged segments. Call only once the purge is durable, or recovery would find entries
@@ -473,7 +481,7 @@ pub fn prepare_spare(directory: &Path) -> Result<()> {
 fn replay(contents: &mut LogIndex, file: &LogFile, bytes: &Bytes, written: &mut u64) -> Result<usize> {
     let (mut end, mut offset) = (0, 0);
     let mut write = Vec::new();
-    while let Some(record) = record::read(&bytes.slice(offset..), file.tag()) {
+    while let Some(record) = record::read(&bytes.slice(offset..), file.tag) {
         write.push((offset, record.content));
         offset += record.length;
         let Some(number) = record.ends else { continue };
@@ -544,7 +552,7 @@ impl LogRead for RaftLogReader {
         let mut entries = Vec::new();
         for (file, location) in self.locations(start, end, max_bytes) {
             let bytes = file.read(location.offset.into(), location.length as usize).map_err(to_io_error)?;
-            match record::read(&bytes, file.tag()).map(|record| record.content) {
+            match record::read(&bytes, file.tag).map(|record| record.content) {
                 Some(RecordContent::Op(LogOp::Append(read))) => entries.extend(read),
                 _ => {
                     let position = format!("raft log {}, byte {}", file.path.display(), location.offset);

@@ -28,12 +28,18 @@ const BATCH_TXNS_MAX: usize = 512;
 /// Maximum [`Submission::size`] per entry, which keeps replication and apply smooth. A larger transaction gets an entry
 /// of its own.
 const BATCH_BYTES_MAX: usize = 1 << 20;
-/// Maximum entries in flight. A small number makes batches form, and more than one keeps the disk and the network busy
-/// concurrently.
-const ENTRIES_IN_FLIGHT_MAX: usize = 2;
+/// How many entries hold back the next one. A small number makes batches form, and more than one keeps the disk and the
+/// network busy concurrently.
+const BATCHING_ENTRIES: usize = 2;
+/// A small entry holds back others only for this long, so that no write between zones waits for another's round trip.
+const BATCHING_TIME: Duration = Duration::from_millis(4);
+/// A larger entry holds them back until it is applied, so that a flood waits in the fair queue and not in the log.
+const SMALL_ENTRY_BYTES: usize = 64 << 10;
+/// Maximum entries in flight: enough for a round trip of 100 ms.
+const ENTRIES_IN_FLIGHT_MAX: usize = 64;
 
-/// An entry that takes longer has lost its quorum or is on a stalled disk. Its transactions fail with an unknown
-/// outcome, and it keeps its in-flight slot. Longer than a write to a loaded disk, shorter than a front-end's timeout.
+/// An entry that makes no progress for this long has lost its quorum or is on a stalled disk. Its transactions fail with
+/// an unknown outcome, and it keeps its slot. Longer than a write to a loaded disk, shorter than a front-end's timeout.
 const STALLED_AFTER: Duration = Duration::from_secs(2);
 
 /// How long a leader with an expired lease retries an entry. Longer than a healthy leader's lease gaps, and short
@@ -120,7 +126,8 @@ impl Proposer {
     pub fn start(node: Arc<Node>, store: Arc<Store>, member_id: u64, quota: Arc<Quota>) -> Self {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
-        let worker = ProposeWorker { node, store, member_id, quota, in_flight, unapplied: Arc::default() };
+        let batching = Arc::new(Semaphore::new(BATCHING_ENTRIES));
+        let worker = ProposeWorker { node, store, member_id, quota, in_flight, batching, unapplied: Arc::default() };
         tokio::spawn(worker.run(arrivals));
         Self { queue }
     }
@@ -137,11 +144,23 @@ struct ProposeWorker {
     member_id: u64,
     quota: Arc<Quota>,
     in_flight: Arc<Semaphore>,
+    batching: Arc<Semaphore>,
     /// Bytes of puts that are proposed and not yet in the counters.
     unapplied: Arc<AtomicU64>,
 }
 
+/// The right to propose an entry.
+struct Slot {
+    in_flight: OwnedSemaphorePermit,
+    batching: OwnedSemaphorePermit,
+}
+
 impl ProposeWorker {
+    async fn slot(&self) -> Option<Slot> {
+        let batching = self.batching.clone().acquire_owned().await.ok()?;
+        Some(Slot { batching, in_flight: self.in_flight.clone().acquire_owned().await.ok()? })
+    }
+
     async fn run(self, mut arrivals: mpsc::UnboundedReceiver<Submission>) {
         let mut waiting = FairQueue::default();
         // How long to wait for an in-flight slot. After one timeout, fail fast until a slot is free again.
@@ -151,17 +170,17 @@ impl ProposeWorker {
             if first.is_none() && waiting.is_empty() {
                 return;
             }
-            let slot = tokio::time::timeout(slot_timeout, self.in_flight.clone().acquire_owned()).await;
+            let slot = unless_stalled(&self.node, slot_timeout, self.slot()).await;
             for submission in first.into_iter().chain(std::iter::from_fn(|| arrivals.try_recv().ok())) {
                 waiting.push(submission.flow.clone(), submission.cost, submission);
             }
             match slot {
-                Ok(Ok(permit)) => {
+                Some(Some(slot)) => {
                     slot_timeout = STALLED_AFTER;
-                    self.admit_and_propose(next_entry(&mut waiting), permit).await;
+                    self.admit_and_propose(next_entry(&mut waiting), slot).await;
                 }
-                Ok(Err(_)) => return,
-                Err(_) => {
+                Some(None) => return,
+                None => {
                     slot_timeout = Duration::ZERO;
                     waiting.pop_batch(usize::MAX, usize::MAX, |_| 0).into_iter().for_each(reply_not_leader);
                 }
@@ -173,7 +192,7 @@ impl ProposeWorker {
         self.node.status().borrow().leader == Some(self.member_id)
     }
 
-    async fn admit_and_propose(&self, mut group: Vec<Submission>, permit: OwnedSemaphorePermit) {
+    async fn admit_and_propose(&self, mut group: Vec<Submission>, slot: Slot) {
         self.reject_if_disk_low(&mut group);
         let reservation = self.reject_over_prefix_quotas(&mut group);
         self.reject_over_quota(&mut group).await;
@@ -184,7 +203,7 @@ impl ProposeWorker {
             let _ = tokio::time::timeout(STALLED_AFTER, self.quota.clear_alarm()).await;
         }
         if !group.is_empty() {
-            self.propose(group, permit, reservation).await;
+            self.propose(group, slot, reservation).await;
         }
         if lifts_alarm {
             // If this fails, the next put that does not fit raises the alarm.
@@ -227,15 +246,16 @@ impl ProposeWorker {
             let _others = self.in_flight.acquire_many(ENTRIES_IN_FLIGHT_MAX as u32 - 1).await;
             self.quota.make_room(bytes).await
         };
-        let Ok(Ok(mut free)) = tokio::time::timeout(STALLED_AFTER, make_room).await else {
+        let Some(Ok(mut free)) = unless_stalled(&self.node, STALLED_AFTER, make_room).await else {
             return group.drain(..).for_each(reply_not_leader);
         };
         reject_no_space(group, SPACE_EXCEEDED, |bytes| free.checked_sub(bytes).map(|left| free = left).is_none());
     }
 
-    async fn propose(&self, group: Vec<Submission>, permit: OwnedSemaphorePermit, reservation: Option<Reservation>) {
+    async fn propose(&self, group: Vec<Submission>, slot: Slot, reservation: Option<Reservation>) {
         metrics::histogram!("kuorum_group_commit_transactions").record(group.len() as f64);
         let bytes: u64 = group.iter().map(Submission::put_bytes).sum();
+        let size: usize = group.iter().map(|submission| submission.size).sum();
         let split = |Submission { client_id, acked_below, txn, reply, .. }| {
             let seq = txn.seq;
             (command::ClientTxn { client_id, acked_below, txn: Some(txn) }, (seq, reply))
@@ -250,22 +270,48 @@ impl ProposeWorker {
         self.unapplied.fetch_add(bytes, Ordering::Relaxed);
         let (node, unapplied) = (self.node.clone(), self.unapplied.clone());
         tokio::spawn(async move {
-            let mut applied = std::pin::pin!(await_with_lease_retry(&node, command, proposal));
-            match tokio::time::timeout(STALLED_AFTER, &mut applied).await {
-                Ok(outcome) => {
+            let batching_time = (size <= SMALL_ENTRY_BYTES).then_some(BATCHING_TIME);
+            let applied = await_with_lease_retry(&node, command, proposal);
+            let mut applied = std::pin::pin!(holding(slot.batching, batching_time, applied));
+            match unless_stalled(&node, STALLED_AFTER, &mut applied).await {
+                Some(outcome) => {
                     // Before the replies, so that a client's next put is not rejected for its last one.
                     drop(reservation);
                     send_replies(replies, outcome.map(|(_, response)| response));
                 }
-                Err(_) => {
+                None => {
                     send_replies(replies, Err(ProposeError::OutcomeUnknown));
                     // Keep the slot, because more entries would only lengthen the wait.
                     let _ = applied.await;
                 }
             }
             unapplied.fetch_sub(bytes, Ordering::Release);
-            drop(permit);
+            drop(slot.in_flight);
         });
+    }
+}
+
+/// Awaits `future`, and keeps `permit` until then, or for at most `time`.
+async fn holding<T>(permit: OwnedSemaphorePermit, time: Option<Duration>, future: impl Future<Output = T>) -> T {
+    let Some(time) = time else { return future.await };
+    let mut future = std::pin::pin!(future);
+    let early = tokio::time::timeout(time, &mut future).await;
+    drop(permit);
+    match early {
+        Ok(output) => output,
+        Err(_) => future.await,
+    }
+}
+
+/// Awaits `future`, or returns `None` after `timeout` unless an entry is still on its way over a slow link.
+async fn unless_stalled<T>(node: &Node, mut timeout: Duration, future: impl Future<Output = T>) -> Option<T> {
+    let mut future = std::pin::pin!(future);
+    loop {
+        match tokio::time::timeout(timeout, &mut future).await {
+            Ok(output) => return Some(output),
+            Err(_) if node.is_transmitting(STALLED_AFTER) => timeout = STALLED_AFTER,
+            Err(_) => return None,
+        }
     }
 }
 
@@ -296,6 +342,20 @@ mod tests {
     use kuorum_storage_testing::{compare, put};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_small_entry_lets_the_next_one_go_before_it_is_applied() {
+        for (time, free) in [(Some(BATCHING_TIME), 1), (None, 0)] {
+            let batching = Arc::new(Semaphore::new(1));
+            let permit = batching.clone().acquire_owned().await.unwrap();
+            let round_trip = async {
+                tokio::time::sleep(2 * BATCHING_TIME).await;
+                batching.available_permits()
+            };
+            assert_eq!(holding(permit, time, round_trip).await, free);
+            assert_eq!(batching.available_permits(), 1);
+        }
+    }
 
     #[test]
     fn only_confined_transactions_fill_an_entry_by_their_cost() {

@@ -1,26 +1,26 @@
-//! Checks Raft snapshots, so that no log is purged behind an incomplete one, and no damage spreads to other members.
+//! Builds and checks Raft snapshots, so that no log is purged behind an incomplete one, and no damage spreads to other members.
 
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kuorum_raft::ports::{LogId, SnapshotBuild, SnapshotVerifier};
+use kuorum_raft::ports::{Applied, LogId, SnapshotBuild, SnapshotVerifier};
 
 use super::store::check_checkpoint;
 use super::{STATE_FILES, Store};
 use crate::engine;
 
-/// A snapshot that this member has written at `applied_index`. It is checked off the apply path.
-pub struct UncheckedSnapshot {
+/// A snapshot that is written beside apply, because its flush and its fsyncs can take seconds.
+pub struct Checkpoint {
     pub store: Arc<Store>,
     pub files: PathBuf,
-    pub applied_index: u64,
 }
 
-impl SnapshotBuild for UncheckedSnapshot {
-    fn finish(self: Box<Self>) -> io::Result<()> {
-        let checked = check_checkpoint(&self.files, self.applied_index);
-        checked.inspect_err(|error| self.store.stop_if_corrupt(error)).map_err(io::Error::other)
+impl SnapshotBuild for Checkpoint {
+    fn finish(self: Box<Self>) -> io::Result<Applied> {
+        // Snapshots are built when much was written and when the disk is nearly full, which is when the sizes change.
+        self.store.tune();
+        self.store.checkpoint(&self.files).map_err(io::Error::other)
     }
 }
 

@@ -186,20 +186,21 @@ impl Store {
         kuorum_raft::threads::spawn_blocking(move || engine.flush()).await?.map_err(io::Error::other)
     }
 
-    /// Writes a durable copy of the state into `directory`, which must not exist, and checks that it is complete.
+    /// Writes a durable copy of the state into `directory`, which must not exist, and checks that it is complete. Returns
+    /// how far the copy reaches.
     ///
     /// # Errors
     /// Storage failures. An incomplete copy shows that the database is corrupt.
-    pub fn checkpoint(&self, directory: &Path) -> engine::Result<()> {
-        let applied_index = self.write_checkpoint(directory)?;
-        check_checkpoint(directory, applied_index).inspect_err(|error| self.stop_if_corrupt(error))
+    pub fn checkpoint(&self, directory: &Path) -> engine::Result<ports::Applied> {
+        let applied_index = self.hub.current_progress().applied_index;
+        let written = self.engine.load_full().checkpoint(directory);
+        let applied = written.and_then(|()| check_checkpoint(directory, applied_index));
+        applied.inspect_err(|error| self.stop_if_corrupt(error))
     }
 
-    /// Writes the copy without checking it. Returns the applied index that it must have reached.
-    pub(super) fn write_checkpoint(&self, directory: &Path) -> engine::Result<u64> {
-        let applied_index = self.hub.current_progress().applied_index;
-        self.engine.load_full().checkpoint(directory).inspect_err(|error| self.stop_if_corrupt(error))?;
-        Ok(applied_index)
+    /// See [`Engine::tune`].
+    pub(super) fn tune(&self) {
+        self.engine.load_full().tune(self.counters().used_bytes);
     }
 
     /// Calls `visit` with each key of a range at a revision (0: the newest), in order, until it returns false.
@@ -385,13 +386,14 @@ fn revisions(view: &dyn Read) -> engine::Result<(u64, u64)> {
 }
 
 /// Checks that the checkpoint in `directory` has all its table files, and the log entries up to `applied_index`.
-pub(super) fn check_checkpoint(directory: &Path, applied_index: u64) -> engine::Result<()> {
-    let found = load_applied(&RocksEngine::read_checkpoint(directory)?)?.log_id.map_or(0, |id| id.index);
+pub(super) fn check_checkpoint(directory: &Path, applied_index: u64) -> engine::Result<ports::Applied> {
+    let applied = load_applied(&RocksEngine::read_checkpoint(directory)?)?;
+    let found = applied.log_id.map_or(0, |id| id.index);
     if found < applied_index {
         let problem = format!("a copy of the state machine ends at log entry {found} instead of {applied_index}");
         return Err(engine::Error::Corrupt(problem));
     }
-    Ok(())
+    Ok(applied)
 }
 
 /// Reads the last applied log entry and the membership.

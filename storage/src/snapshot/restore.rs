@@ -86,7 +86,11 @@ fn write_state_and_log(directory: &DataDir, database: &Path, members: BTreeMap<u
     let node_id = members.keys().next().copied().unwrap_or_default();
     let log_id = LogId { term: 1, node_id, index };
     let membership = Membership { voters: vec![members.keys().copied().collect()], members };
-    let applied = Applied { log_id: Some(log_id), membership: StoredMembership { log_id: Some(log_id), membership } };
+    let applied = Applied {
+        log_id: Some(log_id),
+        membership: StoredMembership { log_id: Some(log_id), membership },
+        removed: Vec::new(),
+    };
     let engine = StateLocation::Disk(directory.state()).install(database)?;
     rewrite(engine.as_ref(), &applied)?;
     let mut log = RaftLog::open(&directory.raft_log(), LogTuning::default())?;

@@ -110,6 +110,19 @@ async fn an_incomplete_raft_snapshot_stops_its_sender_and_not_its_receiver() {
 }
 
 #[test]
+fn a_snapshot_is_written_beside_apply_and_says_how_far_it_reaches() {
+    let root = tempfile::tempdir().unwrap();
+    let [state, snapshot] = ["state", "snapshot"].map(|name| root.path().join(name));
+    [&state, &snapshot].into_iter().for_each(|directory| fs::create_dir(directory).unwrap());
+    let (mut machine, _) = Machine::open(StateLocation::Disk(state)).unwrap();
+    let build = machine.snapshot(&snapshot).unwrap();
+    assert_eq!(fs::read_dir(&snapshot).unwrap().count(), 0, "apply has not waited for the disk");
+    let id = LogId { term: 1, node_id: 1, index: 7 };
+    machine.apply(&[LogEntry { id, payload: Payload::Blank }]).unwrap();
+    assert_eq!(build.finish().unwrap().log_id, Some(id));
+}
+
+#[test]
 fn a_snapshot_must_hold_the_entries_that_it_claims() {
     let root = tempfile::tempdir().unwrap();
     let subdirectory = |name| fs::create_dir(root.path().join(name)).map(|()| root.path().join(name)).unwrap();

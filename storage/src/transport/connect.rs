@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kuorum_raft::network::tune;
+use kuorum_raft::network::{tune, tune_without_pings};
 use kuorum_raft::ports::{Connector, Member, NodeId};
 use rustls::pki_types::ServerName;
 use tokio_rustls::TlsConnector;
@@ -34,6 +34,10 @@ impl PeerConnector {
     /// # Errors
     /// If `urls` is empty or contains an invalid URL.
     pub fn open(&self, urls: &[String], name: Option<&str>) -> io::Result<Channel> {
+        self.open_tuned(urls, name, tune)
+    }
+
+    fn open_tuned(&self, urls: &[String], name: Option<&str>, tune: fn(Endpoint) -> Endpoint) -> io::Result<Channel> {
         let targets: Vec<Uri> = urls
             .iter()
             .map(|url| url.parse().map_err(|e| io::Error::other(format!("peer URL {url:?}: {e}"))))
@@ -53,6 +57,10 @@ impl PeerConnector {
 impl Connector for PeerConnector {
     fn channel(&self, _id: NodeId, member: &Member) -> io::Result<Channel> {
         self.open(&member.peer_urls, Some(&member.name))
+    }
+
+    fn snapshot_channel(&self, _id: NodeId, member: &Member) -> io::Result<Channel> {
+        self.open_tuned(&member.peer_urls, Some(&member.name), tune_without_pings)
     }
 }
 

@@ -65,7 +65,8 @@ impl Platform for Os {
             tracing::warn!("raft log is not synced (--unsafe-no-fsync): a power cut loses acknowledged writes");
         }
         let tuning = LogTuning { fsync: !config.unsafe_no_fsync, ..LogTuning::default() };
-        Ok((Box::new(RaftLog::open(&directory.raft_log(), tuning)?), StateLocation::Disk(directory.state())))
+        let log = RaftLog::open(&directory.raft_log(), tuning)?.with_format(directory.format_file());
+        Ok((Box::new(log), StateLocation::Disk(directory.state())))
     }
 }
 

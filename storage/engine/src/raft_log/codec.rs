@@ -91,12 +91,14 @@ pub(super) fn take_state(mut row: &[u8]) -> Option<LogDiskState> {
     Some(LogDiskState { vote, committed: take_optional(row)?, purged: take_optional(row)?, last: take_optional(row)? })
 }
 
-/// Encodes the state machine's applied log id and membership.
+/// Encodes the state machine's applied log id, its membership, and the members that have left.
 pub fn encode_applied(applied: &Applied) -> Vec<u8> {
     let mut out = vec![0; 4];
     put_optional(applied.log_id.as_ref(), &mut out);
     put_optional(applied.membership.log_id.as_ref(), &mut out);
     put_membership(&applied.membership.membership, &mut out);
+    // Release 0.3 ignores these, and drops them when it writes the row.
+    applied.removed.iter().for_each(|id| out.put_u64_le(*id));
     write_checksum(&mut out);
     out
 }
@@ -105,7 +107,7 @@ pub fn decode_applied(row: &[u8]) -> Option<Applied> {
     let mut row = verify_checksum(row)?;
     let log_id = take_optional(&mut row)?;
     let membership = StoredMembership { log_id: take_optional(&mut row)?, membership: take_membership(&mut row)? };
-    Some(Applied { log_id, membership })
+    Some(Applied { log_id, membership, removed: std::iter::from_fn(|| take_u64(&mut row)).collect() })
 }
 
 pub(super) fn put_optional(id: Option<&LogId>, out: &mut Vec<u8>) {
@@ -240,7 +242,7 @@ mod tests {
     fn applied_round_trips() {
         let id = LogId { term: 1, node_id: 2, index: 3 };
         let stored = StoredMembership { log_id: Some(id), membership: membership() };
-        for applied in [Applied::default(), Applied { log_id: Some(id), membership: stored }] {
+        for applied in [Applied::default(), Applied { log_id: Some(id), membership: stored, removed: vec![5, 4] }] {
             assert_eq!(decode_applied(&encode_applied(&applied)), Some(applied));
         }
     }

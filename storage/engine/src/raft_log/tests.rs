@@ -83,6 +83,23 @@ fn open_with(directory: &Path, tuning: LogTuning) -> Result<(RaftLog, LogDiskSta
     Ok((log, state))
 }
 
+#[test]
+fn segments_get_random_tags_from_feature_level_3_on() {
+    let root = tempfile::tempdir().unwrap();
+    let directory = crate::data_dir::DataDir::open(root.path()).unwrap();
+    let tuning = LogTuning { file_bytes: 1024, ..LogTuning::default() };
+    let mut log = open_with(&directory.raft_log(), tuning).unwrap().0.with_format(directory.format_file());
+    log.write_ops(&[entries(0..5)], true).unwrap();
+    directory.format_file().require(3).unwrap();
+    log.write_ops(&[entries(5..10)], true).unwrap();
+
+    let (log, state) = open_with(&directory.raft_log(), tuning).unwrap();
+    assert_eq!((state.last, log.reader().read(0, 10, usize::MAX).unwrap().len()), (Some(log_id(1, 9)), 10));
+    let contents = log.contents.read();
+    let is_derived = |file: &Arc<LogFile>| file.tag == SegmentName::new(file.number, None).unwrap().tag();
+    assert_eq!(contents.files.values().map(is_derived).collect::<Vec<_>>(), [true, false]);
+}
+
 fn copy_of(directory: &Path) -> tempfile::TempDir {
     let copy = tempfile::tempdir().unwrap();
     for (name, bytes) in files(directory) {

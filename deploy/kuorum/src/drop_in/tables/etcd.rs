@@ -55,7 +55,7 @@ pub const ETCD: &[FlagGroup] = &[
             "experimental-compact-hash-check-time",
         ],
         accepts: Anything,
-        reason: "etcd's feature gates do not apply; corruption checks run every --corrupt-check-time",
+        reason: "etcd's feature gates do not apply; logs are always compared before a member serves, and states every --corrupt-check-time",
     },
     FlagGroup {
         names: &["pre-vote", "initial-election-tick-advance"],
