@@ -1,5 +1,6 @@
 //! The write pipeline of create, update, patch and apply. [`Write::attempt`] lists the steps, `steps.rs` and
-//! `commit.rs` implement them, and [`retry`] repeats them after a conflict.
+//! `commit.rs` implement them, and [`retry`] repeats them if the object or the admission configuration has changed.
+//! After any other conflict, only the transaction is built again.
 
 mod commit;
 mod permissions;
@@ -80,6 +81,8 @@ struct Draft<'a> {
     generated_name: bool,
     /// Whether a webhook or policy has changed the object.
     mutated: bool,
+    /// A Service before its cluster IPs and node ports were filled in.
+    unallocated: Option<Value>,
 }
 
 impl<'a> Write<'a> {

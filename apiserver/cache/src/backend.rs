@@ -56,6 +56,11 @@ impl Caches {
         self.upgrade().map(|store| store.context.progress.set_ready(true))
     }
 
+    /// Announces the store's feature level.
+    pub fn set_feature_level(&self, level: u64) -> Result<(), StoreError> {
+        self.upgrade().map(|store| store.context.negotiation.set_cluster_level(level))
+    }
+
     /// Announces that the revisions before `revision` can no longer be read.
     pub fn compact(&self, revision: u64) -> Result<(), StoreError> {
         self.upgrade().map(|store| store.context.progress.compact(revision))

@@ -83,6 +83,11 @@ impl Store {
         self.inner.resources.read().get(prefix).cloned()
     }
 
+    /// Returns the registered resource that a key belongs to.
+    pub fn resource_for_key(&self, key: &[u8]) -> Option<Resource> {
+        self.inner.resource_for_key(key)
+    }
+
     /// Leaves the resources with these prefixes out of the initial load. They are loaded afterwards, in this order,
     /// while the others are served. Call before [`Store::start`]; later calls are ignored.
     pub fn defer(&self, prefixes: &'static [&'static str]) {

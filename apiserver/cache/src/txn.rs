@@ -86,6 +86,11 @@ impl Txn {
         (self.compares, self.ops)
     }
 
+    /// The inverse of [`Txn::into_parts`].
+    pub fn from_parts(compares: Vec<v1::Compare>, ops: Vec<v1::Op>) -> Self {
+        Txn { compares, ops }
+    }
+
     /// Returns a transaction that puts `key` if it is absent.
     pub fn create(key: impl Into<Bytes>, value: impl Into<Bytes>) -> Self {
         let key = key.into();

@@ -1,6 +1,7 @@
 //! The server state that all requests share.
 
 pub mod background;
+pub mod charges;
 pub mod crds;
 mod eager_encoder;
 pub mod epoch_key;
@@ -29,6 +30,7 @@ use tokio::sync::SetOnce;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLocks;
 use crate::auth::authorizer::Authorization;
 use crate::auth::{Authenticator, Peer};
@@ -80,8 +82,10 @@ pub struct App {
     pub node_clients: NodeClients,
     /// Responses that are waiting for their clients to read them.
     pub deliveries: Deliveries,
-    /// Queues concurrent writers of the same object, quota or disruption budget.
+    /// Queues concurrent writers of the same object.
     pub key_locks: KeyLocks,
+    /// Batches the writes that charge the same quotas or disruption budgets.
+    pub charges: Arc<ChargeQueues>,
     pub authenticator: Authenticator,
     /// When this front-end's own certificates expire.
     pub expiries: Expiries,
@@ -195,6 +199,7 @@ impl App {
             node_clients: NodeClients::new(&config.backends)?,
             deliveries: Deliveries::default(),
             key_locks: KeyLocks::default(),
+            charges: Arc::default(),
             tracer: Tracer::from_config(&config, &external_address)?,
             auditor: OnceLock::new(),
             encryption: OnceLock::new(),

@@ -1,5 +1,6 @@
 //! Access to stored objects: decoding, encoding for storage, and the mapping of store errors.
 
+pub mod charge;
 pub mod conditions;
 pub mod decode;
 pub mod epoch;

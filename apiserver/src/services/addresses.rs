@@ -87,7 +87,10 @@ pub fn allocate(
         return Ok(preconditions);
     }
     let (_, allocated) = request.app.resource_named(GROUP, "v1", "ipaddresses")?;
-    let is_free = |address: &IpAddr| allocated.get("", &address.to_string()).is_none();
+    let is_free = |address: &IpAddr| {
+        let name = address.to_string();
+        allocated.get("", &name).is_none() && allocated.unreadable("", &name).is_none()
+    };
     let mut ips: Vec<String> = Service::of(service).spec().cluster_ips().iter().map(str::to_owned).collect();
     ips.resize(ips.len().max(indexes.end), String::new());
     for index in indexes {

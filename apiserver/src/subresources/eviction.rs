@@ -7,14 +7,14 @@ use kuorum_apiserver_admission::{Chain, Operation, Review};
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::clock::{now, unix_now};
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::charge::StatusCharge;
 use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_apiserver_core::objects::retry::{Observed, retry};
-use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
-use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage, encode_for_store, managed_fields, store_error};
+use kuorum_apiserver_core::objects::transaction::{AttemptError, Transaction};
+use kuorum_apiserver_core::objects::{CurrentObject, ObjectStorage};
 use kuorum_apiserver_core::request::options::WriteOptions;
 use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::Txn;
 use kuorum_kinds::field::FieldError;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::Pod;
@@ -79,12 +79,12 @@ async fn attempt(
     let (key, uid) = (objects.key(request.info.name()), object_meta(&pod.value).uid());
     let mut transaction = observed.transaction(key.clone());
     let mut charges = false;
-    if needs_budget(Pod::of(&pod.value))
-        && charged_uid.get().is_none_or(|charged| charged != uid)
-        && let Some(update) = budget_update(request, &pod)?
-    {
-        charges = true;
-        transaction.add(PreconditionReason::Budget, update);
+    if needs_budget(Pod::of(&pod.value)) && charged_uid.get().is_none_or(|charged| charged != uid) {
+        let charge = budget_charge(request, &pod)?;
+        charges = charge.check().await?;
+        if charges {
+            transaction.set_charge(charge);
+        }
     }
     // kube-apiserver validates the options after the budget.
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
@@ -129,35 +129,24 @@ fn needs_budget(pod: &Pod) -> bool {
     !matches!(pod.status().phase(), "Succeeded" | "Failed" | "Pending") && pod.metadata().deletion_timestamp().is_none()
 }
 
-/// Returns the write that decrements the budget covering the pod, if one is needed.
-fn budget_update(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<Option<Txn>, ApiError> {
-    let (kind, budgets) = request.app.resource_named("policy", "v1", "poddisruptionbudgets")?;
-    // A budget that cannot be decrypted might cover the pod.
-    budgets.check_all_readable(request.info.namespace).map_err(store_error)?;
-    let mut covering = Vec::new();
-    let mut cursor = budgets.snapshot().cursor(request.info.namespace, "");
-    while let Some(object) = cursor.next_object() {
-        let budget = object.value();
-        if covers(PodDisruptionBudget::of(&budget), pod.object.labels()) {
-            covering.push((object.clone(), budget));
-        }
-    }
-    if covering.len() > 1 {
-        return Err(ApiError::plain_500(
-            "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
-        ));
-    }
-    let Some((object, budget)) = covering.pop() else { return Ok(None) };
+/// Returns the charge that decrements the budget covering the pod, if that is needed.
+fn budget_charge(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<StatusCharge, ApiError> {
     let ready = Pod::of(&pod.value).status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True");
-    if !ready && may_evict_unhealthy(PodDisruptionBudget::of(&budget)) {
-        return Ok(None);
-    }
-    let mut decremented =
-        check_and_decrement(PodDisruptionBudget::of(&budget), pod.object.name(), request.app.features())?;
-    managed_fields::record_server_write(request, &kind, "status", Some(&budget), &mut decremented);
-
-    let key = budgets.key(object.namespace(), object.name());
-    Ok(Some(Txn::update(key, object.revision(), encode_for_store(&kind, &decremented))))
+    let (pod, features) = (pod.object.clone(), request.app.features());
+    StatusCharge::new(request, ("policy", "poddisruptionbudgets"), move |budgets| {
+        let budgets = budgets.iter().map(PodDisruptionBudget::of).enumerate();
+        let mut covering = budgets.filter(|(_, budget)| covers(budget, pod.labels()));
+        let Some((index, budget)) = covering.next() else { return Ok(Vec::new()) };
+        if covering.next().is_some() {
+            return Err(ApiError::plain_500(
+                "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
+            ));
+        }
+        if !ready && may_evict_unhealthy(budget) {
+            return Ok(Vec::new());
+        }
+        Ok(vec![(index, check_and_decrement(budget, pod.name(), features)?)])
+    })
 }
 
 fn covers(budget: &PodDisruptionBudget, labels: kuorum_cache::Labels<'_>) -> bool {

@@ -15,7 +15,6 @@ use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReas
 use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, ObjectStorage};
 use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::Txn;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::{Value, Verb};
@@ -183,14 +182,12 @@ impl DeleteAttempt<'_> {
     }
 
     /// Returns the revision of the deletion.
-    async fn delete_key(&self, mut transaction: Transaction) -> Result<u64, AttemptError> {
+    async fn delete_key(&self, transaction: Transaction) -> Result<u64, AttemptError> {
         let request = self.objects.request;
         if self.options.dry_run {
             return self.confirmed_revision().await;
         }
-        services::claim(request, None, Some(&self.current.value), &mut transaction).await?;
-        transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
-        transaction.commit(request).await
+        services::release_and_delete(request, self.key(), &self.current.value, transaction).await
     }
 
     async fn confirmed_revision(&self) -> Result<u64, AttemptError> {

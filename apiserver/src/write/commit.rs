@@ -9,7 +9,7 @@ use kuorum_apiserver_core::objects::retry::Observed;
 use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
 use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_fields};
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::{Object, Txn};
+use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Deletion;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::Namespace;
@@ -20,6 +20,9 @@ use kuorum_schema::{Value, codec};
 
 use super::{Draft, WriteIntent, WriteResult, empty_metadata_maps};
 use crate::services;
+
+/// How often one attempt builds its transaction again.
+const REBUILDS_MAX: usize = 64;
 
 impl<'a> Draft<'a> {
     /// Returns the old object if this update removes the last finalizer that blocks its deletion. Upstream:
@@ -44,13 +47,11 @@ impl<'a> Draft<'a> {
     pub async fn delete_finalized(
         self,
         old: &CurrentObject,
-        mut transaction: Transaction,
+        transaction: Transaction,
     ) -> Result<WriteResult, AttemptError> {
         let (request, encoded) = (self.write.request, self.objects.encode(&self.object).await?);
         if !self.write.options.dry_run {
-            services::claim(request, None, Some(&old.value), &mut transaction).await?;
-            transaction.add(PreconditionReason::Object, Txn::new().delete(self.key()));
-            transaction.commit(request).await?;
+            services::release_and_delete(request, self.key(), &old.value, transaction).await?;
         }
         self.to_result(&encoded, old.object.revision()).await
     }
@@ -93,7 +94,7 @@ impl<'a> Draft<'a> {
         let revision = if self.write.options.dry_run || unchanged {
             self.check_without_commit(observed).await
         } else {
-            self.store(&mut encoded, transaction).await
+            self.store(observed, &mut encoded, transaction).await
         };
         match revision {
             // Another request generated the same name. The next attempt generates a new one.
@@ -132,17 +133,56 @@ impl<'a> Draft<'a> {
             && old.create_revision() == old.revision()
     }
 
-    async fn store(&mut self, encoded: &mut EncodedObject, mut transaction: Transaction) -> Result<u64, AttemptError> {
-        let request = self.write.request;
-        let old = self.old.map(|old| &*old.object);
-        self.objects.enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
-        transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
-        let revision = transaction.commit(request).await?;
+    async fn store(
+        &mut self,
+        observed: &Observed<'_>,
+        encoded: &mut EncodedObject,
+        mut transaction: Transaction,
+    ) -> Result<u64, AttemptError> {
+        use PreconditionReason::{Address, Crd, Namespace};
+        let (request, old, mut rebuilds) = (self.write.request, self.old.map(|old| &*old.object), 0);
+        let revision = loop {
+            self.objects.enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
+            transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
+            let current = match transaction.commit(request).await {
+                Err(AttemptError::Conflict { reason: Address | Crd | Namespace, current })
+                    if rebuilds < REBUILDS_MAX =>
+                {
+                    current
+                }
+                outcome => break outcome?,
+            };
+            rebuilds += 1;
+            transaction = Box::pin(self.rebuild_transaction(observed, encoded, current.as_deref())).await?;
+        };
         let descriptor = &request.kind.descriptor;
         if let Some(old) = self.old.filter(|_| (descriptor.group, descriptor.plural) == csr_metrics::RESOURCE) {
             csr_metrics::record(&old.value, &self.object);
         }
         Ok(revision)
+    }
+
+    /// Builds the transaction again after a conflict on another key, which now holds `current`. Admission is not
+    /// repeated, because webhooks and metrics would show that, and the object keeps its name and UID.
+    async fn rebuild_transaction(
+        &mut self,
+        observed: &Observed<'_>,
+        encoded: &mut EncodedObject,
+        current: Option<&Object>,
+    ) -> Result<Transaction, ApiError> {
+        let (request, old) = (self.write.request, self.old_value());
+        match current {
+            Some(current) if request.app.store.wait_for_revision(current.revision(), request.deadline).await => {}
+            _ => _ = self.objects.fence().await?,
+        }
+        let mut transaction = observed.transaction(self.key());
+        if let Some(requested) = &self.unallocated {
+            services::reallocate(request, &mut self.object, requested, old, &mut transaction)?;
+            *encoded = self.encode().await?;
+        }
+        self.add_preconditions(&mut transaction)?;
+        self.claim_resources(&mut transaction).await?;
+        Ok(transaction)
     }
 
     /// For dry runs and no-op updates: checks, after a fence, what a commit would have checked. Returns the revision to

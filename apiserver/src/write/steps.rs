@@ -43,6 +43,7 @@ impl<'a> Draft<'a> {
             had_labels: !object_meta(&object).labels().is_empty(),
             generated_name: false,
             mutated: false,
+            unallocated: None,
             write,
             objects,
             object,
@@ -142,8 +143,9 @@ impl<'a> Draft<'a> {
     }
 
     pub async fn allocate_addresses(&mut self, transaction: &mut Transaction) -> Result<(), ApiError> {
-        let old = self.old_value();
-        services::allocate(self.write.request, &mut self.object, old, self.write.options.dry_run, transaction).await
+        let (old, dry_run) = (self.old_value(), self.write.options.dry_run);
+        self.unallocated = services::allocate(self.write.request, &mut self.object, old, dry_run, transaction).await?;
+        Ok(())
     }
 
     /// Sets server-managed fields, and restores those that this request may not change. Upstream: `PrepareForCreate`

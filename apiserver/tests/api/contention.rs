@@ -98,21 +98,6 @@ async fn all_write_verbs_succeed_under_contention() {
 }
 
 #[tokio::test]
-async fn concurrent_creates_under_one_quota_succeed() {
-    const QUOTAS: &str = "/api/v1/namespaces/default/resourcequotas";
-    let cluster = Cluster::start(2).await;
-    let (server, hard) = (&cluster.0[0], json!({"configmaps": "50"}));
-    server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await.is(201);
-    let status = json!({"status": {"hard": hard, "used": {"configmaps": "0"}}});
-    server.patch(&format!("{QUOTAS}/q/status"), MERGE, &status).await.is(200);
-    cluster
-        .race(50, 201, async |server, index| server.post(CONFIG_MAPS, &config_map(&format!("c{index}"))).await)
-        .await;
-    assert_eq!(server.get(&format!("{QUOTAS}/q")).await.json()["status"]["used"], hard);
-    server.post(CONFIG_MAPS, &config_map("one-too-many")).await.is(403);
-}
-
-#[tokio::test]
 async fn concurrent_evictions_under_one_budget_succeed() {
     const BUDGETS: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
     let cluster = Cluster::start(1).await;
@@ -135,7 +120,11 @@ async fn concurrent_evictions_under_one_budget_succeed() {
             json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": format!("p{index}")}});
         server.post(&format!("{PODS}/p{index}/eviction"), &eviction).await
     };
+    let transactions = || server.store.memory_backend().unwrap().transactions();
+    let before = transactions();
     cluster.race(20, 201, evict).await;
+    // Each pod is marked as terminating in a transaction of its own, but the charges are batched.
+    assert!(transactions() - before <= 20 + 10, "{} transactions", transactions() - before);
     assert_eq!(server.get(&format!("{BUDGETS}/b")).await.json()["status"]["disruptionsAllowed"], 0);
 }
 

@@ -9,22 +9,22 @@ use crate::custom_resources::{APPLY, CRDS, create_crd, widget_crd};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse, config_map};
 
 /// A front-end and an HTTPS server for its webhooks.
-struct Fixture {
-    server: Server,
+pub struct Fixture {
+    pub server: Server,
     backend: TestServer,
 }
 
 impl Fixture {
-    async fn start() -> Self {
+    pub async fn start() -> Self {
         Fixture { server: Server::start().await, backend: TestServer::start(MockResponses::default()).await }
     }
 
-    fn client_config(&self, path: &str) -> Value {
+    pub fn client_config(&self, path: &str) -> Value {
         json!({"url": format!("{}{path}", self.backend.url), "caBundle": BASE64_STANDARD.encode(&self.backend.ca_pem)})
     }
 
     /// Responds to the reviews at `path` with the `response` that `respond` returns for their `request`.
-    fn serve(&self, path: &str, respond: impl Fn(&Value) -> Value + Send + 'static) {
+    pub fn serve(&self, path: &str, respond: impl Fn(&Value) -> Value + Send + 'static) {
         self.backend.responses.set_handler(path, move |review| {
             let mut response = respond(&review["request"]);
             response["uid"] = review["request"]["uid"].clone();
@@ -33,12 +33,12 @@ impl Fixture {
     }
 
     /// Returns the `request` of each review that was sent to `path`.
-    fn received(&self, path: &str) -> Vec<Value> {
+    pub fn received(&self, path: &str) -> Vec<Value> {
         let requests = self.backend.responses.requests().into_iter().filter(|request| request.path == path);
         requests.map(|request| request.body["request"].clone()).collect()
     }
 
-    async fn add_mutating_webhook(&self, rule: Value, patch: Value) {
+    pub async fn add_mutating_webhook(&self, rule: Value, patch: Value) {
         let patch = BASE64_STANDARD.encode(patch.to_string());
         self.serve("/mutate", move |_| json!({"allowed": true, "patchType": "JSONPatch", "patch": patch}));
         let webhook = json!({

@@ -6,11 +6,13 @@
 use std::collections::BTreeMap;
 use std::future::ready;
 use std::ops::Range;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_cache::backend::{Backend, Caches, MemberState, PastEvents, PastRead, PastReader};
 use kuorum_cache::{CommitOutcome, Expect, Resource, SnapshotError, Store, StoreError, Txn};
+use kuorum_proto::release::{REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
 use kuorum_proto::v1;
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -28,7 +30,10 @@ pub trait InMemory {
 
 impl InMemory for Store {
     fn memory() -> Self {
-        Store::with_backend(|caches| MemoryBackend { caches, data: Mutex::default() })
+        Store::with_backend(|caches| {
+            caches.set_feature_level(SUPPORTED_LEVEL).expect(STORE_IS_ALIVE);
+            MemoryBackend { caches, data: Mutex::default() }
+        })
     }
 
     fn memory_backend(&self) -> Option<&MemoryBackend> {
@@ -51,6 +56,9 @@ struct MemoryData {
     events: Vec<v1::Event>,
     transactions: u64,
     interleaves: bool,
+    latency: Duration,
+    /// The events that are kept from the caches.
+    held_events: Option<Vec<v1::Event>>,
     shares_revisions: bool,
     past_reads: PastReads,
     reads_in_flight: usize,
@@ -89,6 +97,17 @@ impl MemoryBackend {
     /// Gives all changes of a transaction one revision, as a store below feature level 3 does.
     pub fn share_revisions(&self) {
         self.data.lock().shares_revisions = true;
+        self.caches.set_feature_level(REVISION_PER_CHANGE_LEVEL - 1).expect(STORE_IS_ALIVE);
+    }
+
+    /// Makes each transaction take this long. It is applied halfway.
+    pub fn delay_transactions(&self, latency: Duration) {
+        self.data.lock().latency = latency;
+    }
+
+    /// Keeps events from the caches until the next fence, as if they came from a member that lags.
+    pub fn hold_events(&self) {
+        self.data.lock().held_events.get_or_insert_default();
     }
 
     /// Keeps the resource with this prefix from being loaded, until [`MemoryBackend::finish_load`].
@@ -132,6 +151,9 @@ impl MemoryBackend {
         let mut data = self.data.lock();
         data.transactions += 1;
         let (compares, ops) = txn.into_parts();
+        if compares.len().max(ops.len()) > kuorum_proto::codec::TXN_OPS_MAX {
+            return Err(StoreError::TooLarge("too many operations in one transaction".to_owned()));
+        }
         for (index, compare) in compares.iter().enumerate() {
             let current = data.current.get(&compare.key);
             let holds = match compare.mod_revision {
@@ -156,7 +178,10 @@ impl MemoryBackend {
         };
         data.revision = revision;
         data.events.extend(events.iter().cloned());
-        self.caches.apply(&events)?;
+        match &mut data.held_events {
+            Some(held) => held.extend(events),
+            None => self.caches.apply(&events)?,
+        }
         Ok(CommitOutcome::Committed(revision))
     }
 
@@ -251,17 +276,29 @@ impl Backend for MemoryBackend {
     }
 
     fn fence(&self, _: Instant) -> BoxFuture<'_, Result<u64, StoreError>> {
-        let data = self.data.lock();
+        let mut data = self.data.lock();
+        if let Some(held) = data.held_events.take() {
+            self.caches.apply(&held).expect(STORE_IS_ALIVE);
+        }
         Box::pin(ready(data.check_available().map(|()| data.revision)))
     }
 
     fn commit(&self, txn: Txn, _: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>> {
-        let interleaves = self.data.lock().interleaves;
+        let data = self.data.lock();
+        let (interleaves, latency) = (data.interleaves, data.latency);
+        let travel = move || async move {
+            if !latency.is_zero() {
+                tokio::time::sleep(latency / 2).await;
+            }
+        };
         Box::pin(async move {
             if interleaves {
                 tokio::task::yield_now().await;
             }
-            self.apply(txn)
+            travel().await;
+            let outcome = self.apply(txn);
+            travel().await;
+            outcome
         })
     }
 }

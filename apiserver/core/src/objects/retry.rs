@@ -156,10 +156,6 @@ impl<'a> Observed<'a> {
                 self.catch_up();
                 Ok(self)
             }
-            PreconditionReason::Budget => {
-                self.acquire_lock(current.map(|budget| format!("poddisruptionbudgets/{}", budget.key()))).await;
-                self.refreshed().await
-            }
             // Writers of webhook configurations both compare and bump the epoch, so they race for it.
             PreconditionReason::Admission if self.objects.request.kind.descriptor.configures_admission => {
                 self.acquire_lock(Some(epoch_key::KEY.to_owned())).await;
@@ -212,9 +208,6 @@ where
     let descriptor = &observed.objects.request.kind.descriptor;
     Err(match contended {
         PreconditionReason::Object => ApiError::modified(descriptor.group, descriptor.plural, observed.name()),
-        PreconditionReason::Budget => {
-            ApiError::too_many_requests("the disruption budget is changing, please try again", 10)
-        }
         _ => ApiError::too_many_requests(
             "too many concurrent changes to objects that this write depends on, please try again",
             1,

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
 use smallvec::SmallVec;
 
+use super::charge::StatusCharge;
 use super::store_error;
+use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLockGuard;
 use crate::context::ResourceRequest;
 use crate::status::ApiError;
@@ -22,10 +24,6 @@ pub enum PreconditionReason {
     Crd,
     /// A cluster IP or node port is free, and its ServiceCIDR is unchanged.
     Address,
-    /// A ResourceQuota has not been updated concurrently.
-    Quota,
-    /// A PodDisruptionBudget has not been updated concurrently.
-    Budget,
     /// The webhooks and policies that admitted the write are unchanged.
     Admission,
 }
@@ -48,11 +46,12 @@ impl From<ApiError> for AttemptError {
 }
 
 /// Preconditions and writes that commit atomically.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Transaction {
     txn: Txn,
     /// One reason for each precondition in `txn`.
     reasons: SmallVec<[PreconditionReason; 8]>,
+    charge: Option<Arc<StatusCharge>>,
     locks: Vec<KeyLockGuard>,
     waits_for_caches: bool,
 }
@@ -79,6 +78,11 @@ impl Transaction {
         self.add(reason, Txn::new().expect(key, Expect::ModRevision(revision)));
     }
 
+    /// Sets the transaction's charge. Its last write must then change the request's object.
+    pub fn set_charge(&mut self, charge: StatusCharge) {
+        self.charge = Some(Arc::new(charge));
+    }
+
     /// Holds a key lock until the caches reflect the commit.
     pub fn hold_lock(&mut self, lock: KeyLockGuard) {
         self.locks.push(lock);
@@ -94,20 +98,28 @@ impl Transaction {
         self,
         request: &ResourceRequest<'a>,
     ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
-        self.commit_to(&request.app.store, request.deadline, &request.base.span)
+        self.commit_to(&request.app.store, &request.app.charges, request.deadline, &request.base.span)
     }
 
     /// Not an `async fn`, whose future would hold both the arguments and the variables that they are moved into.
     fn commit_to<'a>(
         self,
         store: &'a Store,
+        charges: &'a ChargeQueues,
         deadline: tokio::time::Instant,
         parent: &Span,
     ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
-        let Transaction { txn, reasons, locks, waits_for_caches } = self;
+        let Transaction { txn, reasons, charge, locks, waits_for_caches } = self;
         let span = parent.child("Raft commit");
         async move {
-            let revision = committed_revision(store.commit(txn, deadline).await, &reasons, span)?;
+            let outcome = match charge {
+                Some(charge) => Box::pin(charge.commit(txn)).await?,
+                None => {
+                    let started = tokio::time::Instant::now();
+                    store.commit(txn, deadline).await.inspect(|_| charges.record_latency(started.elapsed()))
+                }
+            };
+            let revision = committed_revision(outcome, &reasons, span)?;
             if waits_for_caches {
                 store.wait_for_revision(revision, deadline).await;
             }
@@ -162,13 +174,11 @@ mod tests {
         let mut transaction = Transaction::for_object("/object".to_owned(), None);
         transaction
             .add(PreconditionReason::Address, Txn::new().expect("/a", Expect::Absent).expect("/b", Expect::Absent));
-        transaction.add(PreconditionReason::Budget, Txn::new());
-        transaction.require(PreconditionReason::Quota, "/quota".to_owned(), 7);
+        transaction.add(PreconditionReason::Admission, Txn::new());
+        transaction.require(PreconditionReason::Crd, "/crd".to_owned(), 7);
         transaction.require(PreconditionReason::Namespace, "/namespace".to_owned(), 7);
-        let outcome = transaction.commit_to(&store, deadline, &Span::NONE).await;
-        assert!(
-            matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Quota, .. })),
-            "{outcome:?}"
-        );
+        let charges = ChargeQueues::default();
+        let outcome = transaction.commit_to(&store, &charges, deadline, &Span::NONE).await;
+        assert!(matches!(outcome, Err(AttemptError::Conflict { reason: PreconditionReason::Crd, .. })), "{outcome:?}");
     }
 }

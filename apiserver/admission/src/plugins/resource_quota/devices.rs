@@ -92,7 +92,7 @@ impl Devices {
 }
 
 /// Returns the owner reference of a claim that was created for a pod's extended resources.
-fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
+pub fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
     let controller = object_meta(claim).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
     let is_for_pod = object_meta(claim).annotations().get(FOR_POD_ANNOTATION) == Some("true");
     (is_for_pod && controller.api_version() == "v1" && controller.kind() == "Pod").then_some(controller)

@@ -1,0 +1,129 @@
+//! Commits the writes that charge shared objects: the quotas or the disruption budgets of a namespace.
+//!
+//! A charge compares the revision of the shared object, so only one transaction can be in flight. Each namespace
+//! therefore has a queue, whose task joins the waiting writes into one transaction. The preconditions alone keep the
+//! shared objects exact; the queue only saves round trips. See `docs/decisions/requests.md`.
+
+mod batch;
+mod queue;
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use kuorum_cache::{CommitOutcome, Store, StoreError, Txn};
+use kuorum_proto::v1;
+use kuorum_schema::Value;
+use parking_lot::Mutex;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
+
+use crate::status::ApiError;
+use queue::Queue;
+
+/// A longer commit has waited for an election or a disk, and says nothing about the next one.
+const LATENCY_MAX: Duration = Duration::from_millis(500);
+
+/// The index and the new value of each shared object that a write changes.
+pub type Changes = Vec<(usize, Value)>;
+
+/// The objects of one resource in one namespace.
+#[derive(Default)]
+pub struct SharedObjects {
+    /// The key and revision of each value.
+    pub versions: Vec<(String, u64)>,
+    pub values: Vec<Value>,
+}
+
+/// A write's change to shared objects, which can be applied to any version of them.
+pub trait Charge: Send + Sync {
+    /// The common prefix of the shared objects' keys.
+    fn prefix(&self) -> String;
+
+    /// Reads the shared objects from the cache.
+    fn read(&self) -> Result<SharedObjects, ApiError>;
+
+    /// Fails if the shared objects have no room for the write.
+    fn apply(&self, values: &[Value]) -> Result<Changes, ApiError>;
+
+    /// Completes a changed object, and encodes it for the store.
+    fn encode(&self, before: &Value, after: &mut Value) -> Bytes;
+}
+
+/// A write that waits in a queue. Dropping it returns it to its request undecided.
+struct Write {
+    charge: Arc<dyn Charge>,
+    compares: Vec<v1::Compare>,
+    /// The last one changes the request's object.
+    ops: Vec<v1::Op>,
+    deadline: Instant,
+    /// Set after the store has rejected a batch that any of its writes may have spoiled.
+    goes_alone: bool,
+    done: oneshot::Sender<Result<CommitOutcome, StoreError>>,
+}
+
+/// The queues that have work, by [`Charge::prefix`].
+#[derive(Default)]
+pub struct ChargeQueues {
+    queues: Mutex<HashMap<String, mpsc::UnboundedSender<Write>>>,
+    latency_micros: AtomicU64,
+}
+
+impl ChargeQueues {
+    /// Commits `txn` together with its charge. A conflict names a precondition of `txn`.
+    ///
+    /// Returns `None` if nothing was written because the write seems bound to fail. That may be due to a stale cache or
+    /// to another write that has failed since, so the caller checks it after a fence.
+    pub async fn commit(
+        self: &Arc<Self>,
+        store: &Store,
+        charge: Arc<dyn Charge>,
+        txn: Txn,
+        deadline: Instant,
+    ) -> Option<Result<CommitOutcome, StoreError>> {
+        let ((compares, ops), (done, outcome)) = (txn.into_parts(), oneshot::channel());
+        self.enqueue(store, Write { charge, compares, ops, deadline, goes_alone: false, done });
+        outcome.await.ok()
+    }
+
+    /// Records how long a commit has taken, which scales the time that a batch waits for more writes.
+    pub fn record_latency(&self, latency: Duration) {
+        self.latency_micros.store(latency.min(LATENCY_MAX).as_micros() as u64, Ordering::Relaxed);
+    }
+
+    fn latency(&self) -> Duration {
+        Duration::from_micros(self.latency_micros.load(Ordering::Relaxed))
+    }
+
+    /// The channels need no bound of their own, because each write belongs to a request that holds a seat.
+    fn enqueue(self: &Arc<Self>, store: &Store, write: Write) {
+        let (prefix, mut queues) = (write.charge.prefix(), self.queues.lock());
+        let unsent = match queues.get(&prefix) {
+            Some(queue) => queue.send(write).err().map(|error| error.0),
+            None => Some(write),
+        };
+        if let Some(first) = unsent {
+            let (sender, arrivals) = mpsc::unbounded_channel();
+            queues.insert(prefix.clone(), sender);
+            // A task of its own, so that a request that is cancelled does not cancel its batch.
+            tokio::spawn(Queue::new(self.clone(), store.clone(), prefix, first, arrivals).run());
+        }
+    }
+}
+
+/// Whether the caches show that one of these preconditions does not hold.
+pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
+    let reached = store.revision();
+    compares.iter().any(|compare| {
+        let Some(resource) = store.resource_for_key(&compare.key).filter(|resource| resource.is_loaded()) else {
+            return false;
+        };
+        let key = str::from_utf8(&compare.key).ok().and_then(|key| key.strip_prefix(&resource.spec().prefix));
+        match key.and_then(|key| resource.get_key(key)) {
+            Some(object) => object.revision() > compare.mod_revision,
+            None => (1..=reached).contains(&compare.mod_revision),
+        }
+    })
+}

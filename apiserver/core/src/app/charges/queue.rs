@@ -1,0 +1,199 @@
+//! The task that commits the waiting writes of one namespace, one batch at a time. It ends when none is left.
+
+use std::collections::{HashMap, HashSet, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use kuorum_cache::{CommitOutcome, Object, Store, StoreError};
+use kuorum_proto::codec::TXN_OPS_MAX;
+use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
+use kuorum_schema::Value;
+use tokio::sync::mpsc::UnboundedReceiver;
+use tokio::time::{Instant, timeout_at};
+
+use super::batch::{Added, Batch};
+use super::{ChargeQueues, SharedObjects, Write, is_outdated};
+
+/// How long the queue waits for the caches. Going on without them only risks a conflict.
+const CACHE_WAIT_MAX: Duration = Duration::from_secs(1);
+/// Timers cannot wait for less.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+
+pub struct Queue {
+    queues: Arc<ChargeQueues>,
+    store: Store,
+    prefix: String,
+    arrivals: UnboundedReceiver<Write>,
+    waiting: VecDeque<Write>,
+    /// How many writes the next batch has if the clients of the last one return. `None` sends it at once.
+    expected: Option<usize>,
+    /// The revisions and values of shared objects from the store's responses, which can precede the events.
+    latest: HashMap<String, (u64, Value)>,
+    /// The revision of the last commit, and the keys that its writes have changed.
+    committed: (u64, HashSet<Bytes>),
+}
+
+impl Queue {
+    pub fn new(
+        queues: Arc<ChargeQueues>,
+        store: Store,
+        prefix: String,
+        first: Write,
+        arrivals: UnboundedReceiver<Write>,
+    ) -> Self {
+        let (waiting, (latest, committed)) = (VecDeque::from([first]), Default::default());
+        Queue { queues, store, prefix, arrivals, waiting, expected: Some(0), latest, committed }
+    }
+
+    pub async fn run(mut self) {
+        loop {
+            self.collect().await;
+            if !self.waiting.is_empty() {
+                self.commit_batch().await;
+                continue;
+            }
+            // The next queue will know only what the caches show.
+            tokio::select! {
+                Some(write) = self.arrivals.recv() => self.waiting.push_back(write),
+                _ = self.store.wait_for_revision(self.committed.0, Instant::now() + CACHE_WAIT_MAX) => {}
+            }
+            self.expected = Some(0);
+            let mut queues = self.queues.queues.lock();
+            if self.waiting.is_empty() && self.arrivals.is_empty() {
+                queues.remove(&self.prefix);
+                return;
+            }
+        }
+    }
+
+    /// Gathers writes for as long as they follow each other closely. One that just misses a batch waits for a whole
+    /// commit, and so do all later writes of its client. The pauses are fractions of a commit's latency.
+    async fn collect(&mut self) {
+        let latency = self.queues.latency();
+        let end = Instant::now() + latency / 2;
+        loop {
+            self.waiting.extend(std::iter::from_fn(|| self.arrivals.try_recv().ok()));
+            let pause = match (self.expected, self.waiting.len()) {
+                // A sequential client has returned.
+                (Some(1), 1) => return,
+                (None, _) | (_, TXN_OPS_MAX..) => return,
+                (Some(expected), waiting) if waiting < expected => latency / 8,
+                _ => latency / 64,
+            };
+            if pause < PAUSE_MIN {
+                return;
+            }
+            let Ok(Some(write)) = timeout_at(end.min(Instant::now() + pause), self.arrivals.recv()).await else {
+                return;
+            };
+            self.waiting.push_back(write);
+        }
+    }
+
+    async fn commit_batch(&mut self) {
+        // Changes that share a revision can be lost to a watch, so a transaction then has only one request's object.
+        let has_own_revisions = self.store.feature_level() >= REVISION_PER_CHANGE_LEVEL;
+        // Refused writes return to their requests when the outcome on which the refusal rests is known.
+        let (mut batch, _refused) = self.next_batch(if has_own_revisions { usize::MAX } else { 1 });
+        self.expected = None;
+        let deadline = batch.writes.iter().map(|write| write.deadline).max();
+        let Some((txn, deadline)) = batch.transaction().zip(deadline) else { return };
+        let (started, was_full) = (Instant::now(), !self.waiting.is_empty());
+        match self.store.commit(txn, deadline).await {
+            Ok(CommitOutcome::Committed(revision)) => {
+                self.queues.record_latency(started.elapsed());
+                self.expected = (has_own_revisions && !was_full).then(|| batch.writes.len() + self.arrivals.len());
+                self.committed = (revision, std::mem::take(&mut batch.keys));
+                self.latest.extend(batch.complete(revision, u64::from(has_own_revisions)));
+            }
+            Ok(CommitOutcome::Conflict { index, current, revision }) => {
+                self.recover(batch, index, current, revision).await;
+            }
+            Err(error) => self.fail(batch.writes, &error),
+        }
+    }
+
+    /// Returns a batch of the first waiting writes, and those among them that would make it fail.
+    fn next_batch(&mut self, writes_max: usize) -> (Batch, Vec<Write>) {
+        let Some(shared) = self.read_shared() else {
+            return (Batch::new(SharedObjects::default()), self.waiting.drain(..).collect());
+        };
+        if self.store.revision() >= self.committed.0 {
+            self.committed.1.clear();
+        }
+        let (mut batch, mut refused) = (Batch::new(shared), Vec::new());
+        while batch.writes.len() < writes_max
+            && let Some(write) = self.waiting.pop_front()
+        {
+            if write.done.is_closed() || write.deadline <= Instant::now() {
+                let _ = write.done.send(Err(StoreError::Deadline));
+            } else if is_outdated(&self.store, &write.compares) || write.keys().any(|k| self.committed.1.contains(k)) {
+                refused.push(write);
+            } else {
+                match batch.add(write) {
+                    Added::Yes => {}
+                    Added::Refused(write) => refused.push(write),
+                    Added::NoRoom(write) => {
+                        self.waiting.push_front(write);
+                        break;
+                    }
+                }
+            }
+        }
+        (batch, refused)
+    }
+
+    fn read_shared(&self) -> Option<SharedObjects> {
+        let mut shared = self.waiting.front()?.charge.read().ok()?;
+        for ((key, revision), value) in shared.versions.iter_mut().zip(&mut shared.values) {
+            if let Some(latest) = self.latest.get(key.as_str()).filter(|latest| latest.0 > *revision) {
+                (*revision, *value) = latest.clone();
+            }
+        }
+        Some(shared)
+    }
+
+    /// Reports a conflict to the writes that have the failed precondition, and puts the others back.
+    async fn recover(&mut self, batch: Batch, index: usize, current: Option<Arc<Object>>, revision: u64) {
+        let (failed, shared_key) = (batch.compare(index).cloned(), batch.shared_key(index).cloned());
+        for write in batch.writes.into_iter().rev() {
+            match write.compares.iter().position(|compare| Some(compare) == failed.as_ref()) {
+                Some(index) => {
+                    let _ = write.done.send(Ok(CommitOutcome::Conflict { index, current: current.clone(), revision }));
+                }
+                None => self.waiting.push_front(write),
+            }
+        }
+        if let Some((key, current)) = shared_key.zip(current) {
+            self.latest.insert(key, (current.revision(), current.value()));
+        } else if !self.waiting.is_empty() {
+            // The store names only the first failed precondition. The caches show all others at once.
+            self.store.wait_for_revision(revision, Instant::now() + CACHE_WAIT_MAX).await;
+        }
+    }
+
+    fn fail(&mut self, mut writes: Vec<Write>, error: &StoreError) {
+        match error {
+            // The waiting writes would each take as long to find that out.
+            StoreError::Unavailable(_) if writes.iter().any(|write| write.deadline > Instant::now()) => {
+                writes.extend(self.waiting.drain(..));
+            }
+            StoreError::TooLarge(_)
+            | StoreError::NoSpace(_)
+            | StoreError::OverPrefixQuota(_)
+            | StoreError::EncryptionFailed(_)
+            | StoreError::Unreadable { .. }
+                if writes.len() > 1 =>
+            {
+                for write in writes.drain(..).rev() {
+                    self.waiting.push_front(Write { goes_alone: true, ..write });
+                }
+            }
+            _ => {}
+        }
+        for write in writes {
+            let _ = write.done.send(Err(error.clone()));
+        }
+    }
+}

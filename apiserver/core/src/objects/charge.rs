@@ -1,0 +1,108 @@
+//! A request's charge to the quotas or disruption budgets of its namespace. It is committed through the namespace's
+//! [queue](crate::app::charges), where a conflict on a shared object repeats no other step of the request.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kuorum_cache::{CommitOutcome, Resource, StoreError, Txn};
+use kuorum_kinds::kind::Kind;
+use kuorum_schema::Value;
+
+use super::{encode_for_store, fence, managed_fields, store_error};
+use crate::app::charges::{Changes, Charge, SharedObjects, is_outdated};
+use crate::context::{Request, ResourceRequest};
+use crate::status::ApiError;
+
+type Apply = dyn Fn(&[Value]) -> Result<Changes, ApiError> + Send + Sync;
+
+/// A change to the status of objects in the request's namespace.
+pub struct StatusCharge {
+    request: Request,
+    kind: Arc<Kind>,
+    resource: Resource,
+    apply: Box<Apply>,
+}
+
+impl StatusCharge {
+    /// Creates a charge to the objects of a `v1` resource. `apply` gets all of the namespace, possibly many times.
+    pub fn new(
+        request: &ResourceRequest<'_>,
+        (group, plural): (&str, &str),
+        apply: impl Fn(&[Value]) -> Result<Changes, ApiError> + Send + Sync + 'static,
+    ) -> Result<Self, ApiError> {
+        let (kind, resource) = request.app.resource_named(group, "v1", plural)?;
+        Ok(StatusCharge { request: request.base.clone(), kind, resource, apply: Box::new(apply) })
+    }
+
+    /// Returns whether the charge changes a cached object, or fails if one has no room for it. A rejection may be due
+    /// to a stale cache, so it is final only after a fence.
+    pub async fn check(&self) -> Result<bool, ApiError> {
+        match self.check_cached() {
+            Err(_) => self.check_after_fence().await,
+            changes => changes,
+        }
+    }
+
+    async fn check_after_fence(&self) -> Result<bool, ApiError> {
+        fence(&self.request.app, self.request.deadline).await?;
+        self.check_cached()
+    }
+
+    fn check_cached(&self) -> Result<bool, ApiError> {
+        Ok(!self.apply(&self.read()?.values)?.is_empty())
+    }
+
+    /// Commits `txn` together with the charge. The outer error is the charge's rejection.
+    pub(super) async fn commit(self: Arc<Self>, txn: Txn) -> Result<Result<CommitOutcome, StoreError>, ApiError> {
+        let (app, deadline) = (&self.request.app, self.request.deadline);
+        let (compares, _) = txn.clone().into_parts();
+        loop {
+            if is_outdated(&app.store, &compares) {
+                // The store confirms the conflict outside the queue, where it would cost a whole batch a round trip.
+                let outcome = app.store.commit(Txn::from_parts(compares.clone(), Vec::new()), deadline).await;
+                if !matches!(outcome, Ok(CommitOutcome::Committed(_))) {
+                    return Ok(outcome);
+                }
+            } else if let Some(outcome) = app.charges.commit(&app.store, self.clone(), txn.clone(), deadline).await {
+                return Ok(outcome);
+            }
+            self.check_after_fence().await?;
+        }
+    }
+
+    fn namespace(&self) -> &str {
+        self.request.info().namespace
+    }
+}
+
+impl Charge for StatusCharge {
+    fn prefix(&self) -> String {
+        self.resource.key(self.namespace(), "")
+    }
+
+    fn read(&self) -> Result<SharedObjects, ApiError> {
+        // An object that cannot be decrypted might apply to the write.
+        self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
+        let (mut shared, mut cursor) =
+            (SharedObjects::default(), self.resource.snapshot().cursor(self.namespace(), ""));
+        while let Some(object) = cursor.next_object() {
+            let value = object.value();
+            if value.is_null() {
+                return Err(super::unreadable(object, &"invalid JSON"));
+            }
+            shared.versions.push((self.resource.key(object.namespace(), object.name()), object.revision()));
+            shared.values.push(value);
+        }
+        Ok(shared)
+    }
+
+    fn apply(&self, values: &[Value]) -> Result<Changes, ApiError> {
+        (self.apply)(values)
+    }
+
+    fn encode(&self, before: &Value, after: &mut Value) -> Bytes {
+        let request = ResourceRequest::new(&self.request, &self.kind);
+        managed_fields::record_server_write(&request, &self.kind, "status", Some(before), after);
+        encode_for_store(&self.kind, after)
+    }
+}
