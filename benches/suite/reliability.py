@@ -16,17 +16,24 @@ from suite.runner import Runner
 
 # The number of members for each seed. One cluster mostly waits for its faults to end, so they run at the same time.
 TORTURE_SEEDS = {1: 3, 2: 3, 3: 5, 4: 3, 5: 3, 6: 5}
+# These run half of their servers on the previous release.
+MIXED_SEEDS = {4, 5}
 TORTURE_SECONDS_MAX = 3600
 TORTURE_COLUMNS = {
     "operations": "operations checked",
     "events": "watch events checked",
     "undecided": "aborted checks",
-    "cut_off": "requests lost in graceful restarts",
+    "cut_off": "idle races in graceful restarts",
     "violations": "violations",
 }
 LEADER_FAULTS = {"kill": "SIGKILL", "restart": "SIGTERM", "freeze": "SIGSTOP", "partition": "network partition"}
 FAILOVER_SECONDS = 30
-SIMULATED_EVENTS = {"operation": "operations", "watch, event": "watch events", "raft, leader elected": "elections"}
+SIMULATED_EVENTS = {
+    "operation": "operations",
+    "watch, event": "watch events",
+    "raft, leader elected": "elections",
+    "fault, lasting": "seeds with a lasting fault",
+}
 
 
 def torture_reports(runner: Runner, *runs: list[str]) -> list[Any]:
@@ -44,19 +51,31 @@ def totals(reports: list[Any]) -> list[str]:
     return [f"{sum(report[key] for report in reports):,}" for key in TORTURE_COLUMNS]
 
 
+def listed(counts: Counter[str]) -> str:
+    return ", ".join(f"{name} ({count:,})" for name, count in counts.most_common())
+
+
 def torture(runner: Runner) -> Iterator[Block]:
     share = math.ceil(runner.options.operations / len(TORTURE_SEEDS))
     flags = [f"--operations={share}", f"--duration={TORTURE_SECONDS_MAX}", "--workers=96", "--hold=4"]
-    runs = ([f"--seed={seed}", f"--members={members}", *flags] for seed, members in TORTURE_SEEDS.items())
+    mixed = f"--mixed-with={runner.tool('kuorum-previous')}"
+    runs = (
+        [f"--seed={seed}", f"--members={members}", *flags, *([mixed] if seed in MIXED_SEEDS else [])]
+        for seed, members in TORTURE_SEEDS.items()
+    )
     reports = torture_reports(runner, *runs)
     table = [["seed", "members", "ran for", *TORTURE_COLUMNS.values()]]
     faults: Counter[str] = Counter()
+    failures: Counter[str] = Counter()
     for report in reports:
         seed = report["seed"]
-        table.append([str(seed), str(TORTURE_SEEDS[seed]), f"{report['seconds']:,} s", *totals([report])])
+        members = f"{TORTURE_SEEDS[seed]}{', mixed releases' if seed in MIXED_SEEDS else ''}"
+        table.append([str(seed), members, f"{report['seconds']:,} s", *totals([report])])
         faults.update(report["faults"])
+        failures.update(report["failures"])
     yield [*table, ["all", "", "", *totals(reports)]]
-    yield f"These faults were injected: {', '.join(f'{kind} ({count})' for kind, count in faults.most_common())}."
+    yield f"These faults were injected: {listed(faults)}."
+    yield f"Under them, requests failed for these causes: {listed(failures)}."
     runner.check()
     if any("SKIPPED" in job.output() for job in runner.jobs):
         raise Failure("this machine cannot inject all faults")

@@ -59,7 +59,7 @@ STEPS = {
     "failover": Step(reliability.failover, ["kuorum", "torture"]),
     "faults": Step(benchmark("faults --jobs 5 --allow-worse"), [*SERVERS]),
     "upgrade": Step(reliability.upgrade, ["kuorum", "torture", "kuorum-previous"]),
-    "torture": Step(reliability.torture, ["kuorum", "torture"]),
+    "torture": Step(reliability.torture, ["kuorum", "torture", "kuorum-previous"]),
     "simulation": Step(reliability.simulation, ["simulate"], TOOLS),
     "fuzz": Step(reliability.fuzz, ["fuzz", "corpus"], TOOLS),
     "stages": Step(benchmark("stages"), ALONE),

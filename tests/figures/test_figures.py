@@ -150,11 +150,12 @@ class Command(unittest.TestCase):
 
     def test_torture_must_reach_its_operations(self):
         report = dict.fromkeys(["events", "undecided", "cut_off", "violations"], 0)
-        report |= {"seed": 1, "seconds": 9, "operations": 200, "faults": {"kill": 1}}
+        report |= {"seed": 1, "seconds": 9, "operations": 200, "faults": {"kill": 1}, "failures": {"reset": 2}}
+        self.mock("kuorum-previous", "kuorum 0.3.0")
         self.mock("torture", json.dumps(report), redirection='>"${1#--json=}"')
         self.assertIn("ended before", self.figures("torture", "--operations=1201", status=1))
         self.figures("torture", "--operations=1200")
-        self.assertRegex(self.read("docs/reliability.md"), r"\| all [ |]+ 1,200 .*\n\n.*kill \(6\)")
+        self.assertRegex(self.read("docs/reliability.md"), r"\| all [ |]+ 1,200 .*\n\n.*kill \(6\).*\n\n.*reset \(12\)")
 
     def test_a_fuzz_target_that_crashes_fails_the_step(self):
         for directory in "fuzz", "corpus":

@@ -1,11 +1,25 @@
-//! Makes `fsync` and `fdatasync` of a process hang, with an `LD_PRELOAD` library. The servers need no support for it.
+//! Makes `fsync` and `fdatasync` of a process hang, lag or lie, with an `LD_PRELOAD` library. The servers need no support
+//! for it.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use tempfile::TempDir;
+
+/// What the syncs of a process do.
+#[derive(Clone, Copy, Debug)]
+pub enum SyncFault {
+    /// They block.
+    Hung,
+    /// They begin after this time.
+    Slow(Duration),
+    /// They succeed at once, and write nothing.
+    Lying,
+}
 
 /// The compiled preload library. Dropping it resumes every process.
 pub struct HungDisks {
@@ -46,7 +60,20 @@ impl HungDisks {
     /// # Errors
     /// If the marker file cannot be created.
     pub fn hang(&self, pid: u32) -> Result<()> {
-        fs::write(self.marker(pid), "").with_context(|| format!("hang the disk of process {pid}"))
+        self.impair(pid, SyncFault::Hung)
+    }
+
+    /// Changes the syncs of process `pid`, until it is resumed.
+    ///
+    /// # Errors
+    /// If the marker file cannot be created.
+    pub fn impair(&self, pid: u32, fault: SyncFault) -> Result<()> {
+        let marked = match fault {
+            SyncFault::Hung => fs::write(self.marker(pid), ""),
+            SyncFault::Slow(delay) => symlink(format!("ms={}", delay.as_millis()), self.marker(pid)),
+            SyncFault::Lying => symlink("ms=-1", self.marker(pid)),
+        };
+        marked.with_context(|| format!("impair the disk of process {pid}"))
     }
 
     /// Lets the blocked syncs of process `pid` complete.

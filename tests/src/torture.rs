@@ -2,8 +2,8 @@
 //! the consistency guarantees.
 //!
 //! - [`linearizability`], [`register`], [`timeline`]: the correctness models and their checkers, without I/O.
-//! - [`load`]: workers that use the cluster and record the responses.
-//! - [`faults`], [`inject`], [`membership`], [`disasters`], [`disks`]: the fault plan and its injection.
+//! - [`load`]: workers that use the cluster and record the responses. [`progress`]: checks while a fault lasts.
+//! - [`faults`], [`inject`], [`membership`], [`disasters`], [`disks`], [`power`]: the fault plan and its injection.
 //! - [`cluster`], [`network`], [`relay`], [`clock`], [`sandbox`]: the processes, their virtual hosts and their cleanup.
 //! - [`backup`]: a continuous backup that runs throughout, and whose restores must match the model.
 //! - [`defects`]: deliberate bugs, each of which the checks must detect.
@@ -24,6 +24,8 @@ pub mod kinds;
 pub mod load;
 pub mod membership;
 pub mod network;
+pub mod power;
+pub mod progress;
 pub mod recorder;
 pub mod relay;
 pub mod report;
@@ -37,6 +39,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
 
 use api::Api;
 use backup::Backup;
@@ -46,6 +49,8 @@ use faults::{Fault, FaultPlan, FaultStep, PlanLimits};
 use inject::{Injector, RECOVERY_TIMEOUT};
 use load::{Contents, Load, LoadSize};
 use recorder::{Counter, Recorder};
+
+use crate::paths;
 
 /// The settings of one run.
 #[derive(Clone, Debug)]
@@ -66,6 +71,10 @@ pub struct Settings {
     pub load_size: LoadSize,
     /// The maximum duration of a fault.
     pub hold_max: Duration,
+    /// The duration of the faults under which progress is checked.
+    pub lasting: Duration,
+    /// The binary of the previous release, which every other member and front-end then runs.
+    pub previous: Option<PathBuf>,
     /// The fault kinds to skip.
     pub skipped: Vec<String>,
 }
@@ -75,6 +84,8 @@ const OVERTIME: Duration = Duration::from_secs(300);
 /// Covers the longest fault plus its recovery.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(90);
 const RETRY_DELAY: Duration = Duration::from_millis(200);
+/// Members build and install snapshots and purge their logs often, so that power failures hit that work too.
+const SHORT_LOG: &[&str] = &["--snapshot-count=300", "--snapshot-catchup-entries=30"];
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -100,7 +111,7 @@ fn retry<T>(action: &str, mut call: impl FnMut() -> Result<T>) -> Result<T> {
 /// If the cluster cannot be set up on this machine.
 pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
     let recorder = Arc::new(Recorder::default());
-    start_watchdog(settings.duration + OVERTIME);
+    start_watchdog(settings.duration + settings.lasting + OVERTIME);
     // It is declared first so that it is removed after the members have stopped.
     let disk = settings.disk.as_ref().map(tempfile::tempdir_in).transpose().context("use the directory of --disk")?;
     let cluster = Arc::new(Cluster::new(settings.cluster_size, recorder.clone())?);
@@ -108,15 +119,21 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
         members: settings.cluster_size.members,
         front_ends: settings.cluster_size.front_ends,
         hold_max: settings.hold_max,
+        lasting: settings.lasting,
         skipped: settings.skipped.clone(),
     };
     skip_unsupported_faults(&cluster, &recorder, &mut limits);
     if let Some(disk) = &disk {
         disks::mount_real_disk(&cluster, disk.path())?;
-        recorder.log("SKIPPED full disk: the disk is real");
-        limits.skipped.push("full disk".to_owned());
+        recorder.log("SKIPPED full disk, power loss: the disk is real");
+        limits.skipped.extend(["full disk", "power loss"].map(str::to_owned));
     }
-    cluster.start()?;
+    if settings.previous.is_some() {
+        // Release 0.3 survives neither.
+        limits.skipped.extend(["repeated election", "removed members return"].map(str::to_owned));
+    }
+    let loses_power = !limits.skipped.iter().any(|kind| kind == "power loss");
+    start_cluster(&cluster, settings, if loses_power { SHORT_LOG } else { &[] })?;
     recorder.log(format!("{} members and {} front-ends are ready", limits.members, limits.front_ends));
 
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
@@ -135,14 +152,57 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
     Ok(recorder)
 }
 
+/// A mixed cluster is founded by the previous release, and so has its feature level. The seed decides which half stays.
+fn start_cluster(cluster: &Cluster, settings: &Settings, member_flags: &'static [&'static str]) -> Result<()> {
+    let names = [cluster.front_ends(), cluster.voters(), vec![cluster.spare_member()]].concat();
+    let install = |name: &str, program| {
+        cluster.set_program(name, program, if name.starts_with("storage") { member_flags } else { &[] });
+    };
+    names.iter().for_each(|name| install(name, settings.previous.clone().unwrap_or_else(paths::kuorum)));
+    cluster.start()?;
+    if settings.previous.is_none() {
+        return Ok(());
+    }
+    for name in names.iter().skip((settings.seed % 2) as usize).step_by(2) {
+        install(name, paths::kuorum());
+        if *name != cluster.spare_member() {
+            cluster.stop(name)?;
+            cluster.start_node(name)?;
+            cluster.converge(RECOVERY_TIMEOUT)?;
+        }
+    }
+    Ok(())
+}
+
 /// Logs and skips the faults that this machine does not support.
 fn skip_unsupported_faults(cluster: &Cluster, recorder: &Recorder, limits: &mut PlanLimits) {
     if !cluster.network.is_isolated() {
-        let network = ["partition", "one-way partition", "bridge", "loss", "delay", "full disk"];
+        let network = [
+            "partition",
+            "partition of the leader",
+            "one-way partition",
+            "bridge",
+            "loss",
+            "delay",
+            "full disk",
+            "isolated zone",
+            "followers only",
+            "partial partition",
+            "lasting one-way partition",
+            "flapping links",
+            "long round trip",
+            "narrow links",
+        ];
         recorder.log(format!("SKIPPED {}: no network namespaces", network.join(", ")));
         limits.skipped.extend(network.map(str::to_owned));
     }
-    for (kind, error) in [("clock", cluster.clocks.as_ref().err()), ("hung fsync", cluster.hung_disks.as_ref().err())] {
+    let no_preload = cluster.hung_disks.as_ref().err();
+    for (kind, error) in [
+        ("clock", cluster.clocks.as_ref().err()),
+        ("hung fsync", no_preload),
+        ("slow disk", no_preload),
+        ("power loss", cluster.power_loss.as_ref().err().or(no_preload)),
+    ] {
         if let Some(error) = error {
             recorder.log(format!("SKIPPED {kind}: {error:#}"));
             limits.skipped.push(kind.to_owned());
@@ -158,12 +218,21 @@ fn run_plan(
     runtime: &tokio::runtime::Runtime,
     plan: FaultPlan,
 ) -> Result<()> {
-    let api = Api::new(cluster.servers(), &cluster.pki())?;
-    let injector = Injector { cluster: cluster.clone(), recorder: recorder.clone(), runtime: runtime.handle().clone() };
+    let api = Api::new(cluster.servers(), &cluster.pki(), recorder.clone())?;
+    let injector = Injector {
+        cluster: cluster.clone(),
+        recorder: recorder.clone(),
+        runtime: runtime.handle().clone(),
+        api: api.clone(),
+        is_mixed: settings.previous.is_some(),
+    };
     let start = |epoch| {
         let load =
             runtime.block_on(Load::start(api.clone(), recorder.clone(), settings.load_size, epoch, settings.seed))?;
-        runtime.block_on(load.watch_transactions(settings.seed))
+        match cluster.feature_level().context("no member reports its feature level")? {
+            ..REVISION_PER_CHANGE_LEVEL => Ok(load),
+            _ => runtime.block_on(load.watch_transactions(settings.seed)),
+        }
     };
     let finish = |load: Load, backup: &mut Backup| {
         let registers = load.registers();

@@ -30,7 +30,7 @@ struct Arguments {
     /// Stop after this many checked operations, even if time is left
     #[arg(long, env = "OPERATIONS", conflicts_with_all = ["defects", "defect", "upgrade_from"])]
     operations: Option<u64>,
-    /// Keep the members' data in this directory instead of in memory; skips the fault `full disk`
+    /// Keep the members' data in this directory instead of in memory; skips `full disk` and `power loss`
     #[arg(long, value_name = "DIR", conflicts_with_all = ["defects", "defect", "upgrade_from"])]
     disk: Option<PathBuf>,
     /// Also write the summary to this file, as JSON
@@ -48,6 +48,12 @@ struct Arguments {
     /// Maximum duration of a fault, in seconds
     #[arg(long, env = "HOLD", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=600))]
     hold: u64,
+    /// Duration of the faults under which progress is checked, in seconds; the checks' bounds are 15 and 20
+    #[arg(long, env = "LASTING", default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=600))]
+    lasting: u64,
+    /// Run every other member and front-end with this binary of the previous release
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["defects", "defect", "upgrade_from"])]
+    mixed_with: Option<PathBuf>,
     /// Fault kinds to skip
     #[arg(long, env = "SKIP", value_delimiter = ',', value_parser = PossibleValuesParser::new(faults::KINDS))]
     skip: Vec<String>,
@@ -105,6 +111,8 @@ fn torture(arguments: &Arguments, seed: u64) -> Result<()> {
         cluster_size: ClusterSize { members, front_ends: arguments.front_ends },
         load_size: LoadSize { workers: arguments.workers, watchers: 4 },
         hold_max: Duration::from_secs(arguments.hold),
+        lasting: Duration::from_secs(arguments.lasting),
+        previous: arguments.mixed_with.clone(),
         skipped: skipped_faults(arguments),
     };
     let recorder = run(&settings)?;

@@ -97,10 +97,17 @@ impl<'a> Backup<'a> {
         let causes: &[&str] = match gap {
             "the backup fell behind compaction" => &["compaction", "full disk", faults::ERRORS],
             "files of the backup were deleted" => &[faults::MISSING_FILES],
-            "the cluster was restored or replaced" => {
-                &["restore", "lost quorum", "rolled-back directories", "rolled-back majority"]
+            "the cluster was restored or replaced" => &[
+                "restore",
+                "lost quorum",
+                "rolled-back directories",
+                "rolled-back majority",
+                "repeated election",
+                "removed members return",
+            ],
+            "the store has gone back in time" => {
+                &["rolled-back directories", "rolled-back majority", "repeated election"]
             }
-            "the store has gone back in time" => &["rolled-back directories", "rolled-back majority"],
             _ => &[],
         };
         let faults = self.recorder.faults();

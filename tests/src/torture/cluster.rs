@@ -7,7 +7,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::Signal;
@@ -18,8 +17,8 @@ use super::load::EVENT_TTL;
 use super::lock;
 use super::network::{Host, LOAD_BALANCER, Network, SUITE};
 use super::recorder::Recorder;
-use super::sandbox;
-use crate::hung_disk::HungDisks;
+use super::{power, sandbox};
+use crate::hung_disk::{HungDisks, SyncFault};
 use crate::paths;
 use crate::process::{Process, signal};
 
@@ -63,6 +62,8 @@ pub struct Cluster {
     pub clocks: Result<Clocks>,
     /// The disks that can hang, or the reason why they are unavailable.
     pub hung_disks: Result<HungDisks>,
+    /// The reason why the disks cannot lose power, if they cannot.
+    pub power_loss: Result<()>,
     nodes: Mutex<BTreeMap<String, Node>>,
     load_balancer: Mutex<Option<Process>>,
     /// The current cluster token. A restored cluster gets a new one.
@@ -93,6 +94,8 @@ impl Cluster {
         let temporary = if sandbox::is_inside() {
             // This mount hides the host's /run only inside the sandbox and always disappears with it.
             sandbox::mount_tmpfs(Path::new("/run"), 16 << 10)?;
+            // Each server gets a copy of the mounts, which must not keep an unmounted disk in use.
+            sandbox::run_tool(&["mount", "--make-shared", "/run"], None)?;
             None
         } else {
             Some(tempfile::Builder::new().prefix("kuorum-torture-").tempdir()?)
@@ -114,6 +117,7 @@ impl Cluster {
             network,
             clocks,
             hung_disks: HungDisks::build(),
+            power_loss: members.iter().try_for_each(|name| power::create_disk(&dir.join(name), DISK_MEGABYTES)),
             nodes: Mutex::new(members.iter().chain(&front_ends).map(node).collect()),
             load_balancer: Mutex::default(),
             token: Mutex::new("torture".to_owned()),
@@ -125,8 +129,8 @@ impl Cluster {
             _temporary: temporary,
         };
         cluster.generate_certificates(&members)?;
-        for member in &members {
-            cluster.create_disk(member)?;
+        if cluster.power_loss.is_err() {
+            members.iter().try_for_each(|member| cluster.create_disk(member))?;
         }
         Ok(cluster)
     }
@@ -153,8 +157,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Creates a member's disk. In the sandbox it is a separate file system, which can be filled without affecting
-    /// others.
+    /// Creates a disk that cannot lose power. In the sandbox it is a separate file system, which can be filled without
+    /// affecting others.
     fn create_disk(&self, member: &str) -> Result<()> {
         let disk = self.dir.join(member);
         if sandbox::is_inside() {
@@ -417,7 +421,15 @@ impl Cluster {
 
     /// Returns whether a server has exited on its own.
     pub fn has_exited(&self, name: &str) -> bool {
-        self.with_process(name, Process::check_alive).is_err()
+        self.check_alive(name).is_err()
+    }
+
+    /// Checks that a server runs.
+    ///
+    /// # Errors
+    /// The end of its log.
+    pub fn check_alive(&self, name: &str) -> Result<()> {
+        self.with_process(name, Process::check_alive)
     }
 
     /// Sends SIGSTOP or SIGCONT.
@@ -428,16 +440,32 @@ impl Cluster {
         self.with_process(name, |process| signal(process.id(), signal_kind))
     }
 
-    /// Blocks a member's fsync calls for `hold`.
+    /// Impairs the fsync calls of running members during `action`.
     ///
     /// # Errors
-    /// If the member is not running.
-    pub fn hang_fsync(&self, name: &str, hold: Duration) -> Result<()> {
+    /// If a member is not running, or `action` fails.
+    pub fn with_sync_fault(
+        &self,
+        names: &[String],
+        fault: SyncFault,
+        action: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
         let disks = self.hung_disks.as_ref().map_err(|error| anyhow::anyhow!("{error:#}"))?;
-        let pid = self.with_process(name, |process| Ok(process.id()))?;
-        disks.hang(pid)?;
-        std::thread::sleep(hold);
-        disks.resume(pid)
+        let pids = names.iter().map(|name| self.with_process(name, |process| Ok(process.id())));
+        let pids = pids.collect::<Result<Vec<_>>>()?;
+        pids.iter().try_for_each(|pid| disks.impair(*pid, fault))?;
+        let result = action();
+        pids.iter().try_for_each(|pid| disks.resume(*pid)).and(result)
+    }
+
+    /// Kills members, and drops most of what they have not synced.
+    ///
+    /// # Errors
+    /// If a member has exited by itself, or a disk cannot be mounted again.
+    pub fn cut_power(&self, names: &[String]) -> Result<()> {
+        names.iter().try_for_each(|name| self.check_alive(name))?;
+        names.iter().try_for_each(|name| self.kill(name))?;
+        names.iter().try_for_each(|name| power::cut(&self.disk(name)))
     }
 
     /// Checks that no server has exited unexpectedly.

@@ -20,7 +20,8 @@ use super::inject::RECOVERY_TIMEOUT;
 use super::kinds::NAMESPACE;
 use super::load::{Load, LoadSize};
 use super::recorder::{Counter, Recorder};
-use super::{disks, membership};
+use super::{disks, membership, progress};
+use crate::hung_disk::SyncFault;
 use faulty_proxy::{FaultyProxy, Tampering};
 
 /// A deliberate defect.
@@ -38,11 +39,13 @@ pub enum Defect {
     ReusedRevision,
     /// One member's data differs from that of the others.
     DivergedMember,
+    /// A member keeps data that a reverted majority has lost, and its log does not show that.
+    UnnoticedDivergence,
 }
 
 /// Each defect's name, the defect, and a substring of the violation that it must cause. The first entry is the control,
 /// which must cause no violation.
-pub const ALL: [(&str, Defect, &str); 15] = [
+pub const ALL: [(&str, Defect, &str); 18] = [
     ("none", Defect::Proxy(Tampering::None), ""),
     ("stale-read", Defect::Proxy(Tampering::StaleRead), "no order of the requests"),
     ("lost-event", Defect::Proxy(Tampering::LostEvent), "missed revision"),
@@ -53,11 +56,14 @@ pub const ALL: [(&str, Defect, &str); 15] = [
     ("past-is-now", Defect::Proxy(Tampering::IgnoreRevision), "differences"),
     ("early-expiry", Defect::Proxy(Tampering::EarlyExpiry), "was gone after"),
     ("written-twice", Defect::Proxy(Tampering::DuplicateWrite), "no order of the requests"),
+    ("silent-watch", Defect::Proxy(Tampering::SilentSession), "is open, and has lacked"),
+    ("ready-without-writes", Defect::Proxy(Tampering::SwallowedWrites), "is ready, but has committed no write"),
     ("unsynced", Defect::Unsynced, ""),
     ("forgotten-vote", Defect::ForgottenVote, "has lost its vote"),
     ("short-snapshot", Defect::ShortSnapshot, "when it is restored"),
     ("reused-revision", Defect::ReusedRevision, "was already acknowledged"),
     ("other-contents", Defect::DivergedMember, "differ"),
+    ("diverged-log", Defect::UnnoticedDivergence, "the members differ"),
 ];
 
 const SIZE: LoadSize = LoadSize { workers: 16, watchers: 4 };
@@ -68,6 +74,8 @@ const LOAD: Duration = Duration::from_secs(6);
 const OPERATIONS_MIN: u64 = 2000;
 const LOAD_MAX: Duration = Duration::from_secs(30);
 const SHORT_LOAD: Duration = Duration::from_millis(1500);
+/// Longer than the bounds of the checks of progress.
+const STALL: Duration = Duration::from_secs(30);
 
 /// A cluster with a defect, plus its client and recorder.
 struct Fixture {
@@ -83,12 +91,14 @@ struct Fixture {
 /// If the suite itself fails.
 pub fn plant(defect: Defect, expected: &str, seed: u64) -> Result<Vec<String>> {
     match defect {
+        Defect::Proxy(tampering @ (Tampering::SilentSession | Tampering::SwallowedWrites)) => stalled(tampering),
         Defect::Proxy(tampering) => tampered_proxy(tampering, expected, seed),
         Defect::Unsynced => unsynced(seed),
         Defect::ForgottenVote => forgotten_vote(),
         Defect::ShortSnapshot => short_snapshot(seed),
         Defect::ReusedRevision => reused_revision(seed),
         Defect::DivergedMember => diverged_member(),
+        Defect::UnnoticedDivergence => unnoticed_divergence(),
     }
 }
 
@@ -107,7 +117,7 @@ impl Fixture {
             cluster.set_proxy_urls(proxies.iter().map(|proxy| proxy.url.clone()).collect());
         }
         cluster.start()?;
-        let api = Api::new(cluster.servers(), &cluster.pki())?;
+        let api = Api::new(cluster.servers(), &cluster.pki(), recorder.clone())?;
         Ok((Self { recorder, cluster: Arc::new(cluster), runtime, api }, proxies))
     }
 
@@ -137,6 +147,14 @@ impl Fixture {
         Ok(())
     }
 
+    /// Returns all violations, including that of a check which has ended with one.
+    fn findings(&self, checked: Result<()>) -> Vec<String> {
+        if let Err(error) = checked {
+            self.recorder.report_violation(format!("{error:#}"));
+        }
+        self.recorder.violations()
+    }
+
     fn idle(&self) -> IdleCluster<'_> {
         IdleCluster { cluster: &self.cluster, api: &self.api, recorder: &self.recorder, runtime: &self.runtime }
     }
@@ -163,21 +181,38 @@ fn tampered_proxy(tampering: Tampering, expected: &str, seed: u64) -> Result<Vec
     Ok(fixture.recorder.violations())
 }
 
-/// Simulates a power failure on all members that loses their most recent writes.
+fn stalled(tampering: Tampering) -> Result<Vec<String>> {
+    let (fixture, proxies) = Fixture::start(1, Some(tampering))?;
+    fixture.runtime.block_on(fixture.api.retry(Method::POST, progress::PROBES, progress::probe("")))?;
+    proxies.iter().for_each(FaultyProxy::arm);
+    Ok(fixture.findings(fixture.runtime.block_on(progress::check(&fixture.api, None, STALL))))
+}
+
+/// Cuts the power of members whose disks only claim to sync. Without such disks, it reverts them to copies instead.
 fn unsynced(seed: u64) -> Result<Vec<String>> {
     let (fixture, _) = Fixture::start(3, None)?;
     let (cluster, members) = (&fixture.cluster, fixture.cluster.voters());
     let load = fixture.load(seed)?;
     std::thread::sleep(SHORT_LOAD);
-    disks::save_copies(cluster, &members)?;
-    std::thread::sleep(SHORT_LOAD);
-    members.iter().try_for_each(|member| cluster.kill(member))?;
-    members.iter().try_for_each(|member| disks::roll_back(cluster, member))?;
+    if cluster.power_loss.is_ok() {
+        cluster.with_sync_fault(&members, SyncFault::Lying, || {
+            std::thread::sleep(SHORT_LOAD);
+            cluster.cut_power(&members)
+        })?;
+    } else {
+        disks::save_copies(cluster, &members)?;
+        std::thread::sleep(SHORT_LOAD);
+        members.iter().try_for_each(|member| cluster.kill(member))?;
+        members.iter().try_for_each(|member| disks::roll_back(cluster, member))?;
+    }
     members.iter().try_for_each(|member| cluster.start_node(member))?;
-    if !fixture.wait_for_violation("") {
+    // A member that notices the loss refuses to start.
+    let is_found = fixture.wait_for_violation("");
+    let running = cluster.check_processes();
+    if !is_found && running.is_ok() {
         fixture.runtime.block_on(load.finish())?;
     }
-    Ok(fixture.recorder.violations())
+    Ok(fixture.findings(running))
 }
 
 /// Rolls a member's disk back to before its last vote.
@@ -251,8 +286,12 @@ fn diverged_member() -> Result<Vec<String>> {
     cluster.stop("storage-3")?;
     disks::corrupt(cluster, "storage-3", "late-0")?;
     cluster.start_node("storage-3")?;
-    if let Err(error) = cluster.converge(LOAD) {
-        fixture.recorder.report_violation(format!("{error:#}"));
-    }
-    Ok(fixture.recorder.violations())
+    Ok(fixture.findings(cluster.converge(LOAD).map(drop)))
+}
+
+/// Takes from the member that was not reverted the entries by which it could notice that it has diverged.
+fn unnoticed_divergence() -> Result<Vec<String>> {
+    let (fixture, _) = Fixture::start(3, None)?;
+    disks::save_copies(&fixture.cluster, &["storage-3".to_owned()])?;
+    Ok(fixture.findings(fixture.idle().repeat_election(|name| disks::roll_back_log(&fixture.cluster, name))))
 }

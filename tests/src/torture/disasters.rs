@@ -1,5 +1,7 @@
 //! Disasters that end a history: a restore, a lost quorum, and data directories that are rolled back. They lose or
-//! renumber writes by design, so each runs between two workloads. The front-ends keep running throughout.
+//! renumber writes by design, so each runs between two workloads. The front-ends mostly keep running.
+
+mod reverts;
 
 use std::fs;
 use std::time::Duration;
@@ -51,10 +53,30 @@ impl IdleCluster<'_> {
             Disaster::LostQuorum { offline } => membership::restore(self.cluster, epoch, &self.lose_quorum(offline)?)?,
             Disaster::Rollback => self.roll_back()?,
             Disaster::MajorityRollback => self.roll_back_majority()?,
+            Disaster::RepeatedElection => self.undo_by_restore(epoch, |snapshot| {
+                // A restored cluster has short logs.
+                self.kill_and_restore(format!("{epoch}-before"), snapshot)?;
+                self.cluster.converge(RECOVERY_TIMEOUT)?;
+                self.repeat_election(|_| Ok(()))
+            })?,
+            Disaster::RemovedMembers => self.undo_by_restore(epoch, |_| self.return_removed_members())?,
         }
         self.cluster.forget_terms();
         self.cluster.converge(RECOVERY_TIMEOUT)?;
         self.check_restored(contents)
+    }
+
+    /// Saves a snapshot, passes it to `disaster`, and restores it.
+    fn undo_by_restore(&self, epoch: u32, disaster: impl FnOnce(&str) -> Result<()>) -> Result<()> {
+        let snapshot = membership::save_snapshot(self.cluster, "undo.db")?;
+        disaster(&snapshot)?;
+        self.kill_and_restore(epoch.to_string(), &snapshot)
+    }
+
+    fn kill_and_restore(&self, epoch: String, snapshot: &str) -> Result<()> {
+        self.cluster.voters().iter().try_for_each(|name| self.cluster.kill(name))?;
+        self.cluster.forget_terms();
+        membership::restore(self.cluster, epoch, snapshot)
     }
 
     /// Destroys all members but the last, and returns a snapshot of that one: running, or with `offline` killed.

@@ -47,6 +47,14 @@ pub fn roll_back(cluster: &Cluster, member: &str) -> Result<()> {
     copy_tree(&cluster.dir().join(format!("{member}.copy")), &data)
 }
 
+/// Like [`roll_back`], for the Raft log only.
+///
+/// # Errors
+/// If the directory cannot be copied.
+pub fn roll_back_log(cluster: &Cluster, member: &str) -> Result<()> {
+    copy_tree(&cluster.dir().join(format!("{member}.copy/raft-log")), &cluster.data(member).join("raft-log"))
+}
+
 fn copy_tree(from: &Path, to: &Path) -> Result<()> {
     if to.exists() {
         std::fs::remove_dir_all(to)?;

@@ -23,7 +23,7 @@ pub enum Target {
 }
 
 /// All fault kinds, as named by [`Fault::kind`].
-pub const KINDS: [&str; 28] = [
+pub const KINDS: [&str; 39] = [
     "kill",
     "kill of the leader",
     "freeze",
@@ -39,6 +39,7 @@ pub const KINDS: [&str; 28] = [
     "delay",
     "full disk",
     "hung fsync",
+    "power loss",
     "clock",
     "lost volume",
     "member added and removed",
@@ -50,9 +51,58 @@ pub const KINDS: [&str; 28] = [
     "lost quorum",
     "rolled-back directories",
     "rolled-back majority",
+    "repeated election",
+    "removed members return",
     "compaction",
     "leader transfer",
+    "isolated zone",
+    "followers only",
+    "partial partition",
+    "lasting one-way partition",
+    "flapping links",
+    "long round trip",
+    "narrow links",
+    "slow disk",
 ];
+
+/// A fault of one member that outlasts the product's timeouts, and leaves a connected majority.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Degradation {
+    /// The member and the first front-end reach only each other.
+    IsolatedZone,
+    /// The first front-end does not reach the leader.
+    FollowersOnly,
+    /// The member does not reach one other member.
+    PartialPartition,
+    /// The member's packets are dropped in one direction.
+    OneWay {
+        /// Whether it receives nothing, rather than sends nothing.
+        is_inbound: bool,
+    },
+    /// The member's links go down and up.
+    FlappingLinks,
+    /// A round trip to the member takes this many milliseconds.
+    RoundTrip(u16),
+    /// Its connections to other members carry 1 Mbit/s, and a large value is written.
+    NarrowLinks,
+    /// Each of its fsync calls takes half a second.
+    SlowDisk,
+}
+
+impl Degradation {
+    fn kind(self) -> &'static str {
+        match self {
+            Self::IsolatedZone => "isolated zone",
+            Self::FollowersOnly => "followers only",
+            Self::PartialPartition => "partial partition",
+            Self::OneWay { .. } => "lasting one-way partition",
+            Self::FlappingLinks => "flapping links",
+            Self::RoundTrip(_) => "long round trip",
+            Self::NarrowLinks => "narrow links",
+            Self::SlowDisk => "slow disk",
+        }
+    }
+}
 
 /// A fault that ends the cluster's history; see [`super::disasters`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,6 +118,10 @@ pub enum Disaster {
     Rollback,
     /// As `Rollback`, except that one member keeps writes that the others lose.
     MajorityRollback,
+    /// As `MajorityRollback`, and the others then reuse the terms and indexes of those writes.
+    RepeatedElection,
+    /// All members but one are removed, and return with earlier copies of their disks.
+    RemovedMembers,
 }
 
 /// A fault, which is reverted at the end of its step.
@@ -97,6 +151,10 @@ pub enum Fault {
     FullDisk(Target),
     /// The target's fsync calls block.
     HungFsync(Target),
+    /// The target loses power several times, also while it recovers.
+    PowerLoss(Target),
+    /// The target is degraded for a long time, during which progress is checked.
+    Lasting(Degradation, Target),
     /// The wall clock jumps by this many seconds.
     Clock(Target, i32),
     /// The member loses its volume and is replaced.
@@ -138,6 +196,8 @@ impl Fault {
             Self::Delay(..) => "delay",
             Self::FullDisk(_) => "full disk",
             Self::HungFsync(_) => "hung fsync",
+            Self::PowerLoss(_) => "power loss",
+            Self::Lasting(degradation, _) => degradation.kind(),
             Self::Clock(..) => "clock",
             Self::Replace(_) => "lost volume",
             Self::AddRemoveMember => "member added and removed",
@@ -149,6 +209,8 @@ impl Fault {
             Self::Disaster(Disaster::LostQuorum { .. }) => "lost quorum",
             Self::Disaster(Disaster::Rollback) => "rolled-back directories",
             Self::Disaster(Disaster::MajorityRollback) => "rolled-back majority",
+            Self::Disaster(Disaster::RepeatedElection) => "repeated election",
+            Self::Disaster(Disaster::RemovedMembers) => "removed members return",
             Self::Compact => "compaction",
             Self::MoveLeader => "leader transfer",
         }
@@ -156,8 +218,11 @@ impl Fault {
 
     /// Returns whether the fault must run alone, because concurrent faults would invalidate its checks.
     fn is_exclusive(self) -> bool {
-        use Fault::{AddRemoveDuringElections, ChangeAddress, Disaster, MistakenRemoval, RollingRestart};
-        matches!(self, RollingRestart | Disaster(_) | MistakenRemoval | AddRemoveDuringElections | ChangeAddress(_))
+        use Fault::{AddRemoveDuringElections, ChangeAddress, Disaster, Lasting, MistakenRemoval, RollingRestart};
+        matches!(
+            self,
+            RollingRestart | Disaster(_) | MistakenRemoval | AddRemoveDuringElections | ChangeAddress(_) | Lasting(..)
+        )
     }
 
     /// Returns whether the fault takes the leader away, so that the pause in writes can be measured.
@@ -178,8 +243,10 @@ impl Display for Fault {
             | Self::Partition(target)
             | Self::FullDisk(target)
             | Self::HungFsync(target)
+            | Self::PowerLoss(target)
             | Self::ChangeAddress(target)
             | Self::Replace(target) => write!(f, " of {target}"),
+            Self::Lasting(degradation, target) => write!(f, " at {target}: {degradation:?}"),
             Self::DropInbound(target) => write!(f, ": packets to {target} are dropped"),
             Self::DropOutbound(target) => write!(f, ": packets from {target} are dropped"),
             Self::Loss(target, percent) => write!(f, " of {percent} % at {target}"),
@@ -223,6 +290,8 @@ pub struct PlanLimits {
     pub front_ends: u8,
     /// The maximum duration of a fault.
     pub hold_max: Duration,
+    /// The duration of a [`Fault::Lasting`].
+    pub lasting: Duration,
     /// The fault kinds to skip.
     pub skipped: Vec<String>,
 }
@@ -266,6 +335,14 @@ impl FaultPlan {
             Fault::Bridge,
             Fault::FullDisk(member()),
             Fault::HungFsync(member()),
+            Fault::PowerLoss(member()),
+            Fault::PowerLoss(Target::AllMembers),
+            Fault::Lasting(Degradation::IsolatedZone, Target::Follower),
+            Fault::Lasting(Degradation::FollowersOnly, Target::Leader),
+            Fault::Lasting(Degradation::PartialPartition, Target::Leader),
+            Fault::Lasting(Degradation::FlappingLinks, member()),
+            Fault::Lasting(Degradation::NarrowLinks, Target::Leader),
+            Fault::Lasting(Degradation::SlowDisk, member()),
             Fault::Replace(member()),
             Fault::AddRemoveMember,
             Fault::AddRemoveDuringElections,
@@ -275,10 +352,14 @@ impl FaultPlan {
             Fault::Disaster(Disaster::Restore),
             Fault::Disaster(Disaster::Rollback),
             Fault::Disaster(Disaster::MajorityRollback),
+            Fault::Disaster(Disaster::RepeatedElection),
+            Fault::Disaster(Disaster::RemovedMembers),
             Fault::Compact,
             Fault::MoveLeader,
         ];
-        let (one, other, third) = (member(), member(), member());
+        let [one, other, third, fourth, fifth] = std::array::from_fn(|_| member());
+        bag.push(Fault::Lasting(Degradation::OneWay { is_inbound: rng.random() }, fourth));
+        bag.push(Fault::Lasting(Degradation::RoundTrip(rng.random_range(100..=300)), fifth));
         bag.push(Fault::Loss(one, rng.random_range(5..30)));
         bag.push(Fault::Delay(other, rng.random_range(20..200)));
         let hours = if rng.random_bool(0.5) { 3 } else { -3 };
@@ -310,9 +391,10 @@ impl Iterator for FaultPlan {
         let hold = self.rng.random_range(200..=hold_ms).min(self.rng.random_range(200..=hold_ms));
         let rest = [0, 500, 1000, 3000][self.rng.random_range(0..4)];
         let think = [0, 0, 5, 50][self.rng.random_range(0..4)];
+        let is_lasting = matches!(faults[0], Fault::Lasting(..));
         Some(FaultStep {
             faults,
-            hold: Duration::from_millis(hold),
+            hold: if is_lasting { self.limits.lasting } else { Duration::from_millis(hold) },
             rest: Duration::from_millis(rest),
             think: Duration::from_millis(think),
         })
@@ -326,7 +408,8 @@ mod tests {
     use super::*;
 
     fn limits() -> PlanLimits {
-        PlanLimits { members: 3, front_ends: 2, hold_max: Duration::from_secs(30), skipped: vec!["delay".to_owned()] }
+        let hold_max = Duration::from_secs(30);
+        PlanLimits { members: 3, front_ends: 2, hold_max, lasting: hold_max, skipped: vec!["delay".to_owned()] }
     }
 
     #[test]
@@ -339,7 +422,7 @@ mod tests {
     #[test]
     fn plan_covers_every_kind_except_skipped_ones() {
         for seed in 0..20 {
-            let steps: Vec<FaultStep> = FaultPlan::new(seed, limits()).take(40).collect();
+            let steps: Vec<FaultStep> = FaultPlan::new(seed, limits()).take(50).collect();
             let kinds: BTreeSet<&str> = steps.iter().flat_map(|step| &step.faults).map(|fault| fault.kind()).collect();
             assert_eq!(kinds, KINDS.into_iter().filter(|kind| *kind != "delay").collect(), "seed {seed}");
             assert!(steps.iter().any(|step| step.faults.len() > 1));

@@ -1,5 +1,7 @@
 //! Injects faults into a cluster and reverts them.
 
+mod lasting;
+
 use std::fs;
 use std::io::Write;
 use std::net::SocketAddr;
@@ -10,12 +12,14 @@ use anyhow::{Context, Result, bail, ensure};
 use nix::sys::signal::Signal;
 use tokio::runtime::Handle;
 
+use super::api::Api;
 use super::cluster::{CLIENT_PORT, Cluster, host_of};
 use super::faults::{Fault, FaultStep, Target};
 use super::network::{Host, Rule, SUITE};
 use super::recorder::Recorder;
-use super::relay::Relay;
+use super::relay::{Relay, Shape};
 use super::{membership, retry};
+use crate::hung_disk::SyncFault;
 
 /// The minimum downtime of a node, so that its peers notice.
 const DOWN_MIN: Duration = Duration::from_millis(100);
@@ -23,6 +27,10 @@ const DOWN_MIN: Duration = Duration::from_millis(100);
 const KEPT_REVISIONS: u64 = 500;
 /// The pauses between kills of the leader. The short ones interrupt membership changes; the long one lets them finish.
 const KILL_PAUSES_MS: [u64; 5] = [20, 300, 50, 600, 2000];
+/// The later ones hit a member that replays its log or installs a snapshot.
+const POWER_LOSSES: usize = 4;
+/// Stretches each sequence of syncs, so that a random moment falls between any two of them.
+const FSYNC_BEFORE_POWER_LOSS: SyncFault = SyncFault::Slow(Duration::from_millis(20));
 
 /// Injects faults into one cluster.
 #[derive(Clone)]
@@ -31,8 +39,12 @@ pub struct Injector {
     pub cluster: Arc<Cluster>,
     /// Receives the injected faults and any violations.
     pub recorder: Arc<Recorder>,
-    /// Runs the delay relays.
+    /// Runs the relays and the checks of progress.
     pub runtime: Handle,
+    /// The client of those checks.
+    pub api: Api,
+    /// Whether some servers run the previous release.
+    pub is_mixed: bool,
 }
 
 /// A guard that gives one fault exclusive use of a member or front-end.
@@ -113,7 +125,7 @@ impl Injector {
     fn inject(&self, fault: Fault, hold: Duration, alone: bool) -> Result<()> {
         let cluster = &*self.cluster;
         let is_measured = alone && fault.is_failover();
-        if is_measured {
+        if is_measured || matches!(fault, Fault::Lasting(..)) {
             cluster.converge(RECOVERY_TIMEOUT)?;
         }
         let outage = Outage { recorder: &self.recorder, kind: fault.kind(), is_measured };
@@ -157,21 +169,33 @@ impl Injector {
             }
             Fault::Bridge => {
                 self.log_fault(fault, "the members", hold);
-                let members = cluster.voters();
+                let members = Vec::from_iter(cluster.voters().iter().map(|name| host_of(name)));
                 // The last member stays connected to both halves.
                 let (left, right) = members[..members.len() - 1].split_at(members.len() / 2);
-                let pairs = left.iter().flat_map(|one| right.iter().map(move |other| (host_of(one), host_of(other))));
-                let rules = pairs
-                    .flat_map(|(one, other)| [Rule::Cut { from: one, to: other }, Rule::Cut { from: other, to: one }]);
-                self.hold_rules(&rules.collect::<Vec<_>>(), hold)
+                self.hold_rules(&cut_between(left, right), hold)
             }
             Fault::Loss(target, percent) => self.with_target(fault, target, hold, |name| {
                 self.hold_rules(&[Rule::Lose { host: host_of(name), percent }], hold)
             }),
-            Fault::Delay(target, ms) => self
-                .with_target(fault, target, hold, |name| self.add_delay(name, Duration::from_millis(ms.into()), hold)),
+            Fault::Delay(target, ms) => self.with_target(fault, target, hold, |name| {
+                let shape = Shape::delayed(Duration::from_millis(ms.into()));
+                self.with_relays(name, &cluster.front_ends(), shape, sleep_for(hold))
+            }),
             Fault::FullDisk(target) => self.with_target(fault, target, hold, |name| self.fill_disk(name, hold)),
-            Fault::HungFsync(target) => self.with_target(fault, target, hold, |name| cluster.hang_fsync(name, hold)),
+            Fault::HungFsync(target) => self.with_target(fault, target, hold, |name| {
+                cluster.with_sync_fault(&[name.to_owned()], SyncFault::Hung, sleep_for(hold))
+            }),
+            Fault::PowerLoss(Target::AllMembers) => {
+                let all = self.claim_members();
+                self.log_fault(fault, "all members", hold);
+                self.lose_power(&Vec::from_iter(all.iter().map(|member| member.name.clone())), DOWN_MIN)
+            }
+            Fault::PowerLoss(target) => {
+                self.with_target(fault, target, hold, |name| self.lose_power(&[name.to_owned()], hold))
+            }
+            Fault::Lasting(degradation, target) => {
+                self.with_target(fault, target, hold, |name| self.degrade(degradation, name, hold))
+            }
             Fault::Clock(target, seconds) => self.with_target(fault, target, hold, |name| {
                 let clocks = cluster.clocks.as_ref().map_err(|error| anyhow::anyhow!("{error:#}"))?;
                 clocks.set(name, seconds.into())?;
@@ -278,18 +302,28 @@ impl Injector {
     }
 
     fn hold_rules(&self, rules: &[Rule], hold: Duration) -> Result<()> {
-        self.cluster.network.add_rules(rules)?;
-        std::thread::sleep(hold);
-        self.cluster.network.remove_rules(rules)
+        self.with_rules(rules, sleep_for(hold))
     }
 
-    /// Routes all of a member's traffic through relays that add `delay`.
-    fn add_delay(&self, name: &str, delay: Duration, hold: Duration) -> Result<()> {
+    fn with_rules(&self, rules: &[Rule], action: impl FnOnce() -> Result<()>) -> Result<()> {
+        self.cluster.network.add_rules(rules)?;
+        let result = action();
+        self.cluster.network.remove_rules(rules).and(result)
+    }
+
+    /// Routes a member's traffic with the other members and with `front_ends` through relays, during `action`.
+    fn with_relays(
+        &self,
+        name: &str,
+        front_ends: &[String],
+        shape: Shape,
+        action: impl FnOnce() -> Result<()>,
+    ) -> Result<()> {
         let (network, host) = (&self.cluster.network, host_of(name));
         let (mut relays, mut rules) = (Vec::new(), Vec::new());
         let mut redirect = |from: Host, to: Host, port: u16| -> Result<()> {
             let target: SocketAddr = format!("{}:{port}", network.address(to)).parse()?;
-            let relay = self.runtime.block_on(Relay::start(&network.address(SUITE), target, delay))?;
+            let relay = self.runtime.block_on(Relay::start(&network.address(SUITE), target, shape))?;
             rules.push(Rule::Redirect { from, to, port, relay: relay.port });
             relays.push(relay);
             Ok(())
@@ -298,10 +332,23 @@ impl Injector {
             redirect(host_of(other), host, self.cluster.peer_port(name))?;
             redirect(host, host_of(other), self.cluster.peer_port(other))?;
         }
-        for front_end in self.cluster.front_ends() {
-            redirect(host_of(&front_end), host, CLIENT_PORT)?;
+        for front_end in front_ends {
+            redirect(host_of(front_end), host, CLIENT_PORT)?;
         }
-        self.hold_rules(&rules, hold)
+        self.with_rules(&rules, action)
+    }
+
+    /// The first outage lasts for `down`, so that a member can fall behind the leader's log.
+    fn lose_power(&self, names: &[String], down: Duration) -> Result<()> {
+        for round in 0..POWER_LOSSES {
+            self.cluster.with_sync_fault(names, FSYNC_BEFORE_POWER_LOSS, || {
+                std::thread::sleep(Duration::from_millis(rand::random_range(50..1500)));
+                self.cluster.cut_power(names)
+            })?;
+            std::thread::sleep(if round == 0 { down } else { Duration::ZERO });
+            names.iter().try_for_each(|name| self.cluster.start_node(name))?;
+        }
+        Ok(())
     }
 
     /// Fills a member's disk completely for `hold`, then frees the space.
@@ -326,17 +373,27 @@ impl Injector {
         let cluster = &*self.cluster;
         self.log_fault(fault, "all members, all front-ends", Duration::ZERO);
         cluster.converge(RECOVERY_TIMEOUT)?;
-        self.recorder.set_graceful(true);
-        let rolled = (|| -> Result<()> {
+        self.recorder.while_graceful(|| {
             for name in cluster.voters().into_iter().chain(cluster.front_ends()) {
                 cluster.stop(&name).with_context(|| name.clone())?;
                 cluster.start_node(&name)?;
                 cluster.converge(RECOVERY_TIMEOUT).with_context(|| format!("after the restart of {name}"))?;
             }
             Ok(())
-        })();
-        self.recorder.set_graceful(false);
-        rolled
+        })
+    }
+}
+
+/// Returns the rules that drop all packets between two groups of hosts.
+fn cut_between(left: &[Host], right: &[Host]) -> Vec<Rule> {
+    let pairs = left.iter().flat_map(|one| right.iter().map(move |other| (*one, *other)));
+    pairs.flat_map(|(one, other)| [Rule::Cut { from: one, to: other }, Rule::Cut { from: other, to: one }]).collect()
+}
+
+fn sleep_for(hold: Duration) -> impl FnOnce() -> Result<()> {
+    move || {
+        std::thread::sleep(hold);
+        Ok(())
     }
 }
 

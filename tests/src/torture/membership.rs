@@ -1,5 +1,6 @@
 //! What an operator does to members: replacing, adding, removing and moving one, and restoring all from a snapshot.
 
+use std::fmt::Display;
 use std::fs;
 use std::time::Duration;
 
@@ -90,14 +91,34 @@ pub fn add_and_remove_member(cluster: &Cluster, hold: Duration) -> Result<()> {
         if is_learner { cluster.ctl(&["member", "promote", &name]).map(drop) } else { Ok(()) }
     })?;
     std::thread::sleep(hold.min(Duration::from_secs(5)));
+    remove(cluster, &name)?;
+    fs::remove_dir_all(cluster.data(&name)).context("remove the member's data")
+}
+
+/// Removes a member, and kills it.
+///
+/// # Errors
+/// If it cannot be removed.
+pub fn remove(cluster: &Cluster, name: &str) -> Result<()> {
     retry("remove the member", || {
-        if find_member(cluster, &name)?.is_none() {
+        if find_member(cluster, name)?.is_none() {
             return Ok(());
         }
-        cluster.ctl(&["member", "remove", &name]).map(drop)
+        cluster.ctl(&["member", "remove", name]).map(drop)
     })?;
-    cluster.kill(&name)?;
-    fs::remove_dir_all(cluster.data(&name)).context("remove the member's data")
+    cluster.kill(name)
+}
+
+/// Makes a member the leader.
+///
+/// # Errors
+/// If it does not become the leader.
+pub fn move_leader(cluster: &Cluster, name: &str) -> Result<()> {
+    retry("move the leadership", || {
+        cluster.ctl(&["move-leader", name])?;
+        ensure!(cluster.leader().as_deref() == Some(name), "{name} is not the leader");
+        Ok(())
+    })
 }
 
 /// Kills as many members as the quorum allows, then asks to remove a live one, which must be rejected.
@@ -147,11 +168,11 @@ pub fn save_snapshot(cluster: &Cluster, name: &str) -> Result<String> {
     Ok(file)
 }
 
-/// Restores the stopped members from `file` as a new cluster, and starts them.
+/// Restores the stopped members from `file` as a new cluster with a token for `epoch`, and starts them.
 ///
 /// # Errors
 /// If any step fails.
-pub fn restore(cluster: &Cluster, epoch: u32, file: &str) -> Result<()> {
+pub fn restore(cluster: &Cluster, epoch: impl Display, file: &str) -> Result<()> {
     let (members, token) = (initial_cluster(cluster), format!("restored-{epoch}"));
     cluster.set_token(&token);
     for name in cluster.voters() {

@@ -1,11 +1,11 @@
 //! State shared by the whole workload: the clock, the highest acknowledged revision, counters and violations.
 
 use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::api::SendOutcome;
 use super::failover::FailoverTimes;
 use super::lock;
 
@@ -35,10 +35,37 @@ pub enum Counter {
     NotSent,
     /// Object histories whose linearizability search was aborted.
     Undecided,
-    /// Requests through the load balancer that got no response during a graceful restart.
+    /// Requests through the load balancer that lost the race on an idle connection during a graceful restart.
     CutOff,
     /// Restores of the continuous backup that were compared with the state at their revision.
     Restores,
+}
+
+/// Why a request failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Cause {
+    /// No connection was established.
+    Unsent,
+    /// The server closed an idle connection just as the client reused it, which HTTP/1.1 cannot prevent.
+    IdleRace,
+    /// The connection ended in any other way before the whole response had arrived.
+    Reset,
+    /// No response arrived in time.
+    TimedOut,
+    /// The server responded with 429 or a server error.
+    Status(u16),
+}
+
+impl Display for Cause {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unsent => f.write_str("unsent"),
+            Self::IdleRace => f.write_str("closed while idle"),
+            Self::Reset => f.write_str("reset"),
+            Self::TimedOut => f.write_str("timed out"),
+            Self::Status(code) => write!(f, "status {code}"),
+        }
+    }
 }
 
 /// Collects the results of all workers and checks.
@@ -46,6 +73,7 @@ pub struct Recorder {
     started: Instant,
     newest: AtomicU64,
     counts: Mutex<BTreeMap<Counter, u64>>,
+    failures: Mutex<BTreeMap<Cause, u64>>,
     violations: Mutex<Vec<String>>,
     failover_times: Mutex<FailoverTimes>,
     /// The workers' delay between requests, in microseconds.
@@ -64,6 +92,7 @@ impl Default for Recorder {
             started: Instant::now(),
             newest: AtomicU64::new(0),
             counts: Mutex::default(),
+            failures: Mutex::default(),
             violations: Mutex::default(),
             failover_times: Mutex::default(),
             think_us: AtomicU64::new(0),
@@ -153,30 +182,30 @@ impl Recorder {
         lock(&self.faults).clone()
     }
 
-    /// Marks the start or end of a period with only graceful restarts.
-    pub fn set_graceful(&self, graceful: bool) {
-        *lock(&self.graceful) = graceful.then(|| self.now());
+    /// Runs `restarts`, which are all graceful.
+    pub fn while_graceful<T>(&self, restarts: impl FnOnce() -> T) -> T {
+        *lock(&self.graceful) = Some(self.now());
+        let result = restarts();
+        *lock(&self.graceful) = None;
+        result
     }
 
-    /// Checks the outcome of a request sent at `called` to the load balancer (server 0) or a front-end. A graceful
-    /// restart must be invisible through the load balancer.
-    pub fn check_availability(&self, server: usize, called: u64, outcome: &SendOutcome) {
+    /// Records the failure of a request that was sent at `called` to the load balancer (server 0) or a front-end. A
+    /// graceful restart must be invisible through the load balancer.
+    pub fn record_failure(&self, server: usize, called: u64, cause: Cause, message: &str) {
+        *lock(&self.failures).entry(cause).or_default() += 1;
         if server != 0 || lock(&self.graceful).is_none_or(|since| called < since) {
             return;
         }
-        match outcome {
-            SendOutcome::Response(response) if response.code < 500 => {}
-            SendOutcome::Response(response) => {
-                let (code, message) = (response.code, response.status().message);
-                self.report_violation(format!(
-                    "a client of the load balancer got {code} during a graceful restart: {message}"
-                ));
-            }
-            SendOutcome::NotSent | SendOutcome::Lost(_) => {
-                self.log(format!("a client of the load balancer got no response: {outcome:?}"));
-                self.increment(Counter::CutOff);
-            }
+        match cause {
+            Cause::IdleRace => self.increment(Counter::CutOff),
+            _ => self.report_violation(format!("a request failed during a graceful restart, {cause}: {message}")),
         }
+    }
+
+    /// Returns the number of failed requests by cause.
+    pub fn failures(&self) -> BTreeMap<String, u64> {
+        lock(&self.failures).iter().map(|(cause, number)| (cause.to_string(), *number)).collect()
     }
 
     /// Returns the workers' delay between requests.
@@ -187,5 +216,24 @@ impl Recorder {
     /// Sets the workers' delay between requests.
     pub fn set_think_time(&self, time: Duration) {
         self.think_us.store(time.as_micros() as u64, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_graceful_restart_may_only_lose_the_race_on_an_idle_connection() {
+        let recorder = Recorder::default();
+        let fail = |server, cause| recorder.record_failure(server, recorder.now(), cause, "");
+        fail(0, Cause::Reset);
+        recorder.while_graceful(|| {
+            fail(1, Cause::Reset);
+            fail(0, Cause::IdleRace);
+            assert_eq!((recorder.violations().len(), recorder.counter_value(Counter::CutOff)), (0, 1));
+            [Cause::Unsent, Cause::Reset, Cause::TimedOut, Cause::Status(429)].map(|cause| fail(0, cause))
+        });
+        assert_eq!((recorder.violations().len(), recorder.failures()["reset"]), (4, 3));
     }
 }

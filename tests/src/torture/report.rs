@@ -1,5 +1,7 @@
 //! The summary that is printed at the end of a run.
 
+use std::collections::BTreeMap;
+use std::fmt::Display;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -34,8 +36,7 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
     if count(Counter::Restores) > 0 {
         text += &format!("restores of the backup: {} checked\n", count(Counter::Restores));
     }
-    let faults: Vec<String> = recorder.faults().iter().map(|(kind, number)| format!("{number} {kind}")).collect();
-    text += &format!("faults: {}\n", if faults.is_empty() { "none".to_owned() } else { faults.join(", ") });
+    text += &format!("failed requests: {}\nfaults: {}\n", list(&recorder.failures()), list(&recorder.faults()));
     for (&kind, pauses) in recorder.failover_times().pauses() {
         text += &format!(
             "pause in writes, {kind}: p50 {} ms, p99 {} ms, longest {} ms, {} times\n",
@@ -46,12 +47,17 @@ pub fn summary(seed: u64, recorder: &Recorder) -> String {
         );
     }
     if count(Counter::CutOff) > 0 {
-        text += &format!("requests without a response during graceful restarts: {}\n", count(Counter::CutOff));
+        text += &format!("idle connections closed under a request in graceful restarts: {}\n", count(Counter::CutOff));
     }
     if count(Counter::Undecided) > 0 {
         text += &format!("objects whose linearizability check was aborted: {}\n", count(Counter::Undecided));
     }
     text + &format!("violations: {}", recorder.violations().len())
+}
+
+fn list(counts: &BTreeMap<impl Display, u64>) -> String {
+    let items: Vec<String> = counts.iter().map(|(name, number)| format!("{number} {name}")).collect();
+    if items.is_empty() { "none".to_owned() } else { items.join(", ") }
 }
 
 /// Returns the summary as data.
@@ -72,6 +78,7 @@ pub fn to_json(seed: u64, recorder: &Recorder) -> Value {
         "undecided": count(Counter::Undecided),
         "events": count(Counter::Events),
         "restores": count(Counter::Restores),
+        "failures": recorder.failures(),
         "faults": recorder.faults(),
         "pauses": by_kind,
         "violations": recorder.violations().len(),

@@ -15,7 +15,7 @@ use super::cluster::{Cluster, ClusterSize};
 use super::inject::RECOVERY_TIMEOUT;
 use super::load::{Load, LoadSize};
 use super::recorder::Recorder;
-use super::{finish, report, retry, start_watchdog};
+use super::{finish, membership, report, retry, start_watchdog};
 use crate::{paths, wait};
 
 const MEMBERS: [&str; 3] = ["storage-1", "storage-2", "storage-3"];
@@ -65,7 +65,7 @@ impl Upgrade {
         MEMBERS.iter().chain(&FRONT_ENDS).for_each(|name| self.install(name, Release::Previous));
         self.cluster.start()?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-        let api = Api::new(self.cluster.servers(), &self.cluster.pki())?;
+        let api = Api::new(self.cluster.servers(), &self.cluster.pki(), self.recorder.clone())?;
         let load = runtime.block_on(Load::start(api, self.recorder.clone(), load_size, 0, seed))?;
         self.settle()?;
         let level = self.number(MEMBERS[0], "supportedFeatureLevel")?;
@@ -166,9 +166,11 @@ impl Upgrade {
     fn switch(&self, name: &str, release: Release) -> Result<()> {
         self.recorder.log(format!("restart {name}: {release:?} release"));
         self.recorder.record_fault("restart");
-        self.cluster.stop(name)?;
-        self.install(name, release);
-        self.start(name)
+        self.recorder.while_graceful(|| {
+            self.cluster.stop(name)?;
+            self.install(name, release);
+            self.start(name)
+        })
     }
 
     fn kill(&self, name: &str) -> Result<()> {
@@ -197,11 +199,7 @@ impl Upgrade {
 
     fn move_leader(&self, name: &str) -> Result<()> {
         self.recorder.log(format!("make {name} the leader"));
-        retry("move the leadership", || {
-            self.cluster.ctl(&["move-leader", name])?;
-            ensure!(self.cluster.leader().as_deref() == Some(name), "{name} is not the leader");
-            Ok(())
-        })?;
+        membership::move_leader(&self.cluster, name)?;
         self.wait_for_writes()
     }
 

@@ -7,7 +7,6 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use super::{CLIENT_PORT, Cluster, SECURE_PORT, host_of};
-use crate::process::Process;
 use crate::torture::lock;
 use crate::{paths, wait};
 
@@ -70,6 +69,11 @@ impl Cluster {
         self.status().iter().filter_map(|status| status["raftTerm"].as_u64()).max()
     }
 
+    /// Returns the highest feature level that a member reports.
+    pub fn feature_level(&self) -> Option<u64> {
+        self.status().iter().filter_map(|status| status["featureLevel"].as_u64()).max()
+    }
+
     /// Forgets the members' terms, which a restore or a rollback lowers on purpose.
     pub fn forget_terms(&self) {
         lock(&self.terms).clear();
@@ -91,7 +95,7 @@ impl Cluster {
     /// If it exits or does not become ready in time.
     pub fn wait_ready(&self, name: &str) -> Result<()> {
         wait::until(format!("readiness of {name}"), || {
-            self.with_process(name, Process::check_alive)?;
+            self.check_alive(name)?;
             Ok(self.is_ready(name).then_some(()))
         })
     }

@@ -46,6 +46,10 @@ pub enum Tampering {
     EarlyExpiry,
     /// A write that is resent after a lost response is not deduplicated.
     DuplicateWrite,
+    /// Sessions stop delivering events, and still acknowledge fences.
+    SilentSession,
+    /// Writes never reach the member.
+    SwallowedWrites,
 }
 
 /// The simulated lag of a member that serves stale reads.
@@ -196,8 +200,14 @@ impl Store for ProxyService {
         let mut upstream = Box::pin(upstream.take_until(self.mode.clone().disconnect()));
         let (mode, last_revision) = (self.mode.clone(), self.revision.clone());
         tokio::spawn(async move {
-            while let Some(message) = upstream.next().await {
+            let mut frozen = None;
+            while let Some(mut message) = upstream.next().await {
                 let tampering = mode.current();
+                if tampering == Tampering::SilentSession
+                    && message.as_mut().is_ok_and(|message| silence(message, &mut frozen))
+                {
+                    continue;
+                }
                 let message = message.map(|mut message| {
                     if let Some(SessionReply::Opened(opened)) = &message.response {
                         last_revision.fetch_max(opened.revision, Ordering::SeqCst);
@@ -234,6 +244,9 @@ impl Store for ProxyService {
         let requests = request.into_inner().filter_map(move |message| {
             let Ok(mut message) = message else { return std::future::ready(None) };
             let tampering = mode.current();
+            if tampering == Tampering::SwallowedWrites {
+                return std::future::ready(None);
+            }
             if tampering == Tampering::DuplicateWrite {
                 // Use a new client ID so that the store cannot deduplicate the write.
                 message.client_id = [&message.client_id[..8], &stream.to_be_bytes()].concat().into();
@@ -327,6 +340,13 @@ fn tamper_with_session(tampering: Tampering, message: &mut v1::SessionResponse, 
         (Some(SessionReply::FenceAck(ack)), Tampering::FenceAhead) => ack.revision += 3,
         _ => {}
     }
+}
+
+/// Repeats the revision of the first fence in all later ones, and returns whether to drop the message.
+fn silence(message: &mut v1::SessionResponse, frozen: &mut Option<u64>) -> bool {
+    let Some(SessionReply::FenceAck(ack)) = &mut message.response else { return frozen.is_some() };
+    ack.revision = *frozen.get_or_insert(ack.revision);
+    false
 }
 
 /// Tampers with a transaction from a front-end to the member.

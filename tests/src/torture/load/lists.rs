@@ -70,9 +70,7 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
             K::PATH,
             if continue_token.is_empty() { String::new() } else { format!("&continue={continue_token}") }
         );
-        let (server, called) = (rng.random_range(0..api.server_count()), recorder.now());
-        let outcome = api.send(server, Method::GET, &path, "").await;
-        recorder.check_availability(server, called, &outcome);
+        let outcome = api.send(rng.random_range(0..api.server_count()), Method::GET, &path, "").await;
         let SendOutcome::Response(response) = outcome else { return };
         match response.code {
             200 => {}

@@ -130,7 +130,6 @@ impl Registers {
         let (floor, called) = (recorder.newest_revision(), recorder.now());
         let attempt = self.api.send(server, method, &path, body).await;
         let returned = recorder.now();
-        recorder.check_availability(server, called, &attempt);
         let (interpreted, served) = match attempt {
             SendOutcome::Response(response) => (self.interpret(call, &response), true),
             SendOutcome::NotSent => {

@@ -51,7 +51,6 @@ pub async fn run(api: Api, history: Arc<History<ServiceObject>>, seed: u64, stop
         } else {
             api.send(server, Method::DELETE, &format!("{}/{name}", ServiceObject::PATH), "").await
         };
-        recorder.check_availability(server, called, &outcome);
         match outcome {
             SendOutcome::Response(response) => match response.code {
                 201 => {

@@ -84,8 +84,7 @@ impl<K: Kind> Watcher<K> {
         let (path, last) = (K::PATH, self.last);
         let path =
             format!("{path}?watch=true&allowWatchBookmarks=true&resourceVersion={last}&timeoutSeconds={seconds}");
-        let opened = tokio::time::timeout(IDLE_TIMEOUT, self.api.open(server, Method::GET, &path, Bytes::new())).await;
-        let Ok(Ok(response)) = opened else {
+        let Ok(response) = self.api.open(server, Method::GET, &path, Bytes::new()).await else {
             tokio::time::sleep(BACKOFF).await;
             return StreamEnd::Closed;
         };

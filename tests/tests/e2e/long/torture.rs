@@ -20,14 +20,15 @@ fn torture(arguments: &[&str]) -> Result<()> {
 
 #[test]
 fn cluster_stays_consistent_under_faults() -> Result<()> {
-    torture(&["--seed", SEED, "--duration", "30", "--hold", "4"])
+    torture(&["--seed", SEED, "--duration", "30", "--hold", "4", "--lasting", "3"])
 }
 
 #[test]
 fn cluster_recovers_from_disasters_and_mistakes() -> Result<()> {
     let kinds = "restore,lost quorum,rolled-back directories,mistaken removal,changed address,hung fsync,\
-                 membership change during elections,rolled-back majority";
-    torture(&["--seed", SEED, "--steps", "8", "--hold", "4", "--workers", "8", "--only", kinds])
+                 membership change during elections,rolled-back majority,power loss,repeated election,\
+                 removed members return";
+    torture(&["--seed", SEED, "--steps", "11", "--hold", "4", "--workers", "8", "--only", kinds])
 }
 
 #[test]
