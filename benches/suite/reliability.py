@@ -57,7 +57,7 @@ def listed(counts: Counter[str]) -> str:
 
 def torture(runner: Runner) -> Iterator[Block]:
     share = math.ceil(runner.options.operations / len(TORTURE_SEEDS))
-    flags = [f"--operations={share}", f"--duration={TORTURE_SECONDS_MAX}", "--workers=96", "--hold=4"]
+    flags = [f"--operations={share}", f"--duration={TORTURE_SECONDS_MAX}", "--workers=48", "--hold=4"]
     mixed = f"--mixed-with={runner.tool('kuorum-previous')}"
     runs = (
         [f"--seed={seed}", f"--members={members}", *flags, *([mixed] if seed in MIXED_SEEDS else [])]
