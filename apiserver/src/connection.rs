@@ -30,6 +30,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::auth::Peer;
 use kuorum_apiserver_core::body::{Body, Payload};
+use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
 use kuorum_schema::features::Gate;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
@@ -71,7 +72,7 @@ const CONNECTION_WINDOW_BYTES: u32 = 4 * 1024 * 1024;
 const FRAME_BYTES_MAX: u32 = 64 * 1024;
 /// Bytes buffered per stream for a slow reader before the producer gets backpressure.
 const SEND_BUFFER_BYTES_MAX: usize = 256 * 1024;
-/// Idle HTTP/2 connections are pinged and dropped if there is no reply, because half-open connections cost memory.
+/// Idle HTTP/2 connections are pinged and dropped if they stay silent, because half-open connections cost memory.
 const PING_INTERVAL: Duration = Duration::from_secs(30);
 const PING_TIMEOUT: Duration = Duration::from_secs(15);
 /// Limits the streams that a client may reset before they are accepted, as a multiple of the streams per connection, as
@@ -174,6 +175,7 @@ async fn serve_http2(
         async move { Ok::<_, Infallible>(outgoing::track(&app, app.handle(peer, request.map(Payload::from_http2)).await)) }
     });
     let (stream, flusher) = coalesce(stream);
+    let stream = SilenceTimeout::new(stream, PING_INTERVAL, PING_TIMEOUT);
     let connection = builder.serve_connection(TokioIo::new(stream), service);
     tokio::pin!(connection);
     tokio::select! {
@@ -216,7 +218,7 @@ fn http2_builder(streams: Streams, streams_max: u32) -> http2::Builder<Streams> 
         .max_header_list_size(HEADER_BYTES_MAX)
         .max_send_buf_size(SEND_BUFFER_BYTES_MAX)
         .keep_alive_interval(PING_INTERVAL)
-        .keep_alive_timeout(PING_TIMEOUT);
+        .keep_alive_timeout(NO_PING_TIMEOUT);
     builder
 }
 

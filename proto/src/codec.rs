@@ -2,7 +2,7 @@
 //! transaction or a log entry must not be accepted without one of its parts, which may be a precondition. And the lists
 //! of a write request are counted before they are decoded.
 
-mod write;
+pub(crate) mod write;
 
 use std::any::{Any, TypeId};
 use std::marker::PhantomData;
@@ -15,7 +15,7 @@ use tonic_prost::ProstEncoder;
 
 pub use self::write::TXN_OPS_MAX;
 use crate::compression;
-use crate::v1::{AppendRequest, WriteRequest};
+use crate::v1::{AppendRequest, ForwardedWrite, SessionResponse, WriteRequest};
 
 /// Encodes `T` and decodes `U`.
 pub struct Codec<T, U>(PhantomData<(T, U)>);
@@ -65,7 +65,8 @@ impl<T, U: Message + Default + 'static> Decoder for Codec<T, U> {
 
 /// Only the messages that have the field `compressed` may grow after their size was checked.
 fn may_be_compressed<M: 'static>() -> bool {
-    [TypeId::of::<AppendRequest>()].contains(&TypeId::of::<M>())
+    [TypeId::of::<AppendRequest>(), TypeId::of::<ForwardedWrite>(), TypeId::of::<SessionResponse>()]
+        .contains(&TypeId::of::<M>())
 }
 
 /// Returns whether `message` holds everything that was `received`. Protobuf encoders write the shortest form, so a

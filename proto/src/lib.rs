@@ -6,6 +6,7 @@ mod command_result;
 pub mod compression;
 pub mod error;
 mod event;
+pub mod forwarding;
 mod history;
 pub mod kubernetes_version;
 pub mod prefix;
@@ -27,6 +28,9 @@ pub mod v1 {
 /// Bytes per read or write system call on connections to a member. By default rustls reads 4 KiB at a time and HTTP/2
 /// writes each 16 KiB frame separately.
 pub const TRANSFER_BYTES: u32 = 128 << 10;
+
+/// An HTTP/2 frame of this size shows that bulk data is moving, behind which other messages may wait.
+pub const BULK_FRAME_BYTES: usize = 16 << 10;
 
 /// A member's largest message: a transaction with a few objects of the largest size, or a chunk of events that holds
 /// one.

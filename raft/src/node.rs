@@ -112,6 +112,11 @@ impl Node {
         self.inner.reads.any().await
     }
 
+    /// Sends `follower` the committed entries and the commit index at once, and not with its next batch.
+    pub fn hurry_commit(&self, follower: NodeId) {
+        self.inner.peers.reads(follower).notify_one();
+    }
+
     /// Resolves when this member has applied `index`.
     ///
     /// # Errors

@@ -27,7 +27,7 @@ use crate::history::{History, LeftoverCheck};
 use crate::machine::prefix_quota::PrefixQuotas;
 use crate::machine::{Machine, Store};
 use crate::metrics;
-use crate::service::{ClusterService, StoreService};
+use crate::service::{ClusterService, Peering, StoreService};
 use crate::tasks::disk::DiskMonitor;
 use crate::tasks::{Housekeeping, spawn_until};
 use crate::tenant::Tenants;
@@ -155,7 +155,7 @@ impl Member {
             fences.clone(),
             proposer,
             history.clone(),
-            identity.member_id,
+            Peering { connector: connector.clone(), cluster_id: identity.cluster_id },
             streams.clone(),
         );
         let cluster_service = ClusterService {

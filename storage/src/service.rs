@@ -28,3 +28,4 @@ pub use cluster::ClusterService;
 pub use etcd::{ETCD_API_VERSION, ETCD_VERSION, etcd_routes};
 pub use progress::{full_disk, stalled_disk, stalled_replication};
 pub use store::StoreService;
+pub use write::{Peering, observe_arrivals};

@@ -17,7 +17,7 @@ use tokio::sync::{OwnedMutexGuard, OwnedSemaphorePermit, Semaphore};
 use tokio::task::JoinError;
 use tokio::time::Instant;
 
-pub use self::call::{Call, limit_calls};
+pub use self::call::{Call, is_write_stream, limit_calls};
 pub use self::prefix_restriction::PrefixRestriction;
 use crate::mvcc::{CLIENT_ID_BYTES, CLIENT_IDLE_MS};
 use crate::timing::Throttle;
@@ -50,7 +50,7 @@ const CLIENTS_MAX: usize = 128;
 const CLIENT_IDLE: Duration = Duration::from_millis(CLIENT_IDLE_MS);
 const REFUSAL_LOG_INTERVAL: Duration = Duration::from_secs(60);
 
-/// By prefix. Only the CA can add one. Clones share state.
+/// By prefix. Only the CA and the members can add one. Clones share state.
 #[derive(Clone, Default)]
 pub struct Tenants(Arc<Mutex<HashMap<Prefix, Arc<Tenant>>>>);
 

@@ -17,6 +17,7 @@ mod etcd_api;
 mod fair_share;
 mod feature_levels;
 mod format;
+mod forwarding;
 mod fuzz;
 mod history;
 mod incomplete_copies;

@@ -26,6 +26,8 @@ pub trait Backend: PastReader + Any {
 
     fn available(&self) -> bool;
 
+    fn is_stale(&self) -> bool;
+
     fn members(&self) -> BoxFuture<'_, Vec<MemberState>>;
 
     /// A store without members has nobody to tell.

@@ -11,6 +11,7 @@ use crate::context::Context;
 use crate::error::StoreError;
 use crate::key::resource_prefix;
 use crate::observer::Observer;
+use crate::own_writes::OwnWrites;
 use crate::resource::Resource;
 use crate::txn::CommitOutcome;
 
@@ -22,6 +23,7 @@ pub(crate) struct StoreInner {
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
+    pub own_writes: OwnWrites,
     /// See [`crate::Store::defer`].
     pub deferred: OnceLock<&'static [&'static str]>,
     /// See [`crate::Store::guard_loads`].

@@ -10,7 +10,7 @@
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `observer`, `txn`,
-//!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `repoll`.
+//!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `own_writes`, `repoll`.
 //! 2. One resource: `context`, `watch`, `resource`, `past_objects`, `replay`, `watch_start`, `stats`.
 //! 3. All resources: `inner`, `apply`, `backend`.
 //! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
@@ -27,6 +27,7 @@ mod node_index;
 mod object;
 mod object_tree;
 mod observer;
+mod own_writes;
 mod past_objects;
 mod pinned;
 mod read_through;
@@ -54,7 +55,7 @@ pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Var
 pub use observer::Observer;
 pub use past_objects::PastRange;
 pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
-pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint};
+pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
 pub use repoll::repolled;
 pub use resource::{Resource, ResourceSpec};
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};

@@ -5,15 +5,17 @@ pub mod connect;
 mod contact;
 mod fence;
 mod keyspace;
-mod leader_search;
 mod lineage;
 mod load_guard;
 mod member_status;
 mod members;
+mod nearest;
 mod position;
 mod read;
+mod read_client;
 mod rotation;
 mod session;
+mod survey;
 mod usage;
 mod write;
 
@@ -87,11 +89,11 @@ impl Backend for Remote {
             self.contact.clone(),
             self.writer.clone(),
         );
-        let writes = write::run(self.writer.clone(), self.members.clone());
+        let writes = write::stream::run(self.writer.clone(), self.members.clone());
         // A transaction's event and result arrive together. Waking two tasks at once would wake a second thread.
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(futures_util::future::join(session, writes)));
-        let search = leader_search::run(self.members.clone(), self.fences.clone(), self.writer.clone());
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(search));
+        let survey = survey::run(self.members.clone(), self.fences.clone(), self.contact.clone(), self.writer.clone());
+        tokio::spawn(self.stop.clone().run_until_cancelled_owned(survey));
     }
 
     fn stop(&self) {
@@ -104,9 +106,13 @@ impl Backend for Remote {
         }
     }
 
-    /// Returns whether a fence has succeeded recently, which takes a leader, a quorum and a working session.
+    /// A fence takes a leader, a quorum and a working session. Writes may take another path.
     fn available(&self) -> bool {
-        !self.contact.is_lost()
+        !self.contact.is_lost() && !self.writer.is_failing()
+    }
+
+    fn is_stale(&self) -> bool {
+        self.contact.is_stale()
     }
 
     fn members(&self) -> BoxFuture<'_, Vec<MemberState>> {

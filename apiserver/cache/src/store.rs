@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kuorum_proto::v1;
 use kuorum_proto::v1::op::Op;
 use kuorum_schema::features::Release;
@@ -121,9 +122,15 @@ impl Store {
         self.inner.context.progress.ready()
     }
 
-    /// Returns whether a leader has responded in the last few seconds. Without a quorum, only cached reads work.
+    /// Returns whether fences and writes have worked in the last few seconds. Without a quorum, only cached reads work.
     pub fn available(&self) -> bool {
         self.backend.available()
+    }
+
+    /// Returns whether the caches have not been shown to be current for longer than any election takes. They must then
+    /// serve no watches, whose clients would take the silence for an absence of changes.
+    pub fn is_stale(&self) -> bool {
+        self.backend.is_stale()
     }
 
     /// Returns the highest feature level that both the store and this front-end support. A value format of a higher
@@ -182,9 +189,20 @@ impl Store {
         self.inner.context.encrypt_puts(&mut txn)?;
         let absent = self.inner.context.absent_keys(&txn);
         let timer = RequestTimer::start(&txn, &self.inner);
+        let key = object_key(&txn).cloned();
         let outcome = self.backend.commit(txn, deadline).await;
+        if let (Ok(CommitOutcome::Committed(revision)), Some(key)) = (&outcome, key)
+            && *revision > self.revision()
+        {
+            self.inner.own_writes.record(*revision, key);
+        }
         timer.finish(&outcome);
         self.inner.context.unreadable_to_conflict(outcome, &absent)
+    }
+
+    /// Returns the revision of a write of `key` by this front-end that the caches lack, or did until a moment ago.
+    pub fn unseen_write(&self, key: impl FnOnce() -> String) -> Option<u64> {
+        self.inner.own_writes.latest(key, || self.revision())
     }
 
     /// Charges memory that a response holds outside any snapshot to the budget for pinned versions.
@@ -231,6 +249,14 @@ impl Store {
                 self.backend.load(&resource);
             }
         }
+    }
+}
+
+/// Returns the key of the last operation, which writes the request's object.
+fn object_key(txn: &Txn) -> Option<&Bytes> {
+    match txn.ops.last()?.op.as_ref()? {
+        Op::Put(put) => Some(&put.key),
+        Op::Delete(key) => Some(key),
     }
 }
 

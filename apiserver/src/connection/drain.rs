@@ -9,7 +9,7 @@ use futures_util::FutureExt;
 use kuorum_apiserver_core::watch_drain::WatchDrain;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -20,6 +20,11 @@ const RECONNECT_MIN: Duration = Duration::from_secs(1);
 const RECONNECT_MAX: Duration = Duration::from_secs(5);
 /// How long a new connection may take to send its first request, before it is closed nevertheless.
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The caches are stale after 10 s without a fence. With these times, all watches have ended after 19 s.
+const STALE_POLL: Duration = Duration::from_secs(1);
+const STALE_GRACE_PERIOD: Duration = Duration::from_secs(6);
+/// The time between two drains of a stale front-end. Each costs every client a TLS handshake.
+const STALE_PAUSE: Duration = Duration::from_secs(15);
 
 /// The drain of one connection.
 #[derive(Default)]
@@ -60,10 +65,12 @@ struct Position {
     id: u64,
 }
 
+type Open = Mutex<BTreeMap<Position, Arc<Drain>>>;
+
 /// The open connections. Dropping it finishes the drain of each.
 #[derive(Default)]
 pub struct Connections {
-    open: Arc<Mutex<BTreeMap<Position, Arc<Drain>>>>,
+    open: Arc<Open>,
     tasks: TaskTracker,
     next_id: u64,
 }
@@ -79,19 +86,40 @@ impl Connections {
 
     /// Begins the drain of one connection after the other, and finishes each when its client has had time to reconnect.
     pub async fn drain(&self, grace_period: Duration) {
-        let drains = Vec::from_iter(self.open.lock().values().cloned());
-        if grace_period.is_zero() {
-            return drains.iter().for_each(|drain| drain.finish());
-        }
-        let count = u32::try_from(drains.len()).unwrap_or(u32::MAX).max(1);
-        // The more clients move, the busier their next front-end is.
-        let reconnect = (INTERVAL * count / 4).clamp(RECONNECT_MIN, RECONNECT_MAX).min(grace_period / 2);
-        let interval = INTERVAL.min((grace_period - reconnect) / count);
-        let begin = paced(&drains, Instant::now(), interval, |drain| drain.begin.cancel());
-        let finish = paced(&drains, Instant::now() + reconnect, interval, Drain::finish);
         tokio::select! {
-            _ = futures_util::future::join(begin, finish) => {}
+            biased;
+            () = drain_in_steps(&self.open, grace_period) => {}
             () = self.closed() => {}
+        }
+    }
+
+    /// Drains the connections whenever `is_stale` holds, so that their clients dial the balancer and watch elsewhere.
+    /// Those that come back are drained again, because another front-end may recover before this one.
+    pub fn drain_while_stale<F: Fn() -> bool>(&self, is_stale: F) -> impl Future<Output = Infallible> + use<F> {
+        let open = self.open.clone();
+        async move {
+            loop {
+                while !is_stale() {
+                    sleep(STALE_POLL).await;
+                }
+                let drained = async {
+                    // New watches are refused by now, so none is very short. The front-ends of a zone take turns.
+                    sleep(RECONNECT_MIN.mul_f64(rand::random_range(1.0..2.0))).await;
+                    tracing::warn!("caches are stale: ending all watches, and asking clients to reconnect");
+                    drain_in_steps(&open, STALE_GRACE_PERIOD).await;
+                    sleep(STALE_PAUSE).await;
+                };
+                let recovered = async {
+                    while is_stale() {
+                        sleep(STALE_POLL / 10).await;
+                    }
+                };
+                tokio::select! {
+                    biased;
+                    () = recovered => {}
+                    () = drained => {}
+                }
+            }
         }
     }
 
@@ -110,6 +138,20 @@ impl Drop for Connections {
     fn drop(&mut self) {
         self.open.lock().values().for_each(|drain| drain.finish());
     }
+}
+
+async fn drain_in_steps(open: &Open, grace_period: Duration) {
+    let drains = Vec::from_iter(open.lock().values().cloned());
+    if grace_period.is_zero() {
+        return drains.iter().for_each(|drain| drain.finish());
+    }
+    let count = u32::try_from(drains.len()).unwrap_or(u32::MAX).max(1);
+    // The more clients move, the busier their next front-end is.
+    let reconnect = (INTERVAL * count / 4).clamp(RECONNECT_MIN, RECONNECT_MAX).min(grace_period / 2);
+    let interval = INTERVAL.min((grace_period - reconnect) / count);
+    let begin = paced(&drains, Instant::now(), interval, |drain| drain.begin.cancel());
+    let finish = paced(&drains, Instant::now() + reconnect, interval, Drain::finish);
+    futures_util::future::join(begin, finish).await;
 }
 
 async fn paced(drains: &[Arc<Drain>], mut due: Instant, interval: Duration, step: fn(&Drain)) {
@@ -150,5 +192,22 @@ mod tests {
         assert_eq!(schedule(3, 60).await, [(40, 1040), (0, 1000), (20, 1020)]);
         assert_eq!(schedule(3500, 80).await[..2], [(69_980, 74_980), (0, 5000)]);
         assert_eq!(schedule(5000, 15).await[..2], [(9998, 14_998), (0, 5000)]);
+    }
+
+    /// Returns how many watches of 5,000 connections have ended 9 s after the caches became stale for `seconds`.
+    async fn ended_while_stale(seconds: u64) -> usize {
+        let mut connections = Connections::default();
+        let drains: Vec<Arc<Drain>> = std::iter::repeat_with(Arc::default).take(5000).collect();
+        drains.iter().for_each(|drain| connections.spawn(false, drain.clone(), std::future::pending()));
+        let since = Instant::now() + Duration::from_millis(1);
+        let stale = since..since + Duration::from_secs(seconds);
+        let draining = connections.drain_while_stale(move || stale.contains(&Instant::now()));
+        timeout(Duration::from_secs(9), draining).await.unwrap_err();
+        drains.iter().filter(|drain| drain.watches.has_ended_all()).count()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn watches_end_unless_the_caches_are_stale_only_briefly() {
+        assert_eq!([ended_while_stale(2).await, ended_while_stale(60).await], [0, 5000]);
     }
 }

@@ -38,7 +38,9 @@ pub async fn wait_for_takeover(app: &App, port: &Port) {
 /// Accepts connections until `shutdown` and the shutdown delay have passed, and then drains them.
 pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshakes>, shutdown: &CancellationToken) {
     let mut acceptor = Acceptor { app, handshakes, connections: Connections::default(), is_draining: false };
-    acceptor.accept_until(&listener, shutdown.cancelled()).await;
+    // Before the initial load there are no watches, and Leases are served.
+    let stale = acceptor.connections.drain_while_stale(|| app.store.ready() && app.store.is_stale());
+    acceptor.accept_until(&listener, shutdown.run_until_cancelled(stale)).await;
     let grace_period = acceptor.accept_until(&listener, announce_shutdown(app, &listener)).await;
     listener.backlog().for_each(|(socket, client)| acceptor.spawn(socket, client));
 

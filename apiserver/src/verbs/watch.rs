@@ -27,8 +27,8 @@ use kuorum_apiserver_core::response::protobuf;
 use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::{clock, custom};
-use kuorum_cache::Object;
 use kuorum_cache::watch::{Chunk, ChunkLimits, EventType, Format, JsonLines, WatchError, WatchStart, Watcher};
+use kuorum_cache::{Object, Store};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::cbor;
@@ -39,7 +39,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 use super::selection::Selection;
 use bookmarks::BookmarkTimer;
 use converting::ConvertingWatch;
-use error::{final_error, start_error};
+use error::{final_error, stale_error, start_error};
 
 /// Upper bound for `timeoutSeconds`.
 const DURATION_MAX: Duration = Duration::from_secs(24 * 3600);
@@ -52,6 +52,9 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     let options = ListOptions::parse_watch(request.query, request.app.features())?;
     let resource = request.app.resource(request.kind)?;
     let selection = Selection::parse(request, &resource, &options)?;
+    if request.app.store.is_stale() {
+        return Err(stale_error());
+    }
     let start = match starting_point(request, &options).await {
         Err(error) if ![StatusCode::GATEWAY_TIMEOUT, StatusCode::GONE].contains(&error.code()) => return Err(error),
         start => start,
@@ -86,6 +89,7 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 ..SendLimits::until(end + GRACE_AFTER_TIMEOUT)
             };
             let events = EventStream {
+                store: request.app.store.clone(),
                 watcher,
                 transfer,
                 converting,
@@ -184,6 +188,7 @@ fn watch_timeout(options: &ListOptions, min_seconds: u64) -> Duration {
 
 /// The encoded event stream of one watch.
 struct EventStream {
+    store: Store,
     watcher: Watcher,
     /// What the watch holds until its initial events are sent.
     transfer: Option<Transfer>,
@@ -263,9 +268,9 @@ impl Stream for EventStream {
 }
 
 impl EventStream {
-    /// Returns a bookmark, if the client allows them and no event is pending.
+    /// Returns a bookmark, if the client allows them, no event is pending, and the caches are not stale.
     fn bookmark(&mut self) -> Option<Bytes> {
-        let revision = self.watcher.synced_revision().filter(|_| self.bookmarks.is_some())?;
+        let revision = self.watcher.synced_revision().filter(|_| self.bookmarks.is_some() && !self.store.is_stale())?;
         self.shares_write = true;
         Some(self.encoder.bookmark(revision, false))
     }

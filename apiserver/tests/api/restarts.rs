@@ -80,6 +80,35 @@ async fn one_watch_of_a_connection_ends_after_its_goaway_and_before_the_others()
 }
 
 #[tokio::test]
+async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_current() {
+    let (pki, store) = (Pki::new(), Store::memory());
+    let running = start_on(config(&pki), store.clone()).await;
+    wait::until_true("readiness", async || get(&pki, running.address, true, None, "/readyz").await.0 == 200).await;
+    let connection = connect(&pki, running.address).await;
+    let watches = join_all((0..WATCHES).map(|_| watch(connection.clone()))).await;
+
+    store.memory_backend().unwrap().set_stale(true);
+    tokio::time::pause();
+    let bodies = join_all(watches.into_iter().map(|body| body.unwrap().collect())).await;
+    tokio::time::resume();
+    for body in bodies {
+        let events = String::from_utf8(body.unwrap().to_bytes().into()).unwrap();
+        assert!(events.lines().all(|event| event.contains("initial-events-end")), "an error or a bookmark: {events}");
+    }
+    assert!(watch(connection).await.is_none(), "the client must dial for its next request");
+    let watch_list = "&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&resourceVersion=1";
+    for query in ["", "&resourceVersion=0", "&resourceVersion=1", watch_list] {
+        let request = http::Request::get(format!("{WATCH}{query}")).body(Empty::new()).unwrap();
+        let refused = connect(&pki, running.address).await.send_request(request).await.unwrap();
+        assert!(refused.status() == 429 && refused.headers().contains_key("retry-after"), "{query}: {refused:?}");
+    }
+
+    store.memory_backend().unwrap().set_stale(false);
+    assert!(watch(connect(&pki, running.address).await).await.is_some());
+    stop(running).await;
+}
+
+#[tokio::test]
 async fn a_takeover_fails_no_health_check_and_keeps_the_registration() {
     let (pki, store) = (Pki::new(), Store::memory());
     let other = Config { advertise_address: Some([10, 1, 0, 2].into()), ..Config::default() };

@@ -1,4 +1,4 @@
-//! What the servers need from the operating system: private files, listeners, and everything that differs between
+//! What the servers need from the operating system: private files, sockets, and everything that differs between
 //! operating systems. All other crates use only what every Unix has.
 //!
 //! `linux.rs` and `fallback.rs` have the same functions. The script `check-macos` type-checks the product with the
@@ -11,6 +11,7 @@ pub mod files;
 #[cfg(target_os = "linux")]
 mod linux;
 pub mod listener;
+pub mod silence;
 
 use std::env::consts::{ARCH, OS};
 use std::ffi::OsStr;

@@ -52,7 +52,7 @@ struct Envelope {
     position: Option<Position>,
 }
 
-pub(super) fn decode(received: Bytes) -> Result<WriteRequest, Status> {
+pub(crate) fn decode(received: Bytes) -> Result<WriteRequest, Status> {
     let counts = RequestCounts::decode(&received[..]).map_err(invalid)?;
     if counts.txns.len().max(counts.position.fingerprints.len()) > TXNS_MAX {
         return Err(Status::out_of_range(format!("a message has more than {TXNS_MAX} transactions or fingerprints")));

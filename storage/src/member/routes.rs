@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, StatusCode};
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn_with_state, map_request};
 use axum::response::{IntoResponse, Response};
 use kuorum_proto::MESSAGE_BYTES_MAX;
 use kuorum_proto::v1::backup_server::BackupServer;
 use kuorum_proto::v1::bootstrap_server::BootstrapServer;
 use kuorum_proto::v1::cluster_server::ClusterServer;
+use kuorum_proto::v1::forwarding_server::ForwardingServer;
 use kuorum_proto::v1::inspect_server::InspectServer;
 use kuorum_proto::v1::kubernetes_version_server::KubernetesVersionServer;
 use kuorum_proto::v1::prefixes_server::PrefixesServer;
@@ -20,12 +21,13 @@ use tonic::transport::server::Router;
 
 use super::Member;
 use crate::metrics::{self, MetricsSource};
-use crate::service::{ClusterService, etcd_routes};
+use crate::service::{ClusterService, etcd_routes, observe_arrivals};
 use crate::tenant::limit_calls;
 use crate::transport::access::peer_interceptor;
 
 /// Flow-control window of a stream and of a connection: a session's events and several ranges in flight.
 const WINDOW_BYTES: u32 = 4 << 20;
+/// A ping would wait behind bulk data, but none is sent while requests arrive, and a front-end sends one every few seconds.
 const KEEP_ALIVE: Duration = Duration::from_secs(10);
 
 impl Member {
@@ -55,7 +57,8 @@ impl Member {
         let bootstrap = BootstrapServer::new(self.cluster_service.clone());
         let calls =
             Routes::new(raft).add_service(bootstrap).add_service(ClusterServer::new(self.cluster_service.clone()));
-        server().add_routes(self.limit_tenants(calls.into_axum_router()))
+        let forwarding = ForwardingServer::new(self.store_service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        server().add_routes(self.limit_tenants(calls.add_service(forwarding).into_axum_router()))
     }
 
     /// Returns the endpoints for metrics and health alone.
@@ -64,7 +67,7 @@ impl Member {
     }
 
     fn limit_tenants(&self, routes: axum::Router) -> Routes {
-        routes.layer(from_fn_with_state(self.tenants.clone(), limit_calls)).into()
+        routes.layer(map_request(observe_arrivals)).layer(from_fn_with_state(self.tenants.clone(), limit_calls)).into()
     }
 
     fn http_routes(&self) -> axum::Router {

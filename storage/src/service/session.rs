@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
+use kuorum_proto::compression;
 use kuorum_proto::release::BASE_LEVEL;
 use kuorum_proto::v1::session_request::{Open, Request as RequestKind};
 use kuorum_proto::v1::session_response::{Compacted, FenceAck, FenceFailed, Opened, Response as ResponseKind};
@@ -117,6 +118,8 @@ struct Session {
     pending_acks: VecDeque<(u64, u64)>,
     /// The identity that the front-end was last sent.
     announced: HistoryIdentity,
+    /// Whether the front-end is far enough to have asked for compressed events.
+    compresses: bool,
 }
 
 impl Session {
@@ -135,6 +138,7 @@ impl Session {
             subscriber,
             pending_acks: VecDeque::new(),
             announced,
+            compresses: false,
         }
     }
 
@@ -186,6 +190,7 @@ impl Session {
                 request = requests.message(), if open && fences.len() + self.pending_acks.len() < FENCES_MAX => match request {
                     Ok(Some(SessionRequest { request: Some(RequestKind::Fence(fence)) })) => {
                         self.front_end.record_served(fence.served_kubernetes_minor);
+                        self.compresses = fence.compress;
                         let reader = self.service.fences.clone();
                         fences.push(async move { (fence.id, reader.read().await) });
                     }
@@ -249,7 +254,7 @@ impl Session {
                     if !delivery.events.is_empty() {
                         let batch = EventBatch { events: delivery.events };
                         self.restriction.reserve_response(&batch).map_err(SessionEnd::Failed)?;
-                        send(responses, ResponseKind::Events(batch)).await?;
+                        self.send_events(batch, responses).await?;
                     }
                     self.acknowledge(responses).await?;
                 }
@@ -263,6 +268,14 @@ impl Session {
                 }
                 Err(error) => return Err(SessionEnd::Failed(from_mvcc(error))),
             }
+        }
+    }
+
+    async fn send_events(&mut self, batch: EventBatch, responses: &Sender) -> Result<(), Disconnected> {
+        let plain = SessionResponse { response: Some(ResponseKind::Events(batch)) };
+        match self.compresses.then(|| compression::compress(&plain)).flatten() {
+            Some(compressed) => send(responses, ResponseKind::Compressed(compressed)).await,
+            None => responses.send(Ok(plain)).await.map_err(|_| Disconnected),
         }
     }
 

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use futures_util::Stream;
+use futures_util::{Stream, StreamExt};
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::session_response::{Addresses, Members};
 use kuorum_proto::v1::store_server::Store as StoreApi;
@@ -19,6 +19,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::backup::Backups;
 use super::front_ends::FrontEnds;
 use super::inspect::RecentRevisions;
+use super::write::{Arrivals, Forwarder, Peering};
 use super::{changes, range, session, write};
 use crate::consensus::{Fences, Proposer};
 use crate::history::History;
@@ -43,6 +44,7 @@ pub struct StoreService {
     pub(super) proposer: Proposer,
     pub(super) history: History,
     pub(super) member_id: u64,
+    pub(super) peering: Peering,
     pub(super) reads: Arc<Semaphore>,
     pub(crate) front_ends: FrontEnds,
     pub(crate) backups: Backups,
@@ -60,19 +62,20 @@ impl StoreService {
         fences: Fences,
         proposer: Proposer,
         history: History,
-        member_id: u64,
+        peering: Peering,
         stop: CancellationToken,
     ) -> Self {
         let (reads, front_ends) = (Arc::new(Semaphore::new(READS_MAX)), FrontEnds::default());
         let changes = changes::watch(node.clone(), &store, history.clone());
         let recent_revisions = RecentRevisions::start(&store, &stop);
         Self {
+            member_id: node.id(),
             node,
             store,
             fences,
             proposer,
             history,
-            member_id,
+            peering,
             reads,
             front_ends,
             backups: Backups::default(),
@@ -148,7 +151,11 @@ impl StoreApi for StoreService {
 
     async fn write(&self, request: Request<Streaming<WriteRequest>>) -> Result<Response<Self::WriteStream>, Status> {
         let restriction = self.check_access(&request, &[Role::FrontEnd, Role::Confined])?;
-        Ok(Response::new(write::serve(self.clone(), restriction, request.into_inner())))
+        if let Some(forwarder) = Forwarder::for_request(self, &request) {
+            return Ok(forwarder.serve(request).await);
+        }
+        let arrivals = Arrivals::of(&request);
+        Ok(Response::new(write::serve(self.clone(), restriction, None, arrivals, request.into_inner().boxed())))
     }
 
     async fn range(&self, request: Request<RangeRequest>) -> Result<Response<Self::RangeStream>, Status> {

@@ -1,23 +1,28 @@
 //! `Write`: a stream of pipelined transactions. Results are sent as they complete, several per message.
 
+mod forward;
 mod measure;
+mod progress;
 mod submit;
 
 use futures_util::FutureExt;
+use futures_util::stream::BoxStream;
 use kuorum_proto::v1::txn_result::Outcome;
 use kuorum_proto::v1::txn_result::rejected::Code;
 use kuorum_proto::v1::{TxnResult, WriteRequest, WriteResponse};
+use kuorum_raft::ports::NodeId;
 use prost::Message;
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
+pub use self::forward::{Forwarder, Peering};
+pub use self::progress::{Arrivals, observe_arrivals};
 use self::submit::Submitter;
 use super::StoreService;
 use super::range::{Responses, Sender};
 use super::store::corrupt_status;
-use crate::consensus::TxnReply;
+use crate::consensus::{Replies, TxnReply};
 use crate::tenant::PrefixRestriction;
 
 /// Maximum results per message.
@@ -28,25 +33,34 @@ const MESSAGE_BYTES_ENOUGH: usize = 512 << 10;
 const MESSAGES_AHEAD: usize = 16;
 
 type Decided = (TxnReply, Option<OwnedSemaphorePermit>);
+type Requests = BoxStream<'static, Result<WriteRequest, Status>>;
 
 pub(super) fn serve(
     service: StoreService,
     restriction: PrefixRestriction,
-    requests: Streaming<WriteRequest>,
+    follower: Option<NodeId>,
+    arrivals: Arrivals,
+    requests: Requests,
 ) -> Responses<WriteResponse> {
     let (responses, receiver) = restriction.channel(MESSAGES_AHEAD);
-    let stream = WriteStream { service, restriction, responses, not_leader: CancellationToken::new() };
+    // The channel closes when the submitter has ended and every transaction has its reply.
+    let (replies, decided) = mpsc::unbounded_channel();
+    let senders = replies.downgrade();
+    let stream = WriteStream { service, restriction, follower, responses, not_leader: CancellationToken::new() };
     tokio::spawn(async move {
-        if let Err(status) = stream.run(requests).await {
+        if let Err(status) = stream.run(requests, replies, decided).await {
             let _ = stream.responses.send(Err(status)).await;
         }
     });
-    Box::pin(ReceiverStream::new(receiver))
+    // The submitter has one sender, and so does each pending transaction.
+    arrivals.report_in(receiver, move || senders.strong_count() > 1)
 }
 
 struct WriteStream {
     service: StoreService,
     restriction: PrefixRestriction,
+    /// The member that forwards the stream.
+    follower: Option<NodeId>,
     responses: Sender<WriteResponse>,
     /// Cancelled once this member is not the leader, or cannot report outcomes. The stream then submits nothing more,
     /// and ends after the pending transactions.
@@ -54,11 +68,14 @@ struct WriteStream {
 }
 
 impl WriteStream {
-    async fn run(&self, requests: Streaming<WriteRequest>) -> Result<(), Status> {
+    async fn run(
+        &self,
+        requests: Requests,
+        replies: Replies,
+        decided: mpsc::UnboundedReceiver<Decided>,
+    ) -> Result<(), Status> {
         let Self { service, not_leader, .. } = self;
         self.check_leader();
-        // The channel closes when the submitter has ended and every transaction has its reply.
-        let (replies, decided) = mpsc::unbounded_channel();
         let submitting = not_leader.run_until_cancelled(Submitter::new(self, replies).run(requests));
         let (submitted, ()) = tokio::try_join!(submitting.map(Ok), self.respond(decided))?;
         if !not_leader.is_cancelled() {
@@ -119,6 +136,10 @@ impl WriteStream {
         }
         if results.is_empty() {
             return Ok(());
+        }
+        // The front-end gets its events from that follower, and its next write may build on this one.
+        if let Some(follower) = self.follower {
+            self.service.node.hurry_commit(follower);
         }
         self.send(WriteResponse { results, ..Default::default() }).await
     }

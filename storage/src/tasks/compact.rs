@@ -33,6 +33,11 @@ impl Housekeeping {
         let mut samples: VecDeque<(Instant, u64)> = VecDeque::new();
         loop {
             ticks.tick().await;
+            // Watches end while there is no quorum. They need their history when it is back.
+            if self.node.read_index().await.is_err() {
+                samples.clear();
+                continue;
+            }
             let progress = self.store.hub().current_progress();
             let target = match self.retention {
                 Retention::Period(period) => {

@@ -13,15 +13,18 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use http_body::{Frame, SizeHint};
+use kuorum_proto::forwarding::PREFIX_KEY;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
+use tonic::metadata::MetadataMap;
 
 use super::{Tenant, Tenants};
-use crate::tls::Identity;
+use crate::tls::{Identity, Role};
 
 const SESSION: &str = "/kuorum.v1.Store/Session";
 const WRITE: &str = "/kuorum.v1.Store/Write";
+const FORWARD: &str = "/kuorum.v1.Forwarding/Forward";
 /// Maximum size of a write request. It is above the largest valid transaction, so that a front-end gets a result for
 /// an object that is too large, and keeps its stream.
 const WRITE_REQUEST_BYTES_MAX: usize = 16 << 20;
@@ -44,7 +47,7 @@ pub struct Call {
 impl Call {
     fn start(tenant: Arc<Tenant>, path: &str) -> Result<Self, Status> {
         let slot = match path {
-            SESSION | WRITE => take(&tenant, &tenant.streams, 1, "sessions and write streams")?,
+            SESSION | WRITE | FORWARD => take(&tenant, &tenant.streams, 1, "sessions and write streams")?,
             _ => take(&tenant, &tenant.calls, 1, "concurrent calls")?,
         };
         let empty = || take_bytes(&tenant, 0).map(Mutex::new);
@@ -57,6 +60,14 @@ impl Call {
     /// RESOURCE_EXHAUSTED, with which the call must end.
     pub fn reserve_response(&self, bytes: usize) -> Result<(), Status> {
         self.grow(&self.response_buffers, bytes * RESPONSES_HELD)
+    }
+
+    /// Makes room for a request that has grown to `bytes` by decompression.
+    ///
+    /// # Errors
+    /// RESOURCE_EXHAUSTED, with which the call must end.
+    pub fn reserve_request(&self, bytes: usize) -> Result<(), Status> {
+        self.grow(&self.request_buffer, bytes)
     }
 
     fn grow(&self, buffer: &Mutex<OwnedSemaphorePermit>, bytes: usize) -> Result<(), Status> {
@@ -80,18 +91,35 @@ fn take(tenant: &Tenant, limit: &Arc<Semaphore>, count: usize, name: &str) -> Re
     })
 }
 
+pub fn is_write_stream(path: &str) -> bool {
+    matches!(path, WRITE | FORWARD)
+}
+
 /// The middleware of all of a member's ports. It adds a [`Call`] to the requests of confined certificates.
 pub async fn limit_calls(State(tenants): State<Tenants>, mut request: Request, next: Next) -> Response {
+    if request.uri().path() == FORWARD && adopt_prefix(&mut request).is_none() {
+        return Status::permission_denied("only a member may forward writes, and only with a valid prefix").into_http();
+    }
     let prefix = request.extensions().get::<Identity>().and_then(|identity| identity.prefix.as_ref());
     let Some(tenant) = prefix.map(|prefix| tenants.get(prefix)) else { return next.run(request).await };
     let call = match Call::start(tenant, request.uri().path()) {
         Ok(call) => Arc::new(call),
         Err(status) => return status.into_http(),
     };
-    let bytes_max = if request.uri().path() == WRITE { WRITE_REQUEST_BYTES_MAX } else { REQUEST_BYTES_MAX };
+    let bytes_max = if is_write_stream(request.uri().path()) { WRITE_REQUEST_BYTES_MAX } else { REQUEST_BYTES_MAX };
     request.extensions_mut().insert(call.clone());
     let request = request.map(|body| limit_requests(body, call.clone(), bytes_max));
     next.run(request).await.map(|body| Body::new(Responses { body, call }))
+}
+
+/// Confines a forwarded stream to the prefix of its front-end. Returns `None` if the call must be denied.
+fn adopt_prefix(request: &mut Request) -> Option<()> {
+    let metadata = MetadataMap::from_headers(request.headers().clone());
+    let identity = request.extensions_mut().get_mut::<Identity>()?;
+    if let Some(prefix) = metadata.get_bin(PREFIX_KEY) {
+        identity.prefix = Some(std::str::from_utf8(&prefix.to_bytes().ok()?).ok()?.parse().ok()?);
+    }
+    matches!(identity.role, Some(Role::Peer | Role::AnyPeer | Role::Local)).then_some(())
 }
 
 fn limit_requests(body: Body, call: Arc<Call>, bytes_max: usize) -> Body {

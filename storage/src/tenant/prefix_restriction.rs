@@ -47,6 +47,11 @@ impl PrefixRestriction {
         self.call.as_ref().map_or(Ok(()), |call| call.reserve_response(response.encoded_len()))
     }
 
+    /// See [`Call::reserve_request`].
+    pub fn reserve_request(&self, bytes: usize) -> Result<(), Status> {
+        self.call.as_ref().map_or(Ok(()), |call| call.reserve_request(bytes))
+    }
+
     /// Runs `read` on a blocking thread. A confined caller waits for one of its tenant's `threads`, and cannot free it
     /// by cancelling the call.
     pub async fn read_on<T: Send + 'static>(

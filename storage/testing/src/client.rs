@@ -191,7 +191,8 @@ impl Session {
                         | ResponseKind::Leader(_)
                         | ResponseKind::FeatureLevel(_)
                         | ResponseKind::History(_)
-                        | ResponseKind::Members(_),
+                        | ResponseKind::Members(_)
+                        | ResponseKind::Compressed(_),
                     )
                     | None => {}
                 }

@@ -44,7 +44,7 @@ pub async fn channel(connections: Arc<Connections>, url: String) -> Result<Chann
         let connections = connections.clone();
         async move {
             let address = uri.host().unwrap_or_default().parse().map_err(io::Error::other)?;
-            connections.connect(address, CLIENT_PORT).await.map(TokioIo::new)
+            connections.connect(address, CLIENT_PORT).await.map(kuorum_cache::until_silent).map(TokioIo::new)
         }
     });
     let connected = kuorum_cache::endpoint(&url)?.connect_with_connector(connector).await;

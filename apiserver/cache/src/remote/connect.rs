@@ -9,11 +9,12 @@ use std::time::Duration;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use kuorum_go_syntax::is_loopback_host;
+use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
 use kuorum_proto::error::root_cause;
 use kuorum_proto::{Prefix, TRANSFER_BYTES};
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity};
+use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 use tower::ServiceExt;
 
 /// How long a member may take to accept a connection before another one is tried.
@@ -93,12 +94,8 @@ impl Connect for TlsFiles {
             let ca = kuorum_certificates::pem::clean_bundle(&read(&self.ca).await?);
             let identity = Identity::from_pem(read(&self.cert).await?, read(&self.key).await?);
             let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)).identity(identity);
-            let mut tcp = HttpConnector::new();
-            tcp.enforce_http(false);
-            tcp.set_nodelay(true);
-            tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-            let buffered = tcp.map_response(|stream: TokioIo<TcpStream>| {
-                TokioIo::new(BufReader::with_capacity(TRANSFER_BYTES as usize, stream.into_inner()))
+            let buffered = ServiceExt::<Uri>::map_response(tcp(), |stream: TokioIo<TcpStream>| {
+                TokioIo::new(BufReader::with_capacity(TRANSFER_BYTES as usize, until_silent(stream.into_inner())))
             });
             let transport = |source| ConnectError::Transport { url: url.clone(), source };
             // Each step needs its own timeout. A channel also reconnects by itself, and nothing else would abort a
@@ -135,22 +132,39 @@ impl Connect for PlainText {
         Box::pin(async move {
             // Check again, because leader hints can contain URLs that were not configured.
             Self::check(&url)?;
-            endpoint(&url)?.connect().await.map_err(|source| ConnectError::Transport { url, source })
+            let wrap = |stream: TokioIo<TcpStream>| TokioIo::new(until_silent(stream.into_inner()));
+            let connector = ServiceExt::<Uri>::map_response(tcp(), wrap);
+            endpoint(&url)?
+                .connect_with_connector(connector)
+                .await
+                .map_err(|source| ConnectError::Transport { url, source })
         })
     }
 }
 
+fn tcp() -> HttpConnector {
+    let mut tcp = HttpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+    tcp
+}
+
+/// Makes a connection of an [`endpoint`] fail when its member falls silent.
+pub fn until_silent<S>(stream: S) -> SilenceTimeout<S> {
+    SilenceTimeout::new(stream, KEEPALIVE_INTERVAL, KEEPALIVE_TIMEOUT)
+}
+
 /// Returns an endpoint with the transport settings for a member, without TLS. Custom connectors call
-/// `endpoint(url)?.connect_with_connector(…)`.
+/// `endpoint(url)?.connect_with_connector(…)`, and pass their streams through [`until_silent`].
 pub fn endpoint(url: &str) -> Result<Endpoint, ConnectError> {
     let endpoint = Endpoint::from_shared(url.to_owned())
         .map_err(|source| ConnectError::Transport { url: url.to_owned(), source })?;
     Ok(endpoint
         .executor(crate::repoll::Executor)
         .connect_timeout(CONNECT_TIMEOUT)
-        .tcp_nodelay(true)
         .http2_keep_alive_interval(KEEPALIVE_INTERVAL)
-        .keep_alive_timeout(KEEPALIVE_TIMEOUT)
+        .keep_alive_timeout(NO_PING_TIMEOUT)
         .keep_alive_while_idle(true)
         .initial_stream_window_size(STREAM_WINDOW_BYTES)
         .initial_connection_window_size(CONNECTION_WINDOW_BYTES)

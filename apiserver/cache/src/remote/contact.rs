@@ -1,5 +1,5 @@
 //! Tracks when a fence last succeeded, and derives request timeouts from that. Without a quorum, every request
-//! fails in bounded time regardless of its own deadline.
+//! fails in bounded time regardless of its own deadline. A request that waits behind bulk data does not.
 
 use parking_lot::Mutex;
 use tokio::time::{Duration, Instant};
@@ -9,6 +9,8 @@ use tokio::time::{Duration, Instant};
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shorter wait after quorum loss. Allows one more attempt on each member.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// After this long without a fence, the caches count as stale.
+const STALE_AFTER: Duration = Duration::from_secs(10);
 /// After this long without a fence, one probes for a quorum. An idle front-end thus costs one round per second.
 pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -16,11 +18,13 @@ pub(crate) const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct LeaderContact {
     /// When a fence was last acknowledged. A decided transaction does not count, because reads may fail meanwhile.
     last: Mutex<Instant>,
+    /// When bulk data last arrived, or a member last said that it is busy with a large transaction.
+    progress: Mutex<Option<Instant>>,
 }
 
 impl LeaderContact {
     pub fn new() -> Self {
-        LeaderContact { last: Mutex::new(Instant::now()) }
+        LeaderContact { last: Mutex::new(Instant::now()), progress: Mutex::default() }
     }
 
     /// Records an acknowledged fence.
@@ -35,6 +39,36 @@ impl LeaderContact {
     /// Whether the quorum is lost, as far as this front-end can tell.
     pub fn is_lost(&self) -> bool {
         self.elapsed() > LEADER_TIMEOUT
+    }
+
+    pub fn is_stale(&self) -> bool {
+        self.elapsed() > STALE_AFTER
+    }
+
+    pub fn record_progress(&self) {
+        *self.progress.lock() = Some(Instant::now());
+    }
+
+    pub fn since_progress(&self) -> Duration {
+        self.progress.lock().map_or(Duration::MAX, |at| at.elapsed())
+    }
+
+    /// Waits for `response` until `deadline`, but only while the store shows signs of life: bulk data, or whatever
+    /// `last_result` returns the time of.
+    pub async fn unless_silent<T>(
+        &self,
+        deadline: Instant,
+        last_result: impl Fn() -> Option<Instant>,
+        mut response: impl Future<Output = T> + Unpin,
+    ) -> Option<T> {
+        let mut until = deadline.min(Instant::now() + self.timeout());
+        loop {
+            if let Ok(response) = tokio::time::timeout_at(until, &mut response).await {
+                return Some(response);
+            }
+            let heard_at = last_result().max(*self.progress.lock())?;
+            until = Some(deadline.min(heard_at + LEADER_TIMEOUT)).filter(|later| *later > until)?;
+        }
     }
 
     /// Returns how long a new request should wait for a leader.

@@ -49,6 +49,8 @@ struct FenceState {
     last_error: String,
     /// The Kubernetes version that each fence announces.
     served_minor: u32,
+    /// Whether each fence asks for compressed events.
+    compress: bool,
 }
 
 impl Fences {
@@ -57,10 +59,8 @@ impl Fences {
     }
 
     pub async fn wait(&self, deadline: Instant) -> Result<u64, StoreError> {
-        let receiver = self.enqueue();
-        let wait_until = deadline.min(Instant::now() + self.contact.timeout());
-        match tokio::time::timeout_at(wait_until, receiver).await {
-            Ok(Ok(revision)) => Ok(revision),
+        match self.contact.unless_silent(deadline, || None, self.enqueue()).await {
+            Some(Ok(revision)) => Ok(revision),
             _ => Err(StoreError::Unavailable(self.last_error())),
         }
     }
@@ -74,6 +74,10 @@ impl Fences {
     pub fn announce_served(&self, minor: u32) {
         self.state.lock().served_minor = minor;
         self.probe();
+    }
+
+    pub fn set_compression(&self, compress: bool) {
+        self.state.lock().compress = compress;
     }
 
     fn enqueue(&self) -> oneshot::Receiver<u64> {
@@ -197,7 +201,11 @@ impl Stream for SessionRequests {
         state.last_id += 1;
         state.in_flight_id = state.last_id;
         state.in_flight = std::mem::take(&mut state.waiting);
-        let fence = v1::session_request::Fence { id: state.in_flight_id, served_kubernetes_minor: state.served_minor };
+        let fence = v1::session_request::Fence {
+            id: state.in_flight_id,
+            served_kubernetes_minor: state.served_minor,
+            compress: state.compress,
+        };
         Poll::Ready(Some(v1::SessionRequest { request: Some(v1::session_request::Request::Fence(fence)) }))
     }
 }

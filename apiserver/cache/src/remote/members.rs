@@ -1,14 +1,16 @@
 //! What a front-end knows about the store's members: their addresses, the leader, and the channels to them.
 
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kuorum_proto::v1;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 use tonic::transport::Channel;
 
 use super::connect::{Config, ConnectError};
+use super::nearest::Reports;
 
 /// How long a connection attempt may take, TLS included, before the next member is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -33,8 +35,16 @@ pub(crate) struct Members {
     learned: Mutex<Vec<String>>,
     leader: watch::Sender<LeaderHint>,
     channels: Mutex<HashMap<String, Channel>>,
-    /// The channel of the current session, which is also used for reads of past revisions.
-    session: watch::Sender<Option<Channel>>,
+    has_several: AtomicBool,
+    reports: Mutex<Reports>,
+    session: watch::Sender<Option<Entrance>>,
+}
+
+/// The member of the current session, which also gets the writes and the reads of past revisions.
+#[derive(Clone)]
+pub(crate) struct Entrance {
+    pub url: String,
+    pub channel: Channel,
 }
 
 impl Members {
@@ -44,6 +54,8 @@ impl Members {
             learned: Mutex::default(),
             leader: watch::Sender::default(),
             channels: Mutex::default(),
+            has_several: AtomicBool::new(false),
+            reports: Mutex::default(),
             session: watch::Sender::default(),
         }
     }
@@ -65,10 +77,30 @@ impl Members {
                 learned.push(url.clone());
             }
         }
-        self.channels.lock().retain(|url, _| self.config.members.contains(url) || learned.contains(url));
+        let is_known = |url: &String| self.config.members.contains(url) || learned.contains(url);
+        self.channels.lock().retain(|url, _| is_known(url));
+        self.reports().retain(is_known);
+        self.has_several.store(current.members.len() > 1, Ordering::Relaxed);
         if std::mem::replace(&mut *self.learned.lock(), learned.clone()) != learned {
             tracing::info!(urls = ?learned, "learned the members that --storage-servers does not name");
         }
+    }
+
+    /// Returns whether the store is known to have members to choose from.
+    pub fn has_several(&self) -> bool {
+        self.has_several.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn reports(&self) -> MutexGuard<'_, Reports> {
+        self.reports.lock()
+    }
+
+    /// Returns the best member for a session, which may be the `current` one. See [`Reports::choose`].
+    pub fn choose(&self, current: Option<(u64, &str)>) -> Option<String> {
+        let hint = self.leader.borrow().clone();
+        let leads = |(id, _): &(u64, &str)| *id == hint.member_id;
+        let leader = current.filter(leads).or(hint.confirmed.then_some((hint.member_id, hint.url.as_str())));
+        self.reports().choose(&self.config.members, leader, current.map(|(_, url)| url)).map(str::to_owned)
     }
 
     /// Chooses one of a member's addresses: a configured one, or else one with a configured scheme, so that a front-end
@@ -158,17 +190,32 @@ impl Members {
             .map_err(|_| ConnectError::Other(format!("{url}: connection timed out after {CONNECT_TIMEOUT:?}")))?
     }
 
-    /// Drops a failed channel, so that the next use reconnects.
+    /// Drops a failed channel, so that the next use reconnects. The session decides that for its own.
     pub fn discard(&self, url: &str) {
-        self.channels.lock().remove(url);
+        if self.entrance().as_deref() != Some(url) {
+            self.channels.lock().remove(url);
+        }
     }
 
-    pub fn set_session(&self, channel: Option<Channel>) {
-        self.session.send_replace(channel);
+    pub fn set_session(&self, entrance: Option<Entrance>) {
+        self.session.send_replace(entrance);
     }
 
-    pub fn session(&self) -> watch::Receiver<Option<Channel>> {
+    pub fn session(&self) -> watch::Receiver<Option<Entrance>> {
         self.session.subscribe()
+    }
+
+    /// Returns the URL of the session's member.
+    pub fn entrance(&self) -> Option<String> {
+        self.session.borrow().as_ref().map(|entrance| entrance.url.clone())
+    }
+
+    /// Resolves when a session opens with a member that is neither the present one nor the one at `url`.
+    pub async fn entrance_moves_elsewhere(&self, url: &str) {
+        let (mut session, before) = (self.session(), self.entrance());
+        let is_elsewhere = |entrance: &Entrance| entrance.url != url && Some(&entrance.url) != before.as_ref();
+        // `self` owns the sender, so this cannot fail.
+        let _ = session.wait_for(|entrance| entrance.as_ref().is_some_and(is_elsewhere)).await;
     }
 }
 

@@ -24,6 +24,10 @@ impl Position {
         self.0.lock().as_ref().map(|loaded| loaded.history)
     }
 
+    pub fn revision(&self) -> u64 {
+        self.0.lock().as_ref().map_or(0, |loaded| loaded.revision)
+    }
+
     /// Returns whether `other` is known to be another history than that of the caches.
     pub fn conflicts_with(&self, other: Option<HistoryIdentity>) -> bool {
         self.history().zip(other).is_some_and(|(own, other)| own.conflicts_with(&other))

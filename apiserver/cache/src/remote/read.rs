@@ -7,11 +7,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_proto::error::failure_reason;
 use kuorum_proto::v1;
-use kuorum_proto::v1::store_client::StoreClient;
+use tokio::time::Instant;
 use tonic::Code;
-use tonic::transport::Channel;
 
-use super::{MESSAGE_BYTES_MAX, Remote};
+use super::Remote;
+use super::read_client::{ReadClient, read_client};
 use crate::context::PastEvents;
 use crate::error::StoreError;
 use crate::snapshot::SnapshotError;
@@ -20,6 +20,8 @@ use crate::snapshot::SnapshotError;
 const ATTEMPTS_MAX: usize = 3;
 /// How long a failed read waits for the session to notice the same failure and move.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
+/// Ends a read that hangs while other bulk data keeps arriving.
+const DURATION_MAX: Duration = Duration::from_secs(300);
 
 impl Remote {
     pub(super) async fn past_range(
@@ -64,7 +66,7 @@ impl Remote {
     async fn read<T>(
         &self,
         revision: u64,
-        attempt: impl Fn(StoreClient<Channel>) -> BoxFuture<'static, Result<T, tonic::Status>>,
+        attempt: impl Fn(ReadClient) -> BoxFuture<'static, Result<T, tonic::Status>>,
     ) -> Result<T, SnapshotError> {
         // The store still has the revisions from before a restore of this cluster alone.
         let oldest = self.store.upgrade().map_or(0, |store| store.context.progress.compacted());
@@ -76,10 +78,10 @@ impl Remote {
         let attempts = async {
             let mut failures = 0;
             loop {
-                let channel = session.borrow_and_update().clone();
+                let entrance = session.borrow_and_update().clone();
                 let on_session = async {
-                    let Some(channel) = channel else { return std::future::pending().await };
-                    attempt(StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX)).await
+                    let Some(entrance) = entrance else { return std::future::pending().await };
+                    attempt(read_client(entrance.channel, &self.contact)).await
                 };
                 let outcome = tokio::select! {
                     biased;
@@ -96,22 +98,19 @@ impl Remote {
                 }
             }
         };
-        match tokio::time::timeout(self.contact.timeout(), attempts).await {
-            Ok(Ok(result)) => Ok(result),
-            Ok(Err(status)) if status.code() == Code::OutOfRange => {
+        match self.contact.unless_silent(Instant::now() + DURATION_MAX, || None, Box::pin(attempts)).await {
+            Some(Ok(result)) => Ok(result),
+            Some(Err(status)) if status.code() == Code::OutOfRange => {
                 // The session has not reported this compaction yet.
                 Err(SnapshotError::Compacted { requested: revision, oldest: revision + 1 })
             }
-            Ok(Err(status)) => Err(unavailable(&failure_reason(&status))),
-            Err(_) => Err(unavailable("no member is responding")),
+            Some(Err(status)) => Err(unavailable(&failure_reason(&status))),
+            None => Err(unavailable("no member is responding")),
         }
     }
 }
 
-async fn range(
-    mut client: StoreClient<Channel>,
-    request: v1::RangeRequest,
-) -> Result<Vec<v1::KeyValue>, tonic::Status> {
+async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<v1::KeyValue>, tonic::Status> {
     let mut chunks = client.range(request).await?.into_inner();
     let mut kvs = Vec::new();
     while let Some(chunk) = chunks.message().await? {
@@ -120,10 +119,7 @@ async fn range(
     Ok(kvs)
 }
 
-async fn read_events(
-    mut client: StoreClient<Channel>,
-    request: v1::HistoryRequest,
-) -> Result<PastEvents, tonic::Status> {
+async fn read_events(mut client: ReadClient, request: v1::HistoryRequest) -> Result<PastEvents, tonic::Status> {
     let (up_to, mut room) = (request.up_to_revision, request.bytes_max);
     let mut batches = client.history(request).await?.into_inner();
     let mut events: Vec<v1::Event> = Vec::new();

@@ -34,18 +34,33 @@ impl Rotation {
     pub async fn next(&mut self, members: &Members) -> String {
         loop {
             if let Some(url) = self.untried(members) {
-                if !self.tried.contains(&url) {
-                    self.tried.push(url.clone());
-                }
-                self.last.clone_from(&url);
-                return url;
+                return self.record_tried(url);
             }
-            let mut leader = members.leader();
-            let elected = leader.wait_for(|hint| hint.term > self.term);
-            let _ = tokio::time::timeout(jittered(self.backoff), elected).await;
-            self.backoff = (self.backoff * 2).min(self.backoff_max);
-            self.tried.clear();
+            self.pause(members).await;
         }
+    }
+
+    /// Takes `url` out of turn, and returns it.
+    pub fn choose(&mut self, members: &Members, url: String) -> String {
+        self.term = members.leader().borrow().term;
+        self.record_tried(url)
+    }
+
+    /// Ends the round, and waits for the backoff or for news of a leader.
+    pub async fn pause(&mut self, members: &Members) {
+        let mut leader = members.leader();
+        let elected = leader.wait_for(|hint| hint.term > self.term);
+        let _ = tokio::time::timeout(jittered(self.backoff), elected).await;
+        self.backoff = (self.backoff * 2).min(self.backoff_max);
+        self.tried.clear();
+    }
+
+    fn record_tried(&mut self, url: String) -> String {
+        if !self.tried.contains(&url) {
+            self.tried.push(url.clone());
+        }
+        self.last.clone_from(&url);
+        url
     }
 
     fn untried(&mut self, members: &Members) -> Option<String> {

@@ -11,20 +11,19 @@ use std::time::Duration;
 use kuorum_proto::error::failure_reason;
 use kuorum_proto::v1;
 use kuorum_proto::v1::session_response::Response;
-use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_schema::features::Release;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use self::background::BackgroundLoads;
-use super::MESSAGE_BYTES_MAX;
 use super::contact::{LeaderContact, PROBE_INTERVAL};
 use super::fence::Fences;
 use super::keyspace::Keyspace;
-use super::leader_search::{SEARCH_INTERVAL, SILENCE};
 use super::lineage::Lineage;
-use super::members::Members;
+use super::members::{Entrance, Members};
 use super::position::Position;
+use super::read_client::read_client;
 use super::rotation::Rotation;
+use super::survey::{SEARCH_INTERVAL, SILENCE};
 use super::write::TxnWriter;
 use crate::inner::StoreInner;
 use crate::negotiation::Negotiation;
@@ -34,7 +33,7 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// How long a member may send nothing while a fence waits. A working member fails the fence itself after 3 s.
 const FENCE_TIMEOUT: Duration = Duration::from_millis(3500);
-/// Minimum interval between moves of a working session to the leader, where a fence takes one hop less.
+/// Minimum interval between moves of a working session to a better member.
 const MOVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval for releasing expired snapshots.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(30);
@@ -58,8 +57,11 @@ enum SessionEnd {
     WrongPrefix(String),
     #[error("a restore or a drop of this cluster is unfinished; see `kuorum ctl prefix list`")]
     Incomplete,
-    #[error("the session is moving to the leader")]
-    Move,
+    #[error("the member lags or has lost the leader")]
+    Lagging { leader: String },
+    /// To this member, or else to the leader.
+    #[error("the session is moving to another member")]
+    Move(Option<String>),
     #[error("this front-end is shutting down")]
     Dropped,
 }
@@ -90,18 +92,31 @@ pub(crate) async fn run(
         return;
     }
     let mut rotation = Rotation::new(BACKOFF_MIN, BACKOFF_MAX);
+    let mut chosen = None;
     loop {
-        let url = rotation.next(&session.members).await;
+        let members = session.members.clone();
+        let url = match chosen.take() {
+            Some(url) => rotation.choose(&members, url),
+            None => rotation.next(&members).await,
+        };
         let (started, revision) = (Instant::now(), session.revision());
         let end = session.follow(&url).await;
-        session.members.set_session(None);
+        members.set_session(None);
         session.fences.close(&end.to_string());
-        if session.revision() > revision || session.contact.elapsed() < started.elapsed() {
+        let has_worked = session.revision() > revision || session.contact.elapsed() < started.elapsed();
+        if has_worked {
             rotation.reset();
         }
-        match end {
+        match &end {
             SessionEnd::Dropped => return,
-            SessionEnd::Move => continue,
+            SessionEnd::Move(target) => {
+                chosen.clone_from(target);
+                continue;
+            }
+            SessionEnd::Lagging { leader } => {
+                members.reports().avoid(&url);
+                chosen = Some(leader.clone());
+            }
             SessionEnd::Compacted => session.loaded = false,
             SessionEnd::Incomplete => {}
             SessionEnd::Connect(_)
@@ -110,12 +125,25 @@ pub(crate) async fn run(
             | SessionEnd::OtherHistory(_)
             | SessionEnd::Closed
             | SessionEnd::Fence(_) => {
-                session.members.discard(&url);
-                session.members.clear_leader_hint(&url);
+                members.discard(&url);
+                members.clear_leader_hint(&url);
+                members.reports().avoid(&url);
+                chosen = has_worked.then(|| members.choose(None)).flatten();
             }
         }
         tracing::warn!(%url, reason = %end, "store session lost; reconnecting");
     }
+}
+
+/// The member of an open session.
+struct Current<'a> {
+    url: &'a str,
+    /// 0 until the member has accepted the session.
+    id: u64,
+    opened_at: Instant,
+    heard_at: Instant,
+    /// The leader that the member follows, and since when.
+    leader: (u64, Instant),
 }
 
 struct Session {
@@ -147,8 +175,8 @@ impl Session {
 
     async fn try_follow(&mut self, url: &str) -> Result<std::convert::Infallible, SessionEnd> {
         let channel =
-            self.members.unless_superseded(url, self.members.channel(url)).await.ok_or(SessionEnd::Move)??;
-        let mut client = StoreClient::new(channel.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
+            self.members.unless_superseded(url, self.members.channel(url)).await.ok_or(SessionEnd::Move(None))??;
+        let mut client = read_client(channel.clone(), &self.contact);
         if !self.loaded {
             self.check_resumable(&mut client).await?;
             super::load_guard::wait_for_permission(&self.store, &self.keyspace, &channel).await?;
@@ -159,10 +187,10 @@ impl Session {
         let (prefix, kubernetes_minor) = (self.keyspace.prefix.key(""), Release::LATEST.minor().into());
         let open = v1::session_request::Open { prefix, after_revision, position, kubernetes_minor };
         let opening = client.session(Negotiation::request(self.fences.open(open)));
-        let response = self.members.unless_superseded(url, opening).await.ok_or(SessionEnd::Move)??;
+        let response = self.members.unless_superseded(url, opening).await.ok_or(SessionEnd::Move(None))??;
         let mut responses = self.store.upgrade().ok_or(SessionEnd::Dropped)?.context.negotiation.accept(response);
-        let mut member_id = 0;
-        let (opened_at, mut heard_at) = (Instant::now(), Instant::now());
+        let opened_at = Instant::now();
+        let mut member = Current { url, id: 0, opened_at, heard_at: opened_at, leader: (0, opened_at) };
         let mut checks = tokio::time::interval_at(opened_at + SEARCH_INTERVAL, SEARCH_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut housekeeping = tokio::time::interval(HOUSEKEEPING_INTERVAL);
@@ -173,20 +201,20 @@ impl Session {
             let has_room = self.background.has_room();
             let message = tokio::select! {
                 biased;
-                () = self.background.finish_next(), if member_id != 0 => {
+                () = self.background.finish_next(), if member.id != 0 => {
                     registered.notify_one();
                     continue;
                 }
-                message = responses.message(), if has_room || member_id == 0 => message?.ok_or(SessionEnd::Closed)?,
+                message = responses.message(), if has_room || member.id == 0 => message?.ok_or(SessionEnd::Closed)?,
                 _ = checks.tick() => {
-                    self.check_member((member_id, url), opened_at.elapsed(), heard_at.elapsed())?;
+                    self.check_member(&member)?;
                     continue;
                 }
-                () = registered.notified(), if member_id != 0 => {
+                () = registered.notified(), if member.id != 0 => {
                     self.reload_marked(&reader).await?;
                     let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
                     self.background.start(&store, &reader, self.position.history_only());
-                    heard_at = Instant::now();
+                    member.heard_at = Instant::now();
                     continue;
                 }
                 _ = probe.tick() => {
@@ -221,20 +249,25 @@ impl Session {
                 }
                 Some(Response::FenceFailed(failed)) => return Err(SessionEnd::Fence(failed.message)),
                 Some(Response::Opened(opened)) => {
-                    member_id = opened.member_id;
+                    member.id = opened.member_id;
                     self.lineage.record_own(&self.members, url);
                     store.context.progress.compact(opened.compact_revision);
-                    self.members.set_session(Some(channel.clone()));
+                    self.members.set_session(Some(Entrance { url: url.to_owned(), channel: channel.clone() }));
+                    self.writer.clear_failure();
                     store.context.progress.set_ready(true);
                     metrics::counter!("kuorum_store_sessions_total").increment(1);
                     // Resources may have been registered while there was no session.
                     registered.notify_one();
-                    tracing::info!(%url, member = member_id, after_revision, "store session established");
+                    tracing::info!(%url, member = member.id, after_revision, "store session established");
                 }
-                Some(Response::Leader(reported)) if reported.member_id == member_id && member_id != 0 => {
-                    self.members.confirm_leader(member_id, reported.term, url);
+                Some(Response::Leader(reported)) => {
+                    member.leader = (reported.member_id, Instant::now());
+                    if reported.member_id == member.id && member.id != 0 {
+                        self.members.confirm_leader(member.id, reported.term, url);
+                    } else {
+                        self.members.set_leader_hint(&reported);
+                    }
                 }
-                Some(Response::Leader(reported)) => self.members.set_leader_hint(&reported),
                 Some(Response::FeatureLevel(level)) => store.context.negotiation.set_cluster_level(level),
                 Some(Response::History(history)) => self.position.identify(history),
                 Some(Response::Members(current)) => self.members.learn(&current),
@@ -242,23 +275,41 @@ impl Session {
                     store.context.progress.compact(compacted.compact_revision);
                     return Err(SessionEnd::Compacted);
                 }
-                None => {}
+                // The codec has unwrapped it.
+                Some(Response::Compressed(_)) | None => {}
             }
-            heard_at = Instant::now();
+            member.heard_at = Instant::now();
         }
     }
 
-    /// Ends a session of this `age`, whose member has been `quiet` for so long, if another member would serve better.
-    fn check_member(&self, (member_id, url): (u64, &str), age: Duration, quiet: Duration) -> Result<(), SessionEnd> {
-        let leader = self.members.leader().borrow().clone();
-        let leads_elsewhere = leader.confirmed && leader.url != url && leader.member_id != member_id;
-        let waited = self.fences.silence();
-        if leads_elsewhere && (age >= MOVE_INTERVAL || waited.min(age) >= SILENCE) {
-            Err(SessionEnd::Move)
-        } else if waited.min(quiet) >= FENCE_TIMEOUT && self.members.urls().len() > 1 {
-            Err(SessionEnd::Fence(format!("no response to a fence within {FENCE_TIMEOUT:?}")))
-        } else {
-            Ok(())
+    /// Ends the session if another member would serve better.
+    fn check_member(&self, member: &Current<'_>) -> Result<(), SessionEnd> {
+        // A fence that waits behind bulk data says nothing about the member.
+        let waited = self.fences.silence().min(self.contact.since_progress());
+        if let Some(leader) = self.leader_ahead_of(member, waited) {
+            return Err(SessionEnd::Lagging { leader });
         }
+        if waited.min(member.heard_at.elapsed()) >= FENCE_TIMEOUT && self.members.urls().len() > 1 {
+            return Err(SessionEnd::Fence(format!("no response to a fence within {FENCE_TIMEOUT:?}")));
+        }
+        self.fences.set_compression(self.members.reports().is_far(member.url));
+        let may_move = member.opened_at.elapsed() >= MOVE_INTERVAL;
+        match may_move.then(|| self.members.choose(Some((member.id, member.url)))).flatten() {
+            Some(url) if url != member.url => Err(SessionEnd::Move(Some(url))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the leader's URL if it responds, while a fence has `waited` too long for another member.
+    fn leader_ahead_of(&self, member: &Current<'_>, waited: Duration) -> Option<String> {
+        let leader = self.members.leader().borrow().clone();
+        let round_trip = self.members.reports().recent_round_trip(&leader, waited)?;
+        let is_behind = if member.leader.0 == leader.member_id {
+            // A fence takes two round trips, and may wait as long for that of another front-end.
+            waited.min(member.leader.1.elapsed()) >= 2 * SILENCE + 4 * round_trip
+        } else {
+            waited.min(member.opened_at.elapsed()) >= SILENCE
+        };
+        (is_behind && leader.member_id != member.id && leader.url != member.url).then_some(leader.url)
     }
 }

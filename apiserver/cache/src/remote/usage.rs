@@ -33,7 +33,7 @@ impl Remote {
 
     async fn fetch_usage(&self) -> Result<UsageReport, tonic::Status> {
         let unavailable = || tonic::Status::unavailable("no member is responding");
-        let channel = self.members.session().borrow().clone().ok_or_else(unavailable)?;
+        let channel = self.members.session().borrow().clone().ok_or_else(unavailable)?.channel;
         let request = UsageRequest { prefix: self.keyspace.prefix.to_string(), limit: ROWS, recursive: false };
         let mut responses = InspectClient::new(channel).usage(request).await?.into_inner();
         loop {

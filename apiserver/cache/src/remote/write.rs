@@ -1,8 +1,11 @@
-//! Pipelines transactions on one stream to the leader, with at-most-once semantics.
+//! Pipelines transactions on one stream, with at-most-once semantics.
 //!
 //! A transaction keeps its sequence number across retries, and the store deduplicates by it. The outcome is reported as
 //! unknown only if the transaction was sent and has no result when the wait times out. The timeout is extended while
-//! the leader keeps deciding other transactions.
+//! the leader keeps deciding other transactions, or reports progress.
+
+mod route;
+pub(super) mod stream;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -12,10 +15,8 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use futures_util::Stream;
-use kuorum_proto::error::failure_reason;
 use kuorum_proto::prefix::QUOTA_EXCEEDED;
 use kuorum_proto::v1;
-use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_proto::v1::txn_result::Outcome;
 use kuorum_proto::v1::txn_result::rejected::Code as RejectedCode;
 use parking_lot::Mutex;
@@ -23,13 +24,10 @@ use prost::Message;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::Instant;
 
-use super::MESSAGE_BYTES_MAX;
 use super::batching::Batcher;
 use super::contact::{LEADER_TIMEOUT, LeaderContact};
 use super::keyspace::Keyspace;
-use super::members::Members;
 use super::position::Position;
-use super::rotation::Rotation;
 use crate::error::StoreError;
 use crate::inner::StoreInner;
 use crate::txn::{CommitOutcome, Txn};
@@ -45,9 +43,6 @@ const BATCH_INTERVAL: Duration = Duration::from_millis(6);
 const PENDING_MAX: usize = 8192;
 /// Grace period after the timeout for a response that is already in transit.
 const RESPONSE_GRACE: Duration = Duration::from_millis(500);
-/// The pause after all members were tried. Short, because every write waits for the next try after an election.
-const BACKOFF_MIN: Duration = Duration::from_millis(5);
-const BACKOFF_MAX: Duration = Duration::from_millis(80);
 
 const SUSPENDED: &str = "the cluster is being restored or dropped";
 
@@ -76,6 +71,8 @@ struct WriterState {
     decided: Option<Instant>,
     /// When `pending` last ceased to be empty.
     busy_since: Option<Instant>,
+    /// Since when no stream has worked.
+    failing_since: Option<Instant>,
     last_error: String,
     /// Set while the cluster is being restored or dropped.
     is_suspended: bool,
@@ -127,24 +124,15 @@ impl TxnWriter {
         self.keyspace.map_to_store(&mut txn);
         let maybe_applied = Arc::new(AtomicBool::new(false));
         let (seq, mut receiver) = self.enqueue(txn, maybe_applied.clone())?;
-        let mut until = deadline.min(Instant::now() + self.contact.timeout());
-        let mut received = tokio::time::timeout_at(until, &mut receiver).await;
-        while received.is_err() {
-            // Keep waiting while other transactions are decided, because the store is slow but working.
-            let later = deadline.min(self.decided().map_or(until, |decided| decided + LEADER_TIMEOUT));
-            if later <= until {
-                break;
-            }
-            until = later;
-            received = tokio::time::timeout_at(until, &mut receiver).await;
-        }
-        if received.is_err() {
+        // The wait goes on while other transactions are decided, because the store is slow but working.
+        let mut received = self.contact.unless_silent(deadline, || self.decided(), &mut receiver).await;
+        if received.is_none() {
             self.withdraw(seq);
             // A rejection in transit would turn an unknown outcome into a definite "not written".
-            received = tokio::time::timeout_at(deadline.min(until + RESPONSE_GRACE), &mut receiver).await;
+            received = tokio::time::timeout_at(deadline.min(Instant::now() + RESPONSE_GRACE), &mut receiver).await.ok();
         }
         match received {
-            Ok(Ok(outcome)) => to_commit_outcome(outcome, &self.keyspace, store).await,
+            Some(Ok(outcome)) => to_commit_outcome(outcome, &self.keyspace, store).await,
             _ => {
                 receiver.close();
                 if let Ok(outcome) = receiver.try_recv() {
@@ -215,6 +203,16 @@ impl TxnWriter {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
+    /// Returns whether no stream has worked for longer than an election takes.
+    pub fn is_failing(&self) -> bool {
+        self.state.lock().failing_since.is_some_and(|since| since.elapsed() > LEADER_TIMEOUT)
+    }
+
+    /// Records that a stream works, or that the writes have a new path to try.
+    pub fn clear_failure(&self) {
+        self.state.lock().failing_since = None;
+    }
+
     fn last_error(&self) -> String {
         let state = self.state.lock();
         if state.last_error.is_empty() { "no leader is responding".to_owned() } else { state.last_error.clone() }
@@ -235,6 +233,7 @@ impl TxnWriter {
         let mut state = self.state.lock();
         state.stream += 1;
         state.last_error = last_error.to_owned();
+        state.failing_since.get_or_insert_with(Instant::now);
         let sent_through = std::mem::take(&mut state.sent_through);
         for (_, pending) in state.pending.range_mut(..=sent_through) {
             pending.unknown |= proposed && pending.maybe_applied.load(Ordering::SeqCst);
@@ -395,76 +394,5 @@ impl Stream for WriteRequests {
             false => this.writer.position.history_only(),
         };
         Poll::Ready(Some(v1::WriteRequest { client_id: this.writer.client_id.clone(), acked_below, txns, position }))
-    }
-}
-
-/// Why a stream ended.
-enum StreamEnd {
-    /// This member proposed none of the pending transactions, and may know the leader.
-    NotLeader(v1::Leader),
-    /// The member could not be reached, or failed.
-    Broken(String),
-}
-
-/// Keeps a stream to the leader while there is something to write, until the store is dropped.
-pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
-    let mut rotation = Rotation::new(BACKOFF_MIN, BACKOFF_MAX);
-    // An outage is logged once, not on every attempt.
-    let mut is_logged = false;
-    loop {
-        while !writer.has_work() {
-            writer.work_available.notified().await;
-        }
-        let url = rotation.next(&members).await;
-        let decided = writer.decided();
-        let end = members.unless_superseded(&url, run_stream(&writer, &members, &url)).await;
-        if writer.decided() != decided {
-            rotation.reset();
-            is_logged = false;
-        }
-        members.clear_leader_hint(&url);
-        match end {
-            None => writer.close("the store has a new leader", true),
-            Some(StreamEnd::NotLeader(leader)) => {
-                writer.close("the store has no leader", false);
-                members.set_leader_hint(&leader);
-            }
-            Some(StreamEnd::Broken(reason)) => {
-                if !std::mem::replace(&mut is_logged, true) {
-                    tracing::warn!(%url, reason = %reason, "store write stream lost; reconnecting and resending pending transactions");
-                }
-                writer.close(&reason, true);
-                members.discard(&url);
-            }
-        }
-    }
-}
-
-async fn run_stream(writer: &Arc<TxnWriter>, members: &Members, url: &str) -> StreamEnd {
-    let channel = match members.channel(url).await {
-        Ok(channel) => channel,
-        Err(error) => return StreamEnd::Broken(error.to_string()),
-    };
-    let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-    let mut responses = match client.write(writer.open()).await {
-        Ok(responses) => responses.into_inner(),
-        Err(status) => return StreamEnd::Broken(failure_reason(&status)),
-    };
-    let mut is_confirmed = false;
-    loop {
-        match responses.message().await {
-            Ok(Some(response)) => {
-                if writer.deliver_results(response.results) && !std::mem::replace(&mut is_confirmed, true) {
-                    members.confirm_leader_url(url);
-                }
-                if let Some(leader) = response.not_leader {
-                    // A member of another cluster names that cluster's leader.
-                    let is_foreign = writer.position.conflicts_with(response.history);
-                    return StreamEnd::NotLeader(if is_foreign { v1::Leader::default() } else { leader });
-                }
-            }
-            Ok(None) => return StreamEnd::Broken("the leader closed the stream".to_owned()),
-            Err(status) => return StreamEnd::Broken(failure_reason(&status)),
-        }
     }
 }

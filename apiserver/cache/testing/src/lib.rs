@@ -63,6 +63,7 @@ struct MemoryData {
     past_reads: PastReads,
     reads_in_flight: usize,
     is_unavailable: bool,
+    is_stale: bool,
     /// The prefixes of resources whose load does not finish.
     held_loads: Vec<String>,
 }
@@ -133,6 +134,11 @@ impl MemoryBackend {
     /// Makes fences and reads of past revisions fail, or work again.
     pub fn set_reads_unavailable(&self, is_unavailable: bool) {
         self.data.lock().is_unavailable = is_unavailable;
+    }
+
+    /// Makes the caches count as stale, or as current again.
+    pub fn set_stale(&self, is_stale: bool) {
+        self.data.lock().is_stale = is_stale;
     }
 
     /// Counts a read, and lets other tasks run meanwhile, as a network would.
@@ -265,6 +271,10 @@ impl Backend for MemoryBackend {
 
     fn available(&self) -> bool {
         true
+    }
+
+    fn is_stale(&self) -> bool {
+        self.data.lock().is_stale
     }
 
     fn members(&self) -> BoxFuture<'_, Vec<MemberState>> {

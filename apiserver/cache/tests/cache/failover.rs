@@ -23,7 +23,7 @@ pub fn packed(name: &str) -> Bytes {
     value::pack(json.as_bytes(), r#"{"metadata":{"#.len() as u32)
 }
 
-fn front_end(cluster: &Cluster) -> (Store, Resource) {
+pub fn front_end(cluster: &Cluster) -> (Store, Resource) {
     let members = (0..3).map(Cluster::url).collect();
     let connect = cluster.clone();
     let store = Store::connect(Config::new(members, move |url| connect.clone().connect(url)));
@@ -33,12 +33,12 @@ fn front_end(cluster: &Cluster) -> (Store, Resource) {
     (store, resource)
 }
 
-async fn watch(resource: &Resource, start: WatchStart) -> Watcher {
+pub async fn watch(resource: &Resource, start: WatchStart) -> Watcher {
     resource.watch(start, Scope::default(), None, deadline()).await.unwrap()
 }
 
 /// Reads `count` events and returns each as `(type, name, revision)`.
-async fn read(watcher: &mut Watcher, count: usize) -> Vec<(String, String, u64)> {
+pub async fn read(watcher: &mut Watcher, count: usize) -> Vec<(String, String, u64)> {
     let mut seen = Vec::new();
     while seen.len() < count {
         let chunk = watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();

@@ -1,5 +1,8 @@
 //! A fake in-memory store cluster that serves gRPC over pipes and can drop connections and change its leader.
 
+mod link;
+mod status;
+
 use std::collections::{BTreeMap, HashMap};
 use std::pin::Pin;
 use std::sync::Arc;
@@ -7,7 +10,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
 use hyper_util::rt::TokioIo;
-use kuorum_cache::{ConnectError, endpoint};
+use kuorum_cache::{ConnectError, endpoint, until_silent};
+use kuorum_proto::forwarding::FORWARD_KEY;
 use kuorum_proto::v1;
 use kuorum_proto::v1::session_request::Request as RequestKind;
 use kuorum_proto::v1::session_response::Response as ResponseKind;
@@ -20,6 +24,9 @@ use tokio::task::AbortHandle;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::{Channel, Server};
 use tonic::{Request, Response, Status, Streaming};
+
+pub use self::link::Link;
+use self::status::StatusService;
 
 #[derive(Default)]
 struct ClusterState {
@@ -42,6 +49,11 @@ struct ClusterState {
     duplicates: usize,
     /// The member that received the last session request.
     session_member: usize,
+    /// The member that received the last transaction that was decided.
+    write_member: usize,
+    /// Whether followers forward writes, which those of release 0.3 do not.
+    forwards: bool,
+    links: HashMap<usize, Link>,
 }
 
 /// What a member does with fences and history requests.
@@ -71,6 +83,19 @@ impl Cluster {
         self.data.lock().unwrap().session_member
     }
 
+    pub fn write_member(&self) -> usize {
+        self.data.lock().unwrap().write_member
+    }
+
+    pub fn enable_forwarding(&self) {
+        self.data.lock().unwrap().forwards = true;
+    }
+
+    /// Applies to new connections.
+    pub fn set_link(&self, member: usize, link: Link) {
+        self.data.lock().unwrap().links.insert(member, link);
+    }
+
     pub fn url(member: usize) -> String {
         format!("http://member-{member}")
     }
@@ -78,23 +103,23 @@ impl Cluster {
     pub async fn connect(self, url: String) -> Result<Channel, ConnectError> {
         let member: usize = url.rsplit('-').next().and_then(|n| n.parse().ok()).expect("a member's URL");
         let unavailable = || ConnectError::Other(format!("{url} is down"));
-        let (near, mut near_end) = tokio::io::duplex(1 << 16);
-        let (mut far_end, far) = tokio::io::duplex(1 << 16);
-        let service = StoreServer::new(Member { id: member, cluster: self.clone() });
+        let (near, near_end) = tokio::io::duplex(1 << 16);
+        let (far_end, far) = tokio::io::duplex(1 << 16);
+        let service = Member { id: member, cluster: self.clone() };
+        let router =
+            Server::builder().add_service(StoreServer::new(service.clone())).add_service(StatusService(service));
         let incoming = stream::once(async { Ok::<_, std::io::Error>(far) }).chain(stream::pending());
         {
             let mut data = self.data.lock().unwrap();
             if data.down.contains(&member) {
                 return Err(unavailable());
             }
-            tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
+            tokio::spawn(router.serve_with_incoming(incoming));
             // Aborting the copy breaks the connection at both ends.
-            let wire = tokio::spawn(async move {
-                let _ = tokio::io::copy_bidirectional(&mut near_end, &mut far_end).await;
-            });
+            let wire = tokio::spawn(data.links.get(&member).copied().unwrap_or_default().carry(near_end, far_end));
             data.connections.push((member, wire.abort_handle()));
         }
-        let mut near = Some(TokioIo::new(near));
+        let mut near = Some(TokioIo::new(until_silent(near)));
         let connector = tower::service_fn(move |_| {
             let near = near.take();
             async move { near.ok_or_else(|| std::io::Error::other("one connection per channel")) }
@@ -121,6 +146,10 @@ impl Cluster {
 
     pub fn break_reads(&self, member: usize, fault: ReadFault) {
         self.data.lock().unwrap().read_faults.insert(member, fault);
+    }
+
+    pub fn repair_reads(&self, member: usize) {
+        self.data.lock().unwrap().read_faults.remove(&member);
     }
 
     /// Delays the responses for ranges that begin at `start`, until the next call.
@@ -238,7 +267,8 @@ impl ClusterState {
     }
 }
 
-struct Member {
+#[derive(Clone)]
+pub struct Member {
     id: usize,
     cluster: Cluster,
 }
@@ -291,6 +321,7 @@ impl Store for Member {
             send(ResponseKind::Opened(v1::session_response::Opened { member_id, revision: now, compact_revision }))
                 .await;
             send(ResponseKind::Leader(leader)).await;
+            send(ResponseKind::Members(v1::session_response::Members { members: vec![Default::default(); 3] })).await;
             loop {
                 let events: Vec<v1::Event> = {
                     let data = data.lock().unwrap();
@@ -335,17 +366,28 @@ impl Store for Member {
         &self,
         request: Request<Streaming<v1::WriteRequest>>,
     ) -> Result<Response<Self::WriteStream>, Status> {
+        let (id, cluster, leader) = (self.id, self.cluster.clone(), self.leader());
+        let is_leader = leader.member_id == id as u64 + 1;
+        let forwards =
+            !is_leader && cluster.data.lock().unwrap().forwards && request.metadata().contains_key(FORWARD_KEY);
+        let refusal = v1::WriteResponse { not_leader: Some(leader), ..Default::default() };
+        if !is_leader && !forwards {
+            return Ok(Response::new(Box::pin(stream::iter([Ok(refusal)]))));
+        }
         let mut requests = request.into_inner();
         let (out, responses) = mpsc::channel(16);
-        let (id, cluster) = (self.id, self.cluster.clone());
-        let leader = self.leader();
+        let mut response: Response<Self::WriteStream> = Response::new(Box::pin(ReceiverStream::new(responses)));
+        if forwards {
+            response.metadata_mut().insert(FORWARD_KEY, 1.into());
+        }
         tokio::spawn(async move {
             while let Ok(Some(request)) = requests.message().await {
                 let response = {
                     let mut data = cluster.data.lock().unwrap();
-                    if data.leader != id || data.admit(request.position.as_ref()).is_err() {
-                        Some(v1::WriteResponse { results: Vec::new(), not_leader: Some(leader.clone()), history: None })
+                    if (data.leader != id && !forwards) || data.admit(request.position.as_ref()).is_err() {
+                        Some(refusal.clone())
                     } else {
+                        data.write_member = id;
                         let mut results = Vec::new();
                         for txn in request.txns {
                             let (seq, request_id) = (txn.seq, (request.client_id.clone(), txn.seq));
@@ -372,7 +414,7 @@ impl Store for Member {
                 }
             }
         });
-        Ok(Response::new(Box::pin(ReceiverStream::new(responses))))
+        Ok(response)
     }
 
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<Self::RangeStream>, Status> {

@@ -10,3 +10,4 @@ mod observers;
 mod pinned;
 mod prefixes;
 mod watch_model;
+mod zones;

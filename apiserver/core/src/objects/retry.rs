@@ -7,6 +7,7 @@
 //! for a [`KeyLockGuard`], and new writers join an existing queue. An uncontended write takes no lock.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kuorum_cache::Object;
 
@@ -21,6 +22,8 @@ use crate::status::ApiError;
 /// Maximum number of conflicts before the client is told to retry. Conflicts with other writers of the same object do
 /// not count: as in upstream's `GuaranteedUpdate`, only the deadline limits them.
 const ATTEMPTS_MAX: usize = 256;
+/// How long a write waits for the event of the previous one. A follower learns of a commit within 25 ms.
+const OWN_WRITE_WAIT: Duration = Duration::from_millis(50);
 
 /// The state of the object that one attempt is based on.
 #[derive(Clone)]
@@ -121,6 +124,18 @@ impl<'a> Observed<'a> {
         self.namespaced_name.map(|(namespace, name)| self.objects.resource.key(namespace, name))
     }
 
+    /// Waits briefly for the event of this front-end's last write of the object, which is cheaper than a conflict.
+    async fn await_own_write(&mut self) {
+        let request = self.objects.request;
+        let unseen =
+            self.namespaced_name.and_then(|_| request.app.store.unseen_write(|| self.key().unwrap_or_default()));
+        if let Some(revision) = unseen {
+            let until = request.deadline.min(tokio::time::Instant::now() + OWN_WRITE_WAIT);
+            Box::pin(request.app.store.wait_for_revision(revision, until)).await;
+            self.catch_up();
+        }
+    }
+
     /// Lets queued writers go first, so that new ones cannot starve them. The wait is bounded because they may all be
     /// slow; a writer that then conflicts queues without a bound.
     async fn yield_to_queue(&mut self) {
@@ -184,6 +199,7 @@ where
     if !observed.objects.resource.is_loaded() {
         observed = observed.refreshed().await?;
     }
+    observed.await_own_write().await;
     observed.yield_to_queue().await;
     while attempts < ATTEMPTS_MAX {
         observed.epoch = AdmissionEpoch::current(observed.objects.request).await?;

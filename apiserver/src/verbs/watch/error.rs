@@ -24,3 +24,8 @@ pub(super) fn start_error(error: StoreError) -> ApiError {
         error => store_error(error),
     }
 }
+
+/// Returns the response to a watch on stale caches. Unlike a stream that ends at once, it causes no relist.
+pub(super) fn stale_error() -> ApiError {
+    ApiError::too_many_requests("this front-end has lost the store, and cannot show that its cache is current", 2)
+}

@@ -3,14 +3,15 @@
 
 use std::sync::Arc;
 
+use futures_util::TryStreamExt;
 use kuorum_proto::v1::WriteRequest;
 use kuorum_proto::v1::txn_result::rejected::Code;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
-use tonic::{Status, Streaming};
+use tonic::Status;
 
 use super::measure::{Measured, Rejection, measure_some, validate};
-use super::{WriteStream, shutting_down};
+use super::{Requests, WriteStream, shutting_down};
 use crate::consensus::{Limits, Replies, Reply, Submission};
 use crate::mvcc::CLIENT_ID_BYTES;
 use crate::service::status::{from_join, from_mvcc};
@@ -30,9 +31,9 @@ impl<'a> Submitter<'a> {
         Self { stream, replies, outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)) }
     }
 
-    pub async fn run(self, mut requests: Streaming<WriteRequest>) -> Result<(), Status> {
+    pub async fn run(self, mut requests: Requests) -> Result<(), Status> {
         let WriteStream { service, restriction, not_leader, .. } = self.stream;
-        while let Some(request) = requests.message().await? {
+        while let Some(request) = requests.try_next().await? {
             if service.history.admit(request.position.as_ref(), restriction).await.is_err() {
                 // The front-end's session reports the reason. The stream only has to say that nothing was proposed.
                 not_leader.cancel();

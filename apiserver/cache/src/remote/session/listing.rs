@@ -7,14 +7,15 @@ use std::time::Duration;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
 use kuorum_proto::v1;
-use kuorum_proto::v1::store_client::StoreClient;
 use tokio::runtime::Handle;
+use tokio::time::{Instant, interval_at};
 use tonic::Status;
-use tonic::transport::Channel;
 
 use crate::inner::StoreInner;
 use crate::key::resource_prefix;
+use crate::remote::contact::LeaderContact;
 use crate::remote::keyspace::Keyspace;
+use crate::remote::read_client::ReadClient;
 use crate::resource::{DecodedValue, Resource};
 
 /// Most resources are small, so round trips take most of their time.
@@ -25,10 +26,11 @@ const CHUNKS_PER_WORKER: usize = 6;
 /// Reads from one member.
 #[derive(Clone)]
 pub(super) struct Reader {
-    pub client: StoreClient<Channel>,
+    pub client: ReadClient,
     pub store: Weak<StoreInner>,
     pub keyspace: Arc<Keyspace>,
-    /// How long the member may send nothing.
+    pub contact: Arc<LeaderContact>,
+    /// How long the member may send nothing, neither a chunk nor other bulk data.
     pub idle_timeout: Duration,
 }
 
@@ -76,8 +78,13 @@ impl Reader {
     fn chunks(&self, range: v1::RangeRequest) -> BoxStream<'static, Result<v1::RangeResponse, Status>> {
         let mut client = self.client.clone();
         let chunks = async move { client.range(range).await.map(tonic::Response::into_inner) }.try_flatten_stream();
-        tokio_stream::StreamExt::timeout(chunks, self.idle_timeout)
-            .map(|chunk| chunk.unwrap_or_else(|_| Err(Status::deadline_exceeded("the member has stopped sending"))))
+        let (contact, timeout) = (self.contact.clone(), self.idle_timeout);
+        let stopped = move || {
+            (contact.since_progress() >= timeout)
+                .then(|| Err(Status::deadline_exceeded("the member has stopped sending")))
+        };
+        tokio_stream::StreamExt::timeout_repeating(chunks, interval_at(Instant::now() + timeout, timeout))
+            .filter_map(move |chunk| std::future::ready(chunk.ok().or_else(&stopped)))
             .boxed()
     }
 

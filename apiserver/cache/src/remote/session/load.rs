@@ -4,12 +4,11 @@ use std::time::Duration;
 
 use kuorum_proto::prefix::REGISTRY;
 use kuorum_proto::v1;
-use kuorum_proto::v1::store_client::StoreClient;
-use tonic::transport::Channel;
 
 use super::listing::{Listing, Reader};
 use super::{Session, SessionEnd};
 use crate::remote::position::start_of;
+use crate::remote::read_client::ReadClient;
 use crate::resource::Resource;
 
 /// The keys that tell of a restore or a drop.
@@ -19,7 +18,7 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 
 impl Session {
     /// Spares a suspended front-end a load of all objects while the cluster is still incomplete.
-    pub(super) async fn check_resumable(&self, client: &mut StoreClient<Channel>) -> Result<(), SessionEnd> {
+    pub(super) async fn check_resumable(&self, client: &mut ReadClient) -> Result<(), SessionEnd> {
         if !self.writer.is_suspended() {
             return Ok(());
         }
@@ -31,7 +30,7 @@ impl Session {
     }
 
     /// Loads the caches from the history that they hold, or at the start from the one that the members agree on.
-    pub(super) async fn reload(&mut self, client: &mut StoreClient<Channel>) -> Result<(), SessionEnd> {
+    pub(super) async fn reload(&mut self, client: &mut ReadClient) -> Result<(), SessionEnd> {
         let position = match self.position.with_fingerprints() {
             Some(position) => Some(position),
             None => self.lineage.first(&self.members).await.map_err(SessionEnd::OtherHistory)?.map(start_of),
@@ -42,7 +41,7 @@ impl Session {
     /// Lists the objects at one revision and replaces the cache contents, which ends all watches.
     pub(super) async fn load(
         &mut self,
-        client: &mut StoreClient<Channel>,
+        client: &mut ReadClient,
         position: Option<v1::Position>,
     ) -> Result<(), SessionEnd> {
         self.background.cancel().await;
@@ -116,8 +115,8 @@ impl Session {
         ranges.map(|range| v1::RangeRequest { revision, position: position.clone(), ..range }).collect()
     }
 
-    pub(super) fn reader(&self, client: &StoreClient<Channel>) -> Reader {
+    pub(super) fn reader(&self, client: &ReadClient) -> Reader {
         let (store, keyspace) = (self.store.clone(), self.keyspace.clone());
-        Reader { client: client.clone(), store, keyspace, idle_timeout: IDLE_TIMEOUT }
+        Reader { client: client.clone(), store, keyspace, contact: self.contact.clone(), idle_timeout: IDLE_TIMEOUT }
     }
 }

@@ -1,13 +1,12 @@
 //! What the session does when a member refuses it: it follows a restore, and keeps away from anything else.
 
-use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_proto::v1::{HistoryIdentity, Position};
 use tonic::{Code, Status};
 
 use super::{Session, SessionEnd};
-use crate::remote::MESSAGE_BYTES_MAX;
 use crate::remote::lineage::{is_rolled_back, refusing_history};
 use crate::remote::position::start_of;
+use crate::remote::read_client::read_client;
 use crate::watch::WatchError;
 
 impl Session {
@@ -65,7 +64,7 @@ impl Session {
             )));
         }
         let channel = self.members.channel(url).await?;
-        let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        let mut client = read_client(channel, &self.contact);
         if self.lineage.is_predecessor(&other) {
             self.leave_service()?;
             // The leader refuses a revision that it lacks, and begins a new history, which the next session follows.

@@ -1,0 +1,51 @@
+//! The writes of this front-end whose events have not arrived yet. Through a follower, a result overtakes its event. A
+//! write that started from the outdated object would conflict, and take a second round trip between zones.
+
+use std::collections::VecDeque;
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+
+/// More are unseen only while events do not arrive at all.
+const WRITES_MAX: usize = 1024;
+
+/// Revisions and keys, about in the order of revisions.
+#[derive(Default)]
+pub(crate) struct OwnWrites(Mutex<VecDeque<(u64, Bytes)>>);
+
+impl OwnWrites {
+    pub fn record(&self, revision: u64, key: Bytes) {
+        let mut writes = self.0.lock();
+        if writes.len() == WRITES_MAX {
+            writes.pop_front();
+        }
+        writes.push_back((revision, key));
+    }
+
+    /// Returns the latest write of `key`, unless an earlier call has found that the caches have `reached` it.
+    pub fn latest(&self, key: impl FnOnce() -> String, reached: impl FnOnce() -> u64) -> Option<u64> {
+        let mut writes = self.0.lock();
+        if writes.is_empty() {
+            return None;
+        }
+        let (key, reached) = (key(), reached());
+        let latest = writes.iter().filter(|(_, written)| *written == key).map(|(revision, _)| *revision).max();
+        writes.retain(|(revision, _)| *revision > reached);
+        latest
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_is_remembered_until_its_event_has_arrived() {
+        let writes = OwnWrites::default();
+        for (revision, key) in [(5, "a"), (7, "a"), (6, "b")] {
+            writes.record(revision, key.into());
+        }
+        let latest = |key: &str, reached| writes.latest(|| key.to_owned(), || reached);
+        assert_eq!([latest("a", 4), latest("c", 6), latest("b", 6), latest("a", 6)], [Some(7), None, None, Some(7)]);
+    }
+}

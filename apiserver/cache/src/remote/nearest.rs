@@ -1,0 +1,239 @@
+//! Chooses the member for the session, which is the front-end's entrance to the store (`docs/decisions/consensus.md`).
+//!
+//! Among equally near members that is the leader, where a request takes one hop less. A member that is much nearer is
+//! in the front-end's zone, and has each object already. If `--storage-servers` omits the leader, a named member is used.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::time::Duration;
+
+use kuorum_proto::v1::StatusResponse;
+use tokio::time::Instant;
+
+use super::members::LeaderHint;
+use super::survey::{SEARCH_INTERVAL, SURVEY_INTERVAL};
+
+/// A member's distance is the shortest of its latest round trips, because load only adds to them. The first ones are
+/// measured in quick succession, and the last ones cover ten minutes.
+const SAMPLES_MIN: usize = 8;
+const SAMPLES_MAX: usize = 150;
+/// A session moves to a member that takes at most half as long and saves this much. It stays for half the advantage.
+const SAVING_MIN: Duration = Duration::from_micros(500);
+/// A member with this round trip is in another zone.
+const FAR: Duration = Duration::from_millis(1);
+/// How long a follower is avoided after it has failed. The time doubles if it fails again soon.
+const AVOIDED_MIN: Duration = Duration::from_secs(10);
+const AVOIDED_MAX: Duration = Duration::from_secs(160);
+
+/// A member's response to the survey.
+pub(super) struct Answer {
+    pub status: StatusResponse,
+    pub asked_at: Instant,
+    pub round_trip: Duration,
+}
+
+impl Answer {
+    fn member_id(&self) -> u64 {
+        self.status.member.as_ref().map_or(0, |member| member.id)
+    }
+
+    pub fn leads(&self) -> bool {
+        self.status.leader_id != 0 && self.status.leader_id == self.member_id()
+    }
+}
+
+/// What is known of the member at each URL.
+#[derive(Default)]
+pub(super) struct Reports(BTreeMap<String, Report>);
+
+#[derive(Default)]
+struct Report {
+    /// `None` if the last request has failed.
+    answer: Option<Answer>,
+    round_trips: VecDeque<Duration>,
+    /// When the last regular request ended, and the front-end's revision before it.
+    sampled: Option<(Instant, u64)>,
+    /// Whether the member still lacks events that the front-end had one request earlier.
+    lags: bool,
+    /// Until when, and for how long.
+    avoided: Option<(Instant, Duration)>,
+}
+
+impl Report {
+    fn distance(&self) -> Option<Duration> {
+        self.round_trips.iter().min().copied().filter(|_| self.round_trips.len() >= SAMPLES_MIN)
+    }
+
+    fn is_being_measured(&self) -> bool {
+        self.answer.is_some() && self.round_trips.len() < SAMPLES_MIN
+    }
+
+    fn is_usable(&self) -> bool {
+        let has_leader = self.answer.as_ref().is_some_and(|answer| answer.status.leader_id != 0);
+        has_leader && !self.lags && self.avoided.is_none_or(|(until, _)| until <= Instant::now())
+    }
+}
+
+impl Reports {
+    /// Returns whether the next regular request is due. A leader that others have named is to be confirmed soon.
+    pub fn is_due(&self, url: &str, is_named_leader: bool) -> bool {
+        let Some(report @ Report { sampled: Some((sampled_at, _)), .. }) = self.0.get(url) else { return true };
+        let is_hurried = report.is_being_measured() || (is_named_leader && report.answer.is_some());
+        sampled_at.elapsed() >= if is_hurried { SEARCH_INTERVAL / 2 } else { SURVEY_INTERVAL }
+    }
+
+    /// Records the outcome of a request before which the front-end was at `revision`.
+    pub fn record(&mut self, url: &str, answer: Option<Answer>, is_sample: bool, revision: u64) {
+        let report = self.0.entry(url.to_owned()).or_default();
+        if is_sample {
+            let earlier = report.sampled.replace((Instant::now(), revision)).map_or(0, |(_, revision)| revision);
+            report.lags = answer.as_ref().is_some_and(|answer| answer.status.revision < earlier);
+            report.round_trips.extend(answer.as_ref().map(|answer| answer.round_trip));
+            if report.round_trips.len() > SAMPLES_MAX {
+                report.round_trips.pop_front();
+            }
+        }
+        report.answer = answer;
+    }
+
+    /// Records that a session has failed at `url`.
+    pub fn avoid(&mut self, url: &str) {
+        let (report, now) = (self.0.entry(url.to_owned()).or_default(), Instant::now());
+        let duration = match report.avoided {
+            Some((until, _)) if now < until => return,
+            Some((until, last)) if now < until + AVOIDED_MAX => (2 * last).min(AVOIDED_MAX),
+            _ => AVOIDED_MIN,
+        };
+        report.avoided = Some((now + duration, duration));
+    }
+
+    pub fn retain(&mut self, is_known: impl Fn(&String) -> bool) {
+        self.0.retain(|url, _| is_known(url));
+    }
+
+    fn distance(&self, url: &str) -> Option<Duration> {
+        self.0.get(url)?.distance()
+    }
+
+    pub fn is_far(&self, url: &str) -> bool {
+        self.distance(url).is_some_and(|distance| distance >= FAR)
+    }
+
+    /// Returns the leader's latest round trip, if it has said that it leads to a request of the last `period`.
+    pub fn recent_round_trip(&self, leader: &LeaderHint, period: Duration) -> Option<Duration> {
+        let answer = self.0.get(&leader.url)?.answer.as_ref()?;
+        (answer.leads() && answer.asked_at.elapsed() <= period).then_some(answer.round_trip)
+    }
+
+    /// Returns the best URL for a session. `leader` is the one at which the leader is known to respond.
+    pub fn choose<'a>(
+        &'a self,
+        named: &'a [String],
+        leader: Option<(u64, &'a str)>,
+        current: Option<&'a str>,
+    ) -> Option<&'a str> {
+        let is_named = |url: &str| named.iter().any(|named| named == url);
+        let named_leader = leader.and_then(|(id, url)| {
+            let is_leader =
+                |url: &&str| self.0.get(*url).and_then(|r| r.answer.as_ref()).is_some_and(|a| a.member_id() == id);
+            // The leader may have been confirmed at another of its addresses.
+            [url].into_iter().find(|url| is_named(url)).or_else(|| named.iter().map(String::as_str).find(is_leader))
+        });
+        let mut choice = named_leader
+            .or(current.filter(|url| is_named(url)))
+            .or_else(|| self.nearest(is_named))
+            .or(leader.map(|(_, url)| url))
+            .or(current)?;
+        let is_undecided = self.0.get(choice).is_some_and(Report::is_being_measured);
+        if let Some(current) = current.filter(|current| is_undecided || self.is_nearer(current, choice, 2)) {
+            choice = current;
+        }
+        Some(self.nearest(|_| true).filter(|nearest| self.is_nearer(nearest, choice, 1)).unwrap_or(choice))
+    }
+
+    fn nearest(&self, is_allowed: impl Fn(&str) -> bool) -> Option<&str> {
+        let usable = self.0.iter().filter(|(url, report)| is_allowed(url) && report.is_usable());
+        usable.min_by_key(|(_, report)| report.distance().unwrap_or(Duration::MAX)).map(|(url, _)| url.as_str())
+    }
+
+    /// Returns whether `url` has at least the `fraction`-th part of the advantage over `other` that justifies a move.
+    fn is_nearer(&self, url: &str, other: &str, fraction: u32) -> bool {
+        let distances = self.distance(url).zip(self.distance(other));
+        distances.is_some_and(|(own, other)| other >= own + own.max(SAVING_MIN) / fraction)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_proto::v1::Member;
+
+    use super::*;
+
+    const URLS: [&str; 3] = ["leader", "b", "c"];
+
+    fn answer(id: u64, micros: u64) -> Answer {
+        let member = Some(Member { id, ..Member::default() });
+        let status = StatusResponse { member, leader_id: 1, revision: 10, ..StatusResponse::default() };
+        Answer { status, asked_at: Instant::now(), round_trip: Duration::from_micros(micros) }
+    }
+
+    fn measured(micros: [u64; 3]) -> Reports {
+        let mut reports = Reports::default();
+        for ((url, micros), id) in URLS.into_iter().zip(micros).zip(1..) {
+            (0..SAMPLES_MIN).for_each(|_| reports.record(url, Some(answer(id, micros)), true, 10));
+        }
+        reports
+    }
+
+    fn choice(reports: &Reports, named: &[&str], current: &str) -> String {
+        let named: Vec<String> = named.iter().map(|url| (*url).to_owned()).collect();
+        reports.choose(&named, Some((1, "leader")), Some(current)).unwrap().to_owned()
+    }
+
+    #[test]
+    fn the_leader_is_used_unless_another_member_is_much_nearer() {
+        for (micros, from_leader, from_follower) in [
+            ([300, 100, 100], "leader", "leader"),
+            ([500, 100, 500], "leader", "b"),
+            ([2200, 200, 2200], "b", "b"),
+            ([100_000, 90_000, 100_000], "leader", "leader"),
+            ([100_000, 20_000, 200], "c", "c"),
+        ] {
+            let chosen = ["leader", "b"].map(|current| choice(&measured(micros), &URLS, current));
+            assert_eq!(chosen, [from_leader, from_follower], "{micros:?}");
+        }
+    }
+
+    #[test]
+    fn load_does_not_make_the_leader_look_far() {
+        let mut reports = measured([100; 3]);
+        (0..SAMPLES_MAX / 2).for_each(|_| reports.record("leader", Some(answer(1, 50_000)), true, 10));
+        assert_eq!(choice(&reports, &URLS, "leader"), "leader");
+    }
+
+    #[test]
+    fn a_named_member_is_preferred_to_a_leader_that_was_learned() {
+        let mut reports = measured([100; 3]);
+        assert_eq!(["leader", "b", "c"].map(|current| choice(&reports, &["b"], current)), ["b"; 3]);
+        for _ in 0..SAMPLES_MIN {
+            assert_eq!(choice(&reports, &["b", "alias"], "b"), "b", "the leader's named address is not measured yet");
+            reports.record("alias", Some(answer(1, 100)), true, 10);
+        }
+        assert_eq!(choice(&reports, &["b", "alias"], "b"), "alias");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_follower_that_lags_or_has_failed_is_not_chosen() {
+        let mut reports = measured([20_000, 200, 20_000]);
+        for avoided in [AVOIDED_MIN, 2 * AVOIDED_MIN] {
+            reports.avoid("b");
+            tokio::time::advance(avoided - Duration::from_secs(1)).await;
+            assert_eq!(choice(&reports, &URLS, "leader"), "leader");
+            tokio::time::advance(Duration::from_secs(1)).await;
+            assert_eq!(choice(&reports, &URLS, "leader"), "b");
+        }
+        for expected in ["b", "leader"] {
+            reports.record("b", Some(answer(2, 200)), true, 11);
+            assert_eq!(choice(&reports, &URLS, "leader"), expected);
+        }
+    }
+}

@@ -1,0 +1,87 @@
+//! Chooses the member for the write stream. That is the session's, which forwards it if it is a follower, so a
+//! front-end need not reach the leader itself. If that member cannot forward, the stream takes a detour to the leader.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use crate::remote::members::{LeaderHint, Members};
+use crate::remote::rotation::Rotation;
+
+/// The pause after all members were tried. Short, because every write waits for the next try after an election.
+const BACKOFF_MIN: Duration = Duration::from_millis(5);
+const BACKOFF_MAX: Duration = Duration::from_millis(80);
+/// How long only the session's member is tried. It knows of a new leader first, and the others may be unreachable.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// How long a detour lasts. The time doubles whenever the return fails, as it does among members of release 0.3.
+const DETOUR_MIN: Duration = Duration::from_secs(5);
+const DETOUR_MAX: Duration = Duration::from_secs(640);
+
+pub(super) struct Route {
+    rotation: Rotation,
+    failure: Option<Failure>,
+    pub detour: Duration,
+    /// Whether the stream is returning from a detour, which gets one attempt.
+    is_returning: bool,
+}
+
+/// The failed attempts at the session's member.
+struct Failure {
+    url: String,
+    give_up_at: Instant,
+    /// The leader that was known at the first of them.
+    leader: LeaderHint,
+}
+
+impl Route {
+    pub fn new() -> Self {
+        let rotation = Rotation::new(BACKOFF_MIN, BACKOFF_MAX);
+        Self { rotation, failure: None, detour: DETOUR_MIN, is_returning: false }
+    }
+
+    pub async fn next(&mut self, members: &Members) -> String {
+        if self.failure.as_ref().is_some_and(|failure| Some(&failure.url) == self.entrance(members).as_ref()) {
+            self.rotation.pause(members).await;
+        }
+        match self.entrance(members) {
+            Some(url) => self.rotation.choose(members, url),
+            None => self.rotation.next(members).await,
+        }
+    }
+
+    /// Returns the session's member, unless the others are to be tried.
+    fn entrance(&self, members: &Members) -> Option<String> {
+        let url = members.entrance()?;
+        let hint = members.leader().borrow().clone();
+        let is_given_up = self.failure.as_ref().filter(|failure| failure.url == url).is_some_and(|failure| {
+            failure.give_up_at <= Instant::now() || (hint.confirmed && hint.url != url && hint != failure.leader)
+        });
+        (!is_given_up).then_some(url)
+    }
+
+    /// Records the end of a stream to `url`. `is_referred` says that another member is known to take the writes.
+    pub fn record_end(&mut self, members: &Members, url: &str, has_worked: bool, is_referred: bool) {
+        let is_final = is_referred || (std::mem::take(&mut self.is_returning) && !has_worked);
+        if has_worked {
+            self.rotation.reset();
+            self.failure = None;
+        }
+        if members.entrance().as_deref() != Some(url) {
+            return;
+        }
+        if has_worked {
+            self.detour = DETOUR_MIN;
+        }
+        self.failure.take_if(|failure| failure.url != url);
+        let (now, leader) = (Instant::now(), members.leader().borrow().clone());
+        let failure = self.failure.get_or_insert(Failure { url: url.to_owned(), give_up_at: now + PATIENCE, leader });
+        if is_final {
+            failure.give_up_at = now;
+        }
+    }
+
+    /// Records that a detour was ended.
+    pub fn record_return(&mut self) {
+        (self.failure, self.is_returning, self.detour) = (None, true, (2 * self.detour).min(DETOUR_MAX));
+    }
+}

@@ -1,0 +1,188 @@
+//! Keeps a write stream open, also while there is nothing to write, so that readiness covers the path of writes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kuorum_proto::error::failure_reason;
+use kuorum_proto::forwarding::FORWARD_KEY;
+use kuorum_proto::v1;
+use kuorum_proto::v1::store_client::StoreClient;
+use tonic::metadata::MetadataValue;
+use tonic::{Request, Response, Streaming};
+
+use super::TxnWriter;
+use super::route::Route;
+use crate::remote::MESSAGE_BYTES_MAX;
+use crate::remote::contact::PROBE_INTERVAL;
+use crate::remote::members::Members;
+use crate::remote::survey::SILENCE;
+
+/// A member that cannot take writes says so at once, so a stream that lasts this long works.
+const PROVEN_AFTER: Duration = Duration::from_secs(1);
+
+/// Why a stream ended.
+enum StreamEnd {
+    /// This member proposed none of the pending transactions. It may know the leader, or why it could not forward them.
+    NotLeader { leader: v1::Leader, reason: String },
+    /// The member could not be reached, or failed.
+    Broken(String),
+    /// Another member has shown that it leads.
+    Superseded,
+    /// The session has moved to another member.
+    Moved,
+    /// The detour around the session's member is over.
+    Returned,
+}
+
+/// Runs until the store is dropped.
+pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
+    let mut route = Route::new();
+    // The last member that failed during this outage, and why.
+    let mut broken: Option<(String, String)> = None;
+    loop {
+        wait_for_work(&writer, &members).await;
+        let url = route.next(&members).await;
+        let mut attempt = Attempt { writer: &writer, members: &members, url: &url, has_worked: false };
+        let end = tokio::select! {
+            biased;
+            end = attempt.run() => end,
+            () = members.entrance_moves_elsewhere(&url) => StreamEnd::Moved,
+            () = detour_ends(&writer, &members, &url, route.detour) => StreamEnd::Returned,
+        };
+        broken.take_if(|_| attempt.has_worked);
+        let is_referred = match &end {
+            StreamEnd::NotLeader { leader, .. } => !leader.client_urls.is_empty(),
+            end => matches!(end, StreamEnd::Superseded),
+        };
+        route.record_end(&members, &url, attempt.has_worked, is_referred);
+        match end {
+            StreamEnd::Moved => writer.close("the session has moved to another member", true),
+            StreamEnd::Returned => {
+                writer.close("the writes are returning to the session's member", true);
+                route.record_return();
+            }
+            StreamEnd::Superseded => writer.close("the store has a new leader", true),
+            StreamEnd::NotLeader { leader, reason } => {
+                writer.close(&explain(&leader, reason, broken.as_ref()), false);
+                members.clear_leader_hint(&url);
+                members.set_leader_hint(&leader);
+            }
+            StreamEnd::Broken(reason) => {
+                // An outage is logged once, not on every attempt.
+                if broken.is_none() {
+                    tracing::warn!(%url, reason = %reason, "store write stream lost; reconnecting and resending pending transactions");
+                }
+                writer.close(&reason, true);
+                members.clear_leader_hint(&url);
+                members.discard(&url);
+                broken = Some((url, reason));
+            }
+        }
+    }
+}
+
+/// Without transactions, an attempt is made only now and then, and only while there is a session.
+async fn wait_for_work(writer: &TxnWriter, members: &Members) {
+    while !writer.has_work() {
+        let is_idle = tokio::time::timeout(PROBE_INTERVAL, writer.work_available.notified()).await.is_err();
+        if is_idle && members.entrance().is_some() {
+            return;
+        }
+    }
+}
+
+/// Resolves after `duration` if the session is with another member than `url`, but not during a slow transaction.
+async fn detour_ends(writer: &TxnWriter, members: &Members, url: &str, duration: Duration) {
+    loop {
+        tokio::time::sleep(duration).await;
+        if members.entrance().is_some_and(|entrance| entrance != url) && writer.silence() < SILENCE {
+            return;
+        }
+    }
+}
+
+/// Returns why the writes wait, after a member has refused them.
+fn explain(leader: &v1::Leader, reason: String, broken: Option<&(String, String)>) -> String {
+    match (leader.client_urls.first(), broken.filter(|(url, _)| leader.client_urls.contains(url))) {
+        (_, Some((url, failure))) => format!("the leader at {url} is unreachable: {failure}"),
+        (Some(url), None) => format!("the leader at {url} is not responding"),
+        (None, None) if reason.is_empty() => "the store has no leader".to_owned(),
+        (None, None) => reason,
+    }
+}
+
+/// One stream.
+struct Attempt<'a> {
+    writer: &'a Arc<TxnWriter>,
+    members: &'a Members,
+    url: &'a str,
+    has_worked: bool,
+}
+
+impl Attempt<'_> {
+    async fn run(&mut self) -> StreamEnd {
+        let (members, url) = (self.members, self.url);
+        let response = match members.unless_superseded(url, self.open()).await {
+            Some(Ok(response)) => response,
+            Some(Err(end)) => return end,
+            None => return StreamEnd::Superseded,
+        };
+        // A follower notices a new leader by itself.
+        if response.metadata().contains_key(FORWARD_KEY) {
+            return self.receive(response.into_inner(), false).await;
+        }
+        members.unless_superseded(url, self.receive(response.into_inner(), true)).await.unwrap_or(StreamEnd::Superseded)
+    }
+
+    async fn open(&self) -> Result<Response<Streaming<v1::WriteResponse>>, StreamEnd> {
+        let channel = self.members.channel(self.url).await.map_err(|error| StreamEnd::Broken(error.to_string()))?;
+        let mut request = Request::new(self.writer.open());
+        // Any other follower may be in a third zone.
+        if self.members.entrance().as_deref() == Some(self.url) {
+            request.metadata_mut().insert(FORWARD_KEY, MetadataValue::from(1));
+        }
+        let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
+        client.write(request).await.map_err(|status| StreamEnd::Broken(failure_reason(&status)))
+    }
+
+    async fn receive(&mut self, mut responses: Streaming<v1::WriteResponse>, mut confirms_leader: bool) -> StreamEnd {
+        let mut proven = std::pin::pin!(tokio::time::sleep(PROVEN_AFTER));
+        loop {
+            let message = tokio::select! {
+                biased;
+                message = responses.message() => message,
+                () = &mut proven, if !self.has_worked => {
+                    self.record_working();
+                    continue;
+                }
+            };
+            let v1::WriteResponse { results, not_leader, history, reason } = match message {
+                Ok(Some(response)) => response,
+                Ok(None) => return StreamEnd::Broken("the leader closed the stream".to_owned()),
+                Err(status) => return StreamEnd::Broken(failure_reason(&status)),
+            };
+            if results.is_empty() && not_leader.is_none() {
+                self.writer.contact.record_progress();
+            } else if self.writer.deliver_results(results) {
+                self.record_working();
+                if std::mem::take(&mut confirms_leader) {
+                    self.members.confirm_leader_url(self.url);
+                }
+            }
+            if let Some(leader) = not_leader {
+                // A member of another cluster names that cluster's leader.
+                let is_foreign = self.writer.position.conflicts_with(history);
+                return StreamEnd::NotLeader {
+                    leader: if is_foreign { v1::Leader::default() } else { leader },
+                    reason,
+                };
+            }
+        }
+    }
+
+    fn record_working(&mut self) {
+        if !std::mem::replace(&mut self.has_worked, true) {
+            self.writer.clear_failure();
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! Tests a front-end whose members are far away, behind slow links, or only partly reachable.
+
+use std::time::Duration;
+
+use kuorum_cache::watch::WatchStart;
+use kuorum_cache::{CommitOutcome, Store, StoreError, Txn};
+use kuorum_test_support::wait;
+use tokio::time::{Instant, sleep};
+
+use crate::failover::{deadline, front_end, packed, read, watch};
+use crate::fake::{Cluster, Link, ReadFault};
+
+const KEY: &str = "/registry/core/things/a";
+const FAR: Link = Link { delay: Duration::from_millis(10), bytes_per_second: None };
+const ONE_MEGABIT: Link = Link { delay: Duration::ZERO, bytes_per_second: Some(125_000) };
+
+async fn put(store: &Store) -> Result<CommitOutcome, StoreError> {
+    store.commit(Txn::new().put(KEY.to_owned(), packed("a")), deadline()).await
+}
+
+/// Waits until both the session and the writes go to `member`.
+async fn wait_for_entrance(cluster: &Cluster, store: &Store, member: usize) {
+    wait::until_true("the expected entrance", async || {
+        put(store).await.unwrap();
+        (cluster.session_member(), cluster.write_member()) == (member, member)
+    })
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_nearest_member_is_the_entrance_unless_it_lags() {
+    let cluster = Cluster::new();
+    cluster.enable_forwarding();
+    [0, 2].into_iter().for_each(|member| cluster.set_link(member, FAR));
+    let (store, _) = front_end(&cluster);
+    wait_for_entrance(&cluster, &store, 1).await;
+
+    cluster.break_reads(1, ReadFault::Hang);
+    store.fence(Instant::now() + Duration::from_millis(1500)).await.unwrap();
+    wait_for_entrance(&cluster, &store, 0).await;
+    cluster.repair_reads(1);
+    wait_for_entrance(&cluster, &store, 1).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn writes_go_through_a_follower_while_the_leader_is_unreachable() {
+    let cluster = Cluster::new();
+    cluster.enable_forwarding();
+    let (store, _) = front_end(&cluster);
+    wait_for_entrance(&cluster, &store, 0).await;
+    cluster.set_down(&[0]);
+    for _ in 0..20 {
+        put(&store).await.unwrap();
+        assert!(store.available());
+        sleep(Duration::from_secs(1)).await;
+    }
+    cluster.set_down(&[]);
+    wait_for_entrance(&cluster, &store, 0).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn followers_that_cannot_forward_leave_a_front_end_unready_until_it_reaches_the_leader() {
+    let cluster = Cluster::new();
+    cluster.set_down(&[0]);
+    let (store, _) = front_end(&cluster);
+    store.wait_ready().await;
+    wait::until_true("the loss to be noticed without a write", async || !store.available()).await;
+    store.fence(deadline()).await.unwrap();
+    let error = put(&store).await.unwrap_err().to_string();
+    assert!(error.contains("the leader at http://member-0 is unreachable"), "{error}");
+    cluster.set_down(&[]);
+    wait::until_true("the recovery to be noticed without a write", async || store.available()).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn caches_are_stale_only_after_a_long_outage_and_watches_then_resume() {
+    let cluster = Cluster::new();
+    let before = cluster.put(KEY, packed("a"));
+    let (store, resource) = front_end(&cluster);
+    store.wait_ready().await;
+    let start = Instant::now();
+    cluster.set_down(&[0, 1, 2]);
+    wait::until_true("stale caches", async || store.is_stale()).await;
+    assert!((9..=11).contains(&start.elapsed().as_secs()), "{:?}", start.elapsed());
+    let missed = cluster.put(KEY, packed("a"));
+    cluster.set_down(&[]);
+    wait::until_true("current caches", async || !store.is_stale()).await;
+    let mut resumed = watch(&resource, WatchStart::After(before)).await;
+    assert_eq!(read(&mut resumed, 1).await, [("MODIFIED".to_owned(), "a".to_owned(), missed)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fence_waits_behind_an_event_that_takes_longer_than_any_timeout() {
+    let cluster = Cluster::new();
+    (0..3).for_each(|member| cluster.set_link(member, ONE_MEGABIT));
+    let (store, _) = front_end(&cluster);
+    store.wait_ready().await;
+    let (start, revision) = (Instant::now(), cluster.put(KEY, packed(&"a".repeat(1_500_000))));
+    assert_eq!(store.fence(deadline()).await, Ok(revision));
+    assert!((12..15).contains(&start.elapsed().as_secs()), "sent once, and not in {:?}", start.elapsed());
+}
