@@ -11,6 +11,7 @@ use kuorum_storage::mvcc::key;
 
 pub use self::proxy::intercept;
 use crate::history::REGISTERS;
+use crate::scenario::Plan;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Defect {
@@ -26,6 +27,24 @@ pub enum Defect {
     StaleFence,
     /// The store does not recognize a transaction that is sent again
     RepeatedWrite,
+    /// Sessions stop delivering events, and still acknowledge fences
+    SilentSession,
+    /// Followers do not forward writes
+    NoForwarding,
+    /// A member keeps data that the majority has lost, and its log does not show that
+    UnnoticedDivergence,
+}
+
+impl Defect {
+    /// Returns the faults under which the defect shows.
+    pub fn plan(self) -> Plan {
+        match self {
+            Self::SilentSession => Plan::IsolatedZone,
+            Self::NoForwarding => Plan::FollowersOnly,
+            Self::UnnoticedDivergence => Plan::RepeatedElection,
+            _ => Plan::Crashes,
+        }
+    }
 }
 
 impl Display for Defect {

@@ -27,10 +27,12 @@ pub struct Disk {
     member: usize,
     contents: Mutex<Contents>,
     hung: watch::Sender<bool>,
+    /// Added to each sync of the log.
+    latency: Mutex<Duration>,
 }
 
 #[derive(Default)]
-struct Contents {
+pub struct Contents {
     log: MemoryLog,
     flushed_state: MemoryEngine,
     /// The last vote that the member was told is durable.
@@ -39,7 +41,7 @@ struct Contents {
 
 impl Disk {
     pub fn new(world: Arc<World>, member: usize) -> Self {
-        Self { world, member, contents: Mutex::default(), hung: watch::Sender::new(false) }
+        Self { world, member, contents: Mutex::default(), hung: watch::Sender::new(false), latency: Mutex::default() }
     }
 
     pub fn open(self: &Arc<Self>) -> (Box<dyn LogDisk>, StateLocation) {
@@ -51,13 +53,28 @@ impl Disk {
         self.hung.send_replace(hung);
     }
 
+    pub fn set_latency(&self, latency: Duration) {
+        *self.latency.lock() = latency;
+    }
+
+    /// Returns what a power failure would leave.
+    pub fn copy(&self) -> Contents {
+        let Contents { log, flushed_state, vote } = &*self.contents.lock();
+        Contents { log: log.after_power_loss(), flushed_state: flushed_state.fork(), vote: *vote }
+    }
+
+    pub fn revert(&self, copy: Contents) {
+        *self.contents.lock() = copy;
+    }
+
+    pub fn revert_log(&self, copy: Contents) {
+        let contents = &mut *self.contents.lock();
+        (contents.log, contents.vote) = (copy.log, copy.vote);
+    }
+
     pub fn lose_power(&self) {
         let log = &mut self.contents.lock().log;
         *log = log.after_power_loss();
-    }
-
-    pub fn wipe(&self) {
-        *self.contents.lock() = Contents::default();
     }
 
     /// Returns whether the member has received entries from a leader.
@@ -106,7 +123,8 @@ impl LogDisk for Log {
     }
 
     fn sync_delay(&self) -> Option<BoxFuture<'static, ()>> {
-        let latency = rand::random_range(Duration::ZERO..=self.disk.world.scenario.fsync_max);
+        let latency =
+            rand::random_range(Duration::ZERO..=self.disk.world.scenario.fsync_max) + *self.disk.latency.lock();
         let mut hung = self.disk.hung.subscribe();
         Some(Box::pin(async move {
             tokio::time::sleep(latency).await;

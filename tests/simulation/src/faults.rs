@@ -1,5 +1,9 @@
 //! Injects the faults that the seed chooses, between the steps of the simulation, and ends them.
 
+mod lasting;
+mod reverts;
+
+use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +15,20 @@ use tokio::sync::mpsc::UnboundedSender;
 use turmoil::Sim;
 
 use crate::member::Machine;
+use crate::network::Link;
 use crate::operator::Command;
 use crate::process::Process;
-use crate::report;
-use crate::scenario::Change;
+use crate::report::{self, Check};
+use crate::scenario::{Change, Plan};
 use crate::world::World;
+
+/// How long the faults of [`Plan::Crashes`] are injected.
+const CRASHES_FOR: Duration = Duration::from_millis(2500);
+/// How long a cluster without faults may take for a step of a plan.
+const STEP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The run has ended: the cluster has converged, or a check has failed.
+pub struct Over;
 
 #[derive(Clone, Copy)]
 enum Fault {
@@ -54,9 +67,6 @@ const WEIGHTS: [(Fault, u32); 13] = [
 /// The faults that hit a leader which has just proposed a membership.
 const LEADER_CHANGES: [Fault; 4] = [Fault::Kill, Fault::PowerFailure, Fault::Isolate, Fault::MoveLeader];
 
-/// A direction between two hosts.
-type Link = (IpAddr, IpAddr);
-
 /// What ends a fault.
 enum Repair {
     Disk(usize),
@@ -89,21 +99,80 @@ impl Faults {
         Self { world, rng, members, front_ends, operator, next_at, repairs, has_begun_changes: false }
     }
 
-    pub fn step(&mut self, sim: &mut Sim) {
+    /// Injects the plan's faults, ends them, and runs until the operator has checked the cluster.
+    pub fn run(&mut self, sim: &mut Sim) -> Result<Infallible, Over> {
+        match self.world.scenario.plan {
+            Plan::Crashes => {
+                while sim.elapsed() < CRASHES_FOR {
+                    self.hurt(sim);
+                    self.step(sim)?;
+                }
+            }
+            Plan::RepeatedElection => self.repeat_election(sim)?,
+            Plan::RemovedMembers => self.return_removed_members(sim)?,
+            _ => self.degrade(sim)?,
+        }
+        self.heal(sim);
+        loop {
+            self.step(sim)?;
+        }
+    }
+
+    /// Advances time by one tick.
+    fn step(&mut self, sim: &mut Sim) -> Result<(), Over> {
         self.repair(sim, sim.elapsed());
-        self.begin_changes(sim);
-        if !self.world.healed.is_cancelled() {
-            self.hurt(sim);
+        let scenario = &self.world.scenario;
+        let is_due = scenario.plan == Plan::Crashes && sim.elapsed() >= scenario.changes_at;
+        if is_due && !self.has_begun_changes && self.have_all_joined() {
+            self.begin_changes(sim);
         }
         self.processes().for_each(|process| process.supervise(sim));
+        let is_finished = sim.step().unwrap_or_else(|error| {
+            report::violation(Check::Crash, error.to_string());
+            true
+        });
+        report::set_now(sim.elapsed());
+        if is_finished || report::has_violation(Check::Crash) { Err(Over) } else { Ok(()) }
+    }
+
+    fn run_until(&mut self, sim: &mut Sim, end: Duration) -> Result<(), Over> {
+        while sim.elapsed() < end {
+            self.step(sim)?;
+        }
+        Ok(())
+    }
+
+    fn wait(&mut self, sim: &mut Sim, what: &str, is_reached: impl Fn(&Self) -> bool) -> Result<(), Over> {
+        let deadline = sim.elapsed() + STEP_TIMEOUT;
+        while !is_reached(self) {
+            if sim.elapsed() > deadline {
+                report::violation(Check::Progress, format!("waited {STEP_TIMEOUT:?} in vain until {what}"));
+                return Err(Over);
+            }
+            self.step(sim)?;
+        }
+        Ok(())
+    }
+
+    /// Waits until all members have joined, and the probes have been through a few more rounds. Returns the leader.
+    fn wait_for_writes(&mut self, sim: &mut Sim) -> Result<usize, Over> {
+        let target = self.world.probes.lock().len() + 2 * self.front_ends.len();
+        self.wait(sim, "writes are committed", |faults| {
+            faults.have_all_joined() && faults.world.probes.lock().len() >= target
+        })?;
+        Ok(self.world.consensus.lock().leader().expect("a leader has committed the writes"))
     }
 
     /// Ends all faults.
-    pub fn heal(&mut self, sim: &mut Sim) {
+    fn heal(&mut self, sim: &mut Sim) {
+        tracing::info!(target: "simulation", "healing");
         self.repair(sim, Duration::MAX);
+        self.world.connections.widen();
+        self.members.iter().for_each(|member| member.disk().set_latency(Duration::ZERO));
         self.processes().filter(|process| process.down_until != Duration::MAX).for_each(|process| {
             process.down_until = Duration::ZERO;
         });
+        self.world.healed.cancel();
     }
 
     fn processes(&mut self) -> impl Iterator<Item = &mut Process> {
@@ -170,9 +239,7 @@ impl Faults {
             }
             Fault::OneWay => {
                 record("one-way partition");
-                let links = if self.rng.random() { links(&[host], &others) } else { links(&others, &[host]) };
-                links.iter().for_each(|(from, to)| sim.partition_oneway(*from, *to));
-                self.repair_lossy(links, until);
+                self.cut_one_way(sim, host, &others, until);
             }
             Fault::BrokenLink => {
                 record("broken link");
@@ -224,6 +291,12 @@ impl Faults {
         }
     }
 
+    fn cut_one_way(&mut self, sim: &Sim, host: IpAddr, others: &[IpAddr], until: Duration) {
+        let links = if self.rng.random() { links(&[host], others) } else { links(others, &[host]) };
+        links.iter().for_each(|(from, to)| sim.partition_oneway(*from, *to));
+        self.repair_lossy(links, until);
+    }
+
     /// Sometimes leaves the stalled connections for the keepalives to find, which takes seconds.
     fn repair_lossy(&mut self, links: Vec<Link>, at: Duration) {
         let repair = if self.rng.random_ratio(1, 32) { Repair::Release(links) } else { Repair::Reconnect(links) };
@@ -243,13 +316,12 @@ impl Faults {
         }
     }
 
-    /// Starts the planned changes of membership once all initial members have joined.
+    fn have_all_joined(&self) -> bool {
+        self.members[..self.world.scenario.members].iter().all(|member| member.disk().has_joined())
+    }
+
     fn begin_changes(&mut self, sim: &mut Sim) {
         let world = self.world.clone();
-        let is_due = !self.has_begun_changes && sim.elapsed() >= world.scenario.changes_at;
-        if !is_due || !self.members[..world.scenario.members].iter().all(|member| member.disk().has_joined()) {
-            return;
-        }
         self.has_begun_changes = true;
         for &change in &world.scenario.changes {
             let member = match change {

@@ -1,6 +1,7 @@
-//! The program of a front-end: the production cache, with clients and a watcher in place of the HTTP server.
+//! The program of a front-end: the production cache, with clients, a watcher and a probe in place of the HTTP server.
 
 mod clients;
+mod probe;
 mod watcher;
 
 use std::sync::Arc;
@@ -9,16 +10,19 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kuorum_cache::{Config, Resource, ResourceSpec, Store};
+use tokio::time::Instant;
 use turmoil::Sim;
 
 use self::clients::{Client, LEASES};
 use self::watcher::Watcher;
 use crate::history::REGISTERS;
 use crate::process::Process;
+use crate::scenario::Plan;
 use crate::world::World;
 use crate::{defects, network};
 
 const CLIENTS: usize = 2;
+const PAUSE_MAX: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A running front-end.
@@ -45,6 +49,13 @@ async fn run(world: Arc<World>, number: usize, position: Arc<AtomicU64>) {
     let reach = |step| world.unfinished.lock().insert(number, step);
     reach("loading its cache");
     let front_end = FrontEnd::start(world.clone(), number).await;
+    if world.scenario.plan != Plan::Crashes {
+        tokio::spawn(front_end.clone().probe(number));
+    }
+    // A rollback loses writes by design, so the checked history begins after it.
+    if world.scenario.plan == Plan::RepeatedElection {
+        world.healed.cancelled().await;
+    }
     let watcher = Watcher { front_end: front_end.clone(), position };
     tokio::spawn(watcher.clone().run());
 
@@ -76,5 +87,14 @@ impl FrontEnd {
         store.start();
         store.wait_ready().await;
         Self { world, name: name(number), store, registers }
+    }
+
+    /// Returns a deadline that may or may not outlast an election.
+    fn deadline(&self) -> Instant {
+        Instant::now() + Duration::from_millis(rand::random_range(100..1500)) * self.world.scenario.slowness
+    }
+
+    async fn pause(&self) {
+        tokio::time::sleep(rand::random_range(Duration::ZERO..PAUSE_MAX) * self.world.scenario.slowness).await;
     }
 }

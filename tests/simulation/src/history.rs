@@ -21,7 +21,11 @@ const JSON_HEAD: &str = r#"{"metadata":{"#;
 
 /// Returns the stored form of an object.
 pub fn encode(name: &str, value: Value) -> Bytes {
-    let json = format!(r#"{JSON_HEAD}"name":"{name}"}},"value":{value}}}"#);
+    encode_padded(name, value, "")
+}
+
+pub fn encode_padded(name: &str, value: Value, padding: &str) -> Bytes {
+    let json = format!(r#"{JSON_HEAD}"name":"{name}"}},"value":{value},"padding":"{padding}"}}"#);
     value::pack(json.as_bytes(), JSON_HEAD.len() as u32)
 }
 

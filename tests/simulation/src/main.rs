@@ -3,7 +3,7 @@
 //! - [`sweep`] runs many seeds, each in a process that [`sandbox`] makes deterministic.
 //! - [`run`] steps the hosts of one [`world`], which a [`scenario`] describes, while [`faults`] hurts them.
 //! - [`member`], [`front_end`] and [`operator`] are the hosts' [`process`]es, on a [`network`] and a [`disk`].
-//! - The front-ends' clients and watchers use the store, and [`history`] and [`convergence`] check it.
+//! - The front-ends' clients, watchers and probes use the store, and [`history`] and [`convergence`] check it.
 //! - [`report`] collects the results, and [`defects`] plants bugs that the checks must find.
 
 mod convergence;
@@ -29,7 +29,7 @@ use anyhow::Result;
 use clap::Parser;
 use tracing_subscriber::filter::Targets;
 
-use crate::defects::Defect;
+use crate::run::Options;
 
 /// Runs members and front-end caches on a simulated clock, network and disk, injects faults, and checks consistency.
 #[derive(Parser)]
@@ -50,20 +50,19 @@ struct Args {
     /// Print the seed's report as JSON
     #[arg(long, requires = "seed")]
     json: bool,
-    /// Plant a defect that the checks must find
-    #[arg(long)]
-    defect: Option<Defect>,
+    #[command(flatten)]
+    options: Options,
 }
 
 fn main() -> Result<ExitCode> {
     let args = Args::parse();
     let passed = match args.seed {
-        None => sweep::run(args.first..args.first.saturating_add(args.seeds), args.defect)?,
+        None => sweep::run(args.first..args.first.saturating_add(args.seeds), args.options)?,
         Some(seed) => {
-            let report = sandbox::run(seed, args.trace, move || run::run(seed, args.defect))?;
+            let report = sandbox::run(seed, args.trace, move || run::run(seed, args.options))?;
             match args.json {
                 true => println!("{}", serde_json::to_string(&report)?),
-                false => println!("{}{}", report.describe(seed, args.defect), report.counts),
+                false => println!("{}{}", report.describe(seed, args.options), report.counts),
             }
             report.passed()
         }

@@ -1,11 +1,11 @@
 //! The machine of one member: the production code of `kuorum storage` on a simulated network and disk.
 
-use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use std::{fs, io};
 
 use kuorum_raft::ports::LogDisk;
 use kuorum_storage::engine::StateLocation;
@@ -15,10 +15,11 @@ use tokio_util::sync::CancellationToken;
 use turmoil::Sim;
 use turmoil::net::TcpListener;
 
-use crate::disk::Disk;
+use crate::disk::{Contents, Disk};
 use crate::network::{client_url, member_name, peer_url};
 use crate::process::Process;
 use crate::report::{self, Check};
+use crate::scenario::{Change, DIVERGED_MEMBER, Plan};
 use crate::world::World;
 
 const HEARTBEATS_PER_ELECTION_TIMEOUT: u64 = 5;
@@ -26,6 +27,23 @@ const HEARTBEATS_PER_ELECTION_TIMEOUT: u64 = 5;
 pub struct Machine {
     pub process: Process,
     host: Arc<Host>,
+}
+
+/// A copy of a member's disk.
+pub struct Image {
+    contents: Contents,
+    /// The data directory, with the identity and the snapshots.
+    files: Files,
+}
+
+/// Paths and their contents. A directory has none, and comes before its entries.
+type Files = Vec<(PathBuf, Option<Vec<u8>>)>;
+
+/// An error with which a member exits by design.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    Diverged,
+    Removed,
 }
 
 struct Host {
@@ -56,10 +74,46 @@ impl Machine {
     /// Kills the member and empties its disk.
     pub fn wipe(&mut self, sim: &mut Sim) {
         self.process.kill(sim, sim.elapsed());
-        self.host.disk.wipe();
+        self.host.disk.revert(Contents::default());
         self.host.joins.store(true, Ordering::Relaxed);
-        std::fs::remove_dir_all(self.host.data_dir()).expect("the data directory is removed");
+        fs::remove_dir_all(self.host.data_dir()).expect("the data directory is removed");
     }
+
+    pub fn copy(&self) -> Image {
+        let files = read_files(&self.host.data_dir()).expect("the data directory is readable");
+        Image { contents: self.host.disk.copy(), files }
+    }
+
+    /// Kills the member, and restarts it from `image`.
+    pub fn revert(&mut self, sim: &mut Sim, image: Image) {
+        self.process.kill(sim, sim.elapsed());
+        self.host.disk.revert(image.contents);
+        replace_files(&self.host.data_dir(), image.files).expect("the data directory is writable");
+    }
+
+    /// Reverts only the log of a stopped member.
+    pub fn revert_log(&self, image: Image) {
+        self.host.disk.revert_log(image.contents);
+    }
+}
+
+fn read_files(path: &Path) -> io::Result<Files> {
+    if path.is_file() {
+        return Ok(vec![(path.to_owned(), Some(fs::read(path)?))]);
+    }
+    let mut files = vec![(path.to_owned(), None)];
+    for entry in fs::read_dir(path)? {
+        files.extend(read_files(&entry?.path())?);
+    }
+    Ok(files)
+}
+
+fn replace_files(directory: &Path, files: Files) -> io::Result<()> {
+    fs::remove_dir_all(directory)?;
+    files.into_iter().try_for_each(|(path, contents)| match contents {
+        Some(bytes) => fs::write(path, bytes),
+        None => fs::create_dir(path),
+    })
 }
 
 impl Host {
@@ -69,8 +123,24 @@ impl Host {
             Ok(()) => {}
             // The operator's command has not taken effect yet.
             Err(error @ (Error::Join(_) | Error::DataLost { .. })) if joins => tracing::info!("{error}"),
-            Err(error) => report::violation(Check::Crash, format!("{} exited: {error}", member_name(self.number))),
+            Err(error) => match self.expected_exit(&error.to_string()) {
+                Some(exit) => {
+                    report::event(&format!("raft, member exited as {exit:?}"), self.number);
+                    self.world.exits.lock().insert(self.number, exit);
+                }
+                None => report::violation(Check::Crash, format!("{} exited: {error}", member_name(self.number))),
+            },
         }
+    }
+
+    fn expected_exit(&self, error: &str) -> Option<Exit> {
+        let scenario = &self.world.scenario;
+        let has_diverged = scenario.plan == Plan::RepeatedElection && self.number == DIVERGED_MEMBER;
+        if has_diverged && error.contains("a majority was rolled back") {
+            return Some(Exit::Diverged);
+        }
+        let is_removed = scenario.changes.contains(&Change::Remove(self.number));
+        (is_removed && error.contains("it was removed from the cluster")).then_some(Exit::Removed)
     }
 
     fn data_dir(&self) -> PathBuf {

@@ -1,6 +1,7 @@
 //! Connections over turmoil's TCP. Member N has the address 127.0.0.N in its URLs, because members use plaintext only
 //! on loopback. No real socket is opened.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr};
 use std::pin::Pin;
@@ -15,6 +16,7 @@ use kuorum_cache::ConnectError;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::Sleep;
 use tonic::transport::{Channel, Uri};
 use turmoil::net::TcpStream;
 
@@ -24,6 +26,11 @@ const CLIENT_PORT: u16 = 2379;
 const PEER_PORT: u16 = 2380;
 /// Far more than all hosts need when they start at once.
 const ATTEMPTS_PER_STEP_MAX: u32 = 200;
+/// The connections on a narrow link take turns with this many bytes.
+const PACKET_BYTES: usize = 4096;
+
+/// A direction between two hosts.
+pub type Link = (IpAddr, IpAddr);
 
 /// Returns a member's name, which is also that of its host.
 pub fn member_name(member: usize) -> String {
@@ -65,6 +72,12 @@ pub struct Connections {
     ends: Mutex<Vec<Weak<End>>>,
     /// The current step, and the attempts to connect in it.
     attempts: Mutex<(Duration, u32)>,
+    narrow_links: Arc<Mutex<BTreeMap<Link, NarrowLink>>>,
+}
+
+struct NarrowLink {
+    time_per_byte: Duration,
+    busy_until: Duration,
 }
 
 struct End {
@@ -95,7 +108,18 @@ impl Connections {
         let (local, remote) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
         let end = Arc::new(End { local, remote, is_reset: AtomicBool::new(false), reader: AtomicWaker::new() });
         self.ends.lock().push(Arc::downgrade(&end));
-        Ok(Connection { stream, end })
+        Ok(Connection { stream, end, narrow_links: self.narrow_links.clone(), transmission: None })
+    }
+
+    /// Limits the bandwidth of these links.
+    pub fn narrow(&self, links: Vec<Link>, bytes_per_second: u32) {
+        let narrow =
+            || NarrowLink { time_per_byte: Duration::from_secs(1) / bytes_per_second, busy_until: report::now() };
+        *self.narrow_links.lock() = links.into_iter().map(|link| (link, narrow())).collect();
+    }
+
+    pub fn widen(&self) {
+        self.narrow_links.lock().clear();
     }
 
     /// Resets the connections between two hosts, at both ends.
@@ -111,10 +135,13 @@ impl Connections {
     }
 }
 
-/// A stream that can be reset, and whose bytes are part of the digest.
+/// A stream that can be reset and slowed down, and whose bytes are part of the digest.
 pub struct Connection {
     stream: TcpStream,
     end: Arc<End>,
+    narrow_links: Arc<Mutex<BTreeMap<Link, NarrowLink>>>,
+    /// Ends when the link has carried what was read last.
+    transmission: Option<Pin<Box<Sleep>>>,
 }
 
 impl Connection {
@@ -124,12 +151,30 @@ impl Connection {
             false => Ok(Pin::new(&mut self.stream)),
         }
     }
+
+    /// Slows down the reader, so that a ping waits behind all data that was sent before it, as in socket buffers.
+    fn poll_packet(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>, link: Link) -> Poll<io::Result<()>> {
+        if let Some(transmission) = &mut self.transmission {
+            ready!(transmission.as_mut().poll(cx));
+        }
+        let mut bytes = [0; PACKET_BYTES];
+        let mut packet = ReadBuf::new(&mut bytes[..buf.remaining().min(PACKET_BYTES)]);
+        ready!(self.stream()?.poll_read(cx, &mut packet))?;
+        buf.put_slice(packet.filled());
+        if let Some(link) = self.narrow_links.lock().get_mut(&link) {
+            link.busy_until = link.busy_until.max(report::now()) + link.time_per_byte * packet.filled().len() as u32;
+            self.transmission = Some(Box::pin(tokio::time::sleep(link.busy_until - report::now())));
+        }
+        Poll::Ready(Ok(()))
+    }
 }
 
 impl AsyncRead for Connection {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.end.reader.register(cx.waker());
-        self.stream()?.poll_read(cx, buf)
+        let link = (self.end.remote, self.end.local);
+        let is_narrow = self.narrow_links.lock().contains_key(&link);
+        if is_narrow { self.poll_packet(cx, buf, link) } else { self.stream()?.poll_read(cx, buf) }
     }
 }
 

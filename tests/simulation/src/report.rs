@@ -9,6 +9,8 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
+use crate::run::Options;
+
 /// Later violations of one check mostly repeat the first.
 const VIOLATIONS_PER_CHECK_MAX: usize = 2;
 
@@ -25,6 +27,14 @@ pub enum Check {
     WatchOrder,
     /// A member never votes against an earlier vote.
     Votes,
+    /// Each membership shares a quorum with the one before it.
+    Membership,
+    /// While a fault lasts, a connected majority commits writes.
+    Progress,
+    /// A front-end that says that it is ready commits writes.
+    Readiness,
+    /// A front-end that serves watches is current.
+    WatchLag,
     /// The healed cluster works, and all members have the same data.
     Convergence,
     /// Nothing panics, and no member exits with an error.
@@ -106,13 +116,13 @@ impl Report {
     }
 
     /// Returns the verdict, and for a failure the violations and the command that repeats them.
-    pub fn describe(&self, seed: u64, defect: Option<impl Display>) -> String {
+    pub fn describe(&self, seed: u64, options: Options) -> String {
         let verdict = if self.passed() { "passed" } else { "FAILED" };
         let mut text = format!("seed {seed} {verdict}, digest {:016x}\n", self.digest);
         text.extend(self.violations.iter().map(|(check, message)| format!("  {check:?}: {message}\n")));
         if !self.passed() {
-            let defect = defect.map(|defect| format!(" --defect {defect}")).unwrap_or_default();
-            text += &format!("  repeat with: make simulate SEED={seed} ARGS='--trace{defect}'\n");
+            let flags: String = options.flags().map(|flag| format!(" {flag}")).collect();
+            text += &format!("  repeat with: make simulate SEED={seed} ARGS='--trace{flags}'\n");
         }
         text
     }

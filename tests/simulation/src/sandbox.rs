@@ -15,7 +15,7 @@ use tracing_subscriber::prelude::*;
 use crate::report::{self, Check, Report};
 
 /// The kernel ends a run in which simulated time has stopped: a busy loop by its CPU time, a deadlock by real time.
-const CPU_SECONDS_MAX: u64 = 20;
+const CPU_SECONDS_MAX: u64 = 120;
 const REAL_SECONDS_MAX: u32 = 300;
 /// Unoptimized futures need large frames.
 const STACK_BYTES: usize = 64 << 20;

@@ -1,9 +1,60 @@
-//! What a seed decides before the run starts: the cluster, its settings, and the planned changes of membership.
+//! What a seed decides before the run starts: the kind of faults, the cluster, and its changes of membership.
 
+use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
+use clap::ValueEnum;
 use rand::RngExt;
 use rand::rngs::StdRng;
+
+/// One seed in this many has another plan than [`Plan::Crashes`]. Such a seed costs several times as much.
+const SEEDS_PER_OTHER_PLAN: u32 = 6;
+/// The member that is not reverted in [`Plan::RepeatedElection`].
+pub const DIVERGED_MEMBER: usize = 3;
+
+/// The faults of a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub enum Plan {
+    /// Many short faults of all kinds, at the same time
+    Crashes,
+    /// One member and the first front-end reach only each other
+    IsolatedZone,
+    /// The first front-end does not reach the leader
+    FollowersOnly,
+    /// The leader and one follower do not reach each other
+    PartialPartition,
+    /// A member only sends, or only receives
+    OneWayPartition,
+    /// The links of a member go down and up
+    FlappingLinks,
+    /// Round trips between zones take 100 to 300 ms
+    LongRoundTrips,
+    /// The links between members carry 1 Mbit/s, and a large value is written
+    NarrowLinks,
+    /// Each fsync of a member takes 200 to 700 ms
+    SlowDisk,
+    /// A majority is reverted to before an election, and repeats it
+    RepeatedElection,
+    /// Removed members return with earlier copies of their disks
+    RemovedMembers,
+}
+
+impl Plan {
+    fn choose(rng: &mut StdRng) -> Self {
+        let others = &Self::value_variants()[1..];
+        if rng.random_ratio(1, SEEDS_PER_OTHER_PLAN) {
+            others[rng.random_range(0..others.len())]
+        } else {
+            Self::Crashes
+        }
+    }
+}
+
+impl Display for Plan {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.write_str(value.get_name()))
+    }
+}
 
 /// A change that the operator pursues, through all faults, until it is complete. Members are numbered from 1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,6 +67,9 @@ pub enum Change {
 
 #[derive(Debug)]
 pub struct Scenario {
+    pub plan: Plan,
+    /// Multiplies the clients' pauses and deadlines, which keeps the history of a long run small.
+    pub slowness: u32,
     /// The number of initial members.
     pub members: usize,
     pub front_ends: usize,
@@ -34,10 +88,32 @@ pub struct Scenario {
 }
 
 impl Scenario {
-    pub fn choose(rng: &mut StdRng) -> Self {
+    pub fn choose(rng: &mut StdRng, plan: Option<Plan>) -> Self {
+        let plan = plan.unwrap_or_else(|| Plan::choose(rng));
+        let mut scenario = Self::choose_for_crashes(rng);
+        if plan == Plan::Crashes {
+            return scenario;
+        }
+        (scenario.plan, scenario.changes) = (plan, Vec::new());
+        // With a long log, members catch up from entries, and otherwise mostly from snapshots.
+        if rng.random() {
+            scenario.snapshot_entries = 1000;
+        }
+        match plan {
+            Plan::RepeatedElection => scenario.members = DIVERGED_MEMBER,
+            Plan::RemovedMembers => scenario.changes = (2..=scenario.members).map(Change::Remove).collect(),
+            // The product's default, which is meant for such links and disks.
+            _ => (scenario.election_timeout_ms, scenario.slowness) = (1000, 8),
+        }
+        scenario
+    }
+
+    fn choose_for_crashes(rng: &mut StdRng) -> Self {
         let members = if rng.random_ratio(1, 4) { 5 } else { 3 };
         let (old, new) = (rng.random_range(1..=members), members + 1);
         Self {
+            plan: Plan::Crashes,
+            slowness: 1,
             members,
             front_ends: if rng.random_ratio(1, 8) { 3 } else { 2 },
             latency_max: Duration::from_millis(rng.random_range(1..=40)),

@@ -8,8 +8,8 @@ use std::thread;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 
-use crate::defects::Defect;
 use crate::report::{Check, Counts, Report};
+use crate::run::Options;
 use crate::sandbox;
 
 /// Seeds between two lines of progress.
@@ -23,13 +23,13 @@ struct Sweep {
 }
 
 /// Returns whether all seeds passed.
-pub fn run(seeds: Range<u64>, defect: Option<Defect>) -> Result<bool> {
+pub fn run(seeds: Range<u64>, options: Options) -> Result<bool> {
     let sweep = Mutex::new(Sweep { remaining: seeds, finished: 0, failed: Vec::new(), counts: Counts::default() });
     let next = || sweep.lock().remaining.next();
     let work = || -> Result<()> {
         while let Some(seed) = next() {
-            let report = run_child(seed, defect)?;
-            sweep.lock().add(seed, defect, &report);
+            let report = run_child(seed, options)?;
+            sweep.lock().add(seed, options, &report);
         }
         Ok(())
     };
@@ -47,12 +47,12 @@ pub fn run(seeds: Range<u64>, defect: Option<Defect>) -> Result<bool> {
 }
 
 impl Sweep {
-    fn add(&mut self, seed: u64, defect: Option<Defect>, report: &Report) {
+    fn add(&mut self, seed: u64, options: Options, report: &Report) {
         self.finished += 1;
         self.counts.merge(&report.counts);
         if !report.passed() {
             self.failed.push(seed);
-            println!("{}", report.describe(seed, defect));
+            println!("{}", report.describe(seed, options));
         }
         if self.finished.is_multiple_of(PROGRESS_INTERVAL) {
             eprintln!("{} seeds run, {} failed", self.finished, self.failed.len());
@@ -60,9 +60,9 @@ impl Sweep {
     }
 }
 
-fn run_child(seed: u64, defect: Option<Defect>) -> Result<Report> {
+fn run_child(seed: u64, options: Options) -> Result<Report> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["--json", "--seed", &seed.to_string()]).args(defect.map(|defect| format!("--defect={defect}")));
+    command.args(["--json", "--seed", &seed.to_string()]).args(options.flags());
     let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context("cannot start a seed")?;
     let directory = sandbox::scratch_directory(child.id());
     let output = child.wait_with_output()?;

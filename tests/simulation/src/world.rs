@@ -1,8 +1,9 @@
 //! What the hosts of a run share outside the network. It survives their crashes, and only the simulation's own code
 //! reads it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use kuorum_raft::ports::{LogId, LogOp, NodeId, Payload, StoredMembership};
 use parking_lot::Mutex;
@@ -10,8 +11,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::defects::Defect;
 use crate::history::History;
+use crate::member::Exit;
 use crate::network::Connections;
-use crate::report;
+use crate::report::{self, Check};
 use crate::scenario::Scenario;
 
 pub struct World {
@@ -20,6 +22,10 @@ pub struct World {
     pub history: Mutex<History>,
     pub consensus: Mutex<Consensus>,
     pub connections: Arc<Connections>,
+    /// The time and revision of each write that a probe has committed.
+    pub probes: Mutex<Vec<(Duration, u64)>>,
+    /// The members that have exited by design.
+    pub exits: Mutex<BTreeMap<usize, Exit>>,
     /// Cancelled when the faults have ended.
     pub healed: CancellationToken,
     /// For each front-end that has not finished its final checks, the one that it is at.
@@ -35,6 +41,8 @@ impl World {
             history: Mutex::new(History::new()),
             consensus: Mutex::default(),
             connections: Arc::default(),
+            probes: Mutex::default(),
+            exits: Mutex::default(),
             healed: CancellationToken::new(),
         }
     }
@@ -47,8 +55,8 @@ pub struct Consensus {
     pub ids: BTreeMap<usize, NodeId>,
     /// The term and id of the latest leader.
     leader: Option<(u64, NodeId)>,
-    /// The latest entry with a membership.
-    proposed_membership: Option<LogId>,
+    /// The sets of voters in each entry with a membership.
+    proposed_voters: BTreeMap<LogId, Vec<BTreeSet<NodeId>>>,
     applied_membership: StoredMembership,
     /// Set by each new membership, for faults that aim at it.
     pub membership_changed: bool,
@@ -62,13 +70,39 @@ impl Consensus {
                 report::event("raft, leader elected", format_args!("{:?} in term {}", self.leader(), vote.term));
             }
             LogOp::Append(entries) => {
-                for entry in entries.iter().filter(|entry| matches!(entry.payload, Payload::Membership(_))) {
-                    self.membership_changed |= entry.id.index > 0 && Some(entry.id) > self.proposed_membership;
-                    self.proposed_membership = self.proposed_membership.max(Some(entry.id));
+                for entry in entries {
+                    if let Payload::Membership(membership) = &entry.payload {
+                        self.observe_proposed(entry.id, &membership.voters);
+                    }
                 }
             }
             _ => {}
         }
+    }
+
+    /// A leader changes only a committed membership, so a new one follows the last applied one or a later proposal.
+    fn observe_proposed(&mut self, id: LogId, voters: &[BTreeSet<NodeId>]) {
+        let is_latest = self.proposed_voters.last_key_value().is_none_or(|(last, _)| id > *last);
+        if is_latest && id.index > 0 {
+            self.membership_changed = true;
+            let applied = self.applied_membership.log_id;
+            let mut earlier = self.proposed_voters.iter().filter(|(earlier, _)| Some(**earlier) >= applied);
+            if !earlier.any(|(_, earlier)| quorums_overlap(earlier, voters)) {
+                let message = format!("the voters {voters:x?} in {id} follow none of {:x?}", self.proposed_voters);
+                report::violation(Check::Membership, message);
+            }
+        }
+        self.proposed_voters.insert(id, voters.to_vec());
+    }
+
+    /// Lets an earlier term have the latest leader, after a rollback.
+    pub fn forget_leader(&mut self) {
+        self.leader = None;
+    }
+
+    /// Returns the number of members in the last membership that was applied.
+    pub fn member_count(&self) -> usize {
+        self.applied_membership.membership.members.len()
     }
 
     /// Returns whether the last membership that was applied has two sets of voters.
@@ -88,4 +122,9 @@ impl Consensus {
         let (_, leader) = self.leader?;
         self.ids.iter().find(|(_, id)| **id == leader).map(|(member, _)| *member)
     }
+}
+
+/// Majorities of two sets overlap if the sets differ by at most one voter. A joint membership needs one of each set.
+fn quorums_overlap(one: &[BTreeSet<NodeId>], other: &[BTreeSet<NodeId>]) -> bool {
+    one.iter().any(|one| other.iter().any(|other| one.symmetric_difference(other).count() <= 1))
 }

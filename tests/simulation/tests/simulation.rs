@@ -16,7 +16,7 @@ fn verdict(output: &str) -> &str {
 
 #[test]
 fn seeds_pass_and_exercise_the_cluster() {
-    let (passed, output) = simulate(&["--seeds", "36"]);
+    let (passed, output) = simulate(&["--seeds", "36", "--plan", "crashes"]);
     assert!(passed, "{output}");
     let count = |kind: &str| {
         let count = output.lines().find_map(|line| line.strip_suffix(kind)?.trim().parse::<u64>().ok());
@@ -32,6 +32,25 @@ fn seeds_pass_and_exercise_the_cluster() {
         ("watch, event", 1000),
     ] {
         assert!(count(kind) >= least, "fewer than {least} of {kind:?}:\n{output}");
+    }
+}
+
+#[test]
+fn each_lasting_fault_and_reverted_disk_is_survived() {
+    for plan in [
+        "isolated-zone",
+        "followers-only",
+        "partial-partition",
+        "one-way-partition",
+        "flapping-links",
+        "long-round-trips",
+        "narrow-links",
+        "slow-disk",
+        "repeated-election",
+        "removed-members",
+    ] {
+        let (passed, output) = simulate(&["--seed", "1", "--plan", plan]);
+        assert!(passed, "{output}");
     }
 }
 
@@ -84,4 +103,19 @@ fn finds_a_stale_fence() {
 #[test]
 fn finds_a_write_that_is_applied_twice() {
     assert_found("repeated-write", "ExactlyOnce");
+}
+
+#[test]
+fn finds_a_front_end_that_serves_watches_on_a_frozen_cache() {
+    assert_found("silent-session", "WatchLag");
+}
+
+#[test]
+fn finds_followers_that_do_not_forward_writes() {
+    assert_found("no-forwarding", "Progress");
+}
+
+#[test]
+fn finds_a_member_that_keeps_what_a_reverted_majority_has_lost() {
+    assert_found("unnoticed-divergence", "Convergence");
 }

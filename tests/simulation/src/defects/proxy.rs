@@ -1,6 +1,7 @@
 //! A proxy inside a front-end that breaks the store's protocol by rewriting gRPC messages.
 
 use std::io;
+use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -8,6 +9,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kuorum_cache::ConnectError;
+use kuorum_proto::forwarding::FORWARD_KEY;
 use kuorum_proto::v1::session_response::Response;
 use kuorum_proto::v1::{SessionResponse, WriteRequest};
 use prost::Message;
@@ -16,14 +18,18 @@ use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
 
 use super::Defect;
+use crate::report;
 
 const PIPE_BYTES: usize = 64 << 10;
 /// A gRPC message starts with a compression flag and its length.
 const HEADER_BYTES: usize = 5;
+/// Front-ends have loaded their caches by then.
+const SILENT_FROM: Duration = Duration::from_secs(5);
 
 /// Returns a channel that reaches `member` through the proxy if the defect needs it.
 pub async fn intercept(defect: Option<Defect>, member: Channel) -> Result<Channel, ConnectError> {
-    let Some(defect @ (Defect::LostEvent | Defect::StaleFence | Defect::RepeatedWrite)) = defect else {
+    use Defect::{LostEvent, NoForwarding, RepeatedWrite, SilentSession, StaleFence};
+    let Some(defect @ (LostEvent | StaleFence | RepeatedWrite | SilentSession | NoForwarding)) = defect else {
         return Ok(member);
     };
     let connector = tower::service_fn(move |_| {
@@ -40,9 +46,12 @@ pub async fn intercept(defect: Option<Defect>, member: Channel) -> Result<Channe
 async fn forward(
     defect: Defect,
     member: Channel,
-    request: http::Request<Incoming>,
+    mut request: http::Request<Incoming>,
 ) -> Result<http::Response<Body>, tonic::transport::Error> {
     let (is_write, is_session) = (request.uri().path().ends_with("/Write"), request.uri().path().ends_with("/Session"));
+    if defect == Defect::NoForwarding {
+        request.headers_mut().remove(FORWARD_KEY);
+    }
     let request = request.map(Body::new).map(|body| match defect {
         Defect::RepeatedWrite if is_write => rewrite(body, new_client_id()),
         _ => body,
@@ -50,6 +59,7 @@ async fn forward(
     Ok(member.oneshot(request).await?.map(|body| match defect {
         Defect::LostEvent if is_session => rewrite(body, lose_events),
         Defect::StaleFence if is_session => rewrite(body, delay_events()),
+        Defect::SilentSession if is_session => rewrite(body, fall_silent()),
         _ => body,
     }))
 }
@@ -81,6 +91,21 @@ fn delay_events() -> impl FnMut(SessionResponse) -> Vec<SessionResponse> {
             None => held.take().into_iter().chain([message]).collect(),
         },
         _ => vec![message],
+    }
+}
+
+/// Drops all events after a fence, and repeats the revision of that fence in the later ones.
+fn fall_silent() -> impl FnMut(SessionResponse) -> Vec<SessionResponse> {
+    let mut frozen = None;
+    move |mut message| {
+        match &mut message.response {
+            Some(Response::FenceAck(ack)) if report::now() >= SILENT_FROM => {
+                (ack.revision, ack.compact_revision) = *frozen.get_or_insert((ack.revision, ack.compact_revision));
+            }
+            _ if frozen.is_some() => return Vec::new(),
+            _ => {}
+        }
+        vec![message]
     }
 }
 

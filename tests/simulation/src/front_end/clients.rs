@@ -1,12 +1,10 @@
 //! A client of a front-end: conditional and unconditional writes, deletes, transactions, linearizable reads and lists.
 
 use std::collections::BTreeMap;
-use std::time::Duration;
 
 use kuorum_cache::{CommitOutcome, Expect, Object, StoreError, Txn};
 use kuorum_checker::register::{Call, Outcome, Value};
 use kuorum_proto::release::REVISION_PER_CHANGE_LEVEL;
-use tokio::time::Instant;
 
 use super::FrontEnd;
 use crate::history::encode;
@@ -19,12 +17,6 @@ pub const LEASES: &str = "/registry/simulation/leases/";
 const KEYS: [&str; 3] = ["a", "b", "c"];
 /// Objects beside the registers that are written together, and expire together.
 const GROUPS: [[&str; 3]; 3] = [["d", "e", "f"], ["g", "h", "i"], ["j", "k", "l"]];
-const PAUSE_MAX: Duration = Duration::from_millis(100);
-
-/// Returns a deadline that may or may not outlast an election.
-pub fn deadline() -> Instant {
-    Instant::now() + Duration::from_millis(rand::random_range(100..1500))
-}
 
 pub struct Client {
     front_end: FrontEnd,
@@ -49,7 +41,7 @@ impl Client {
                 4..10 => _ = self.read(key).await,
                 _ => _ = self.write(key).await,
             }
-            pause().await;
+            self.front_end.pause().await;
         }
     }
 
@@ -58,16 +50,16 @@ impl Client {
         let revision = loop {
             match self.write(KEYS[0]).await {
                 Some(revision) => break revision,
-                None => pause().await,
+                None => self.front_end.pause().await,
             }
         };
         for key in KEYS {
             while !self.read(key).await {
-                pause().await;
+                self.front_end.pause().await;
             }
         }
         while !self.list().await {
-            pause().await;
+            self.front_end.pause().await;
         }
         revision
     }
@@ -75,7 +67,7 @@ impl Client {
     /// Returns whether the read succeeded.
     async fn read(&mut self, key: &'static str) -> bool {
         let request = self.front_end.world.history.lock().begin(key, Call::Get);
-        if let Err(error) = self.front_end.store.fence(deadline()).await {
+        if let Err(error) = self.front_end.store.fence(self.front_end.deadline()).await {
             self.front_end.world.history.lock().fail(request, error);
             return false;
         }
@@ -89,7 +81,7 @@ impl Client {
         let (call, txn) = self.choose_write(key);
         let world = self.front_end.world.clone();
         let request = world.history.lock().begin(key, call);
-        match self.front_end.store.commit(txn, deadline()).await {
+        match self.front_end.store.commit(txn, self.front_end.deadline()).await {
             Ok(CommitOutcome::Committed(revision)) => {
                 world.history.lock().end(request, Outcome::Done);
                 self.known.remove(key);
@@ -137,7 +129,7 @@ impl Client {
     /// Returns whether the list succeeded.
     async fn list(&self) -> bool {
         let FrontEnd { world, name, store, registers } = &self.front_end;
-        let is_current = store.fence(deadline()).await.is_ok();
+        let is_current = store.fence(self.front_end.deadline()).await.is_ok();
         // Even a stale cache must be right for its revision.
         world.history.lock().observe_list(name, &registers.snapshot());
         is_current
@@ -146,7 +138,7 @@ impl Client {
     async fn list_at_old_revision(&self) {
         let FrontEnd { world, name, store, registers } = &self.front_end;
         let revision = store.revision().saturating_sub(rand::random_range(0..10)).max(1);
-        if let Ok(snapshot) = registers.snapshot_at(revision, deadline()).await {
+        if let Ok(snapshot) = registers.snapshot_at(revision, self.front_end.deadline()).await {
             world.history.lock().observe_list(name, &snapshot);
         }
     }
@@ -162,19 +154,15 @@ impl Client {
             false => txn.put_with_ttl(registers.key("", name), encode(name, world.history.lock().new_value()), 1),
         };
         let txn = GROUPS[rand::random_range(0..GROUPS.len())].into_iter().fold(Txn::new(), change);
-        if let Ok(CommitOutcome::Committed(revision)) = store.commit(txn, deadline()).await {
+        if let Ok(CommitOutcome::Committed(revision)) = store.commit(txn, self.front_end.deadline()).await {
             report::event("operation, write of several objects", revision);
         }
     }
 
     async fn renew_lease(&self, key: &str) {
         let txn = Txn::new().put_with_ttl([LEASES, key].concat(), encode(key, 0), 1);
-        if self.front_end.store.commit(txn, deadline()).await.is_ok() {
+        if self.front_end.store.commit(txn, self.front_end.deadline()).await.is_ok() {
             report::event("operation, write that expires", key);
         }
     }
-}
-
-pub async fn pause() {
-    tokio::time::sleep(rand::random_range(Duration::ZERO..PAUSE_MAX)).await;
 }

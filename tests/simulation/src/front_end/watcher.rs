@@ -9,7 +9,6 @@ use kuorum_cache::{Object, watch};
 use kuorum_checker::timeline::{Change, WatchLog};
 
 use super::FrontEnd;
-use super::clients::{deadline, pause};
 use crate::history::decode;
 use crate::report;
 
@@ -32,12 +31,17 @@ impl Watcher {
         loop {
             let back = if rand::random_ratio(1, 4) { rand::random_range(0..20) } else { 0 };
             let after = self.position().saturating_sub(back).max(1);
-            match self.front_end.registers.watch(WatchStart::After(after), Scope::default(), None, deadline()).await {
+            match self
+                .front_end
+                .registers
+                .watch(WatchStart::After(after), Scope::default(), None, self.front_end.deadline())
+                .await
+            {
                 Ok(watch) => self.follow(watch, after).await,
                 Err(WatchError::Expired { .. }) => self.expired(),
                 Err(_) => {}
             }
-            pause().await;
+            self.front_end.pause().await;
         }
     }
 
@@ -61,7 +65,7 @@ impl Watcher {
             history.lock().watches[index].spans[0].1 = revision;
             self.position.store(revision, Ordering::Relaxed);
         };
-        let until = deadline();
+        let until = self.front_end.deadline();
         while let Ok(chunk) = tokio::time::timeout_at(until, watch.chunk(&Lines, ChunkLimits::default())).await {
             let Ok(chunk) = chunk else { return self.expired() };
             for line in chunk.bytes.split_inclusive(|byte| *byte == b'\n') {
