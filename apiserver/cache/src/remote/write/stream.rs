@@ -183,6 +183,7 @@ impl Attempt<'_> {
     fn record_working(&mut self) {
         if !std::mem::replace(&mut self.has_worked, true) {
             self.writer.clear_failure();
+            self.writer.state.lock().last_error.clear();
         }
     }
 }
