@@ -1,6 +1,7 @@
 //! gRPC messages and services, generated from `proto/*.proto` at build time, with what both ends of a call must compute
 //! alike: the codec, the metadata, key prefixes, and the comparison of histories.
 
+pub mod channel;
 pub mod codec;
 mod command_result;
 pub mod compression;

@@ -9,6 +9,7 @@ use anyhow::{Context, anyhow, bail};
 use http::Uri;
 use hyper_util::client::legacy::connect::proxy::Tunnel as Connect;
 use hyper_util::rt::TokioIo;
+use kuorum_proto::channel::{self, Dialer};
 use kuorum_schema::{Value, configuration, json};
 use rustls::ClientConfig;
 use tokio::net::UnixStream;
@@ -50,7 +51,7 @@ pub(crate) fn tunnel(network: Network) -> Option<Tunnel> {
 pub fn grpc_channel(url: Uri, connect_timeout: Duration) -> Channel {
     let endpoint = Endpoint::from(url).connect_timeout(connect_timeout);
     match tunnel(Network::ControlPlane) {
-        Some(tunnel) => endpoint.connect_with_connector_lazy(tower::service_fn(move |to: Uri| tunnel.clone().dial(to))),
+        Some(tunnel) => channel::lazy(&endpoint, Dialer::new(move |to| tunnel.clone().dial(to))),
         None => endpoint.connect_lazy(),
     }
 }

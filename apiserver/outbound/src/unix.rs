@@ -1,8 +1,9 @@
 //! gRPC to a plugin on the same host, over a unix socket.
 
 use hyper_util::rt::TokioIo;
+use kuorum_proto::channel::{self, Dialer};
 use tokio::net::UnixStream;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Channel, Endpoint};
 
 /// Returns a channel that connects lazily and reconnects after failures. `@name` denotes a Linux abstract socket.
 pub fn channel(socket: &str) -> Channel {
@@ -12,9 +13,9 @@ pub fn channel(socket: &str) -> Channel {
 /// Like [`channel`], with the TLS settings and timeouts of `endpoint`.
 pub fn channel_with(endpoint: &Endpoint, socket: &str) -> Channel {
     let socket = socket.to_owned();
-    let connect = tower::service_fn(move |_: Uri| {
+    let dialer = Dialer::new(move |_| {
         let address = kuorum_platform::unix_address(&socket);
         async move { UnixStream::connect_addr(&address?.into()).await.map(TokioIo::new) }
     });
-    endpoint.connect_with_connector_lazy(connect)
+    channel::lazy(endpoint, dialer)
 }

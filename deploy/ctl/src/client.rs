@@ -10,6 +10,7 @@ use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use kuorum_outbound::unix;
+use kuorum_proto::channel;
 use kuorum_proto::error::root_cause;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{Member, MemberListRequest, StatusRequest, StatusResponse};
@@ -83,8 +84,8 @@ impl Client {
             return Ok(unix::channel_with(&transport, &socket.to_string_lossy()));
         }
         // Resolving the name has no timeout of its own.
-        let reason = match tokio::time::timeout(CONNECT_TIMEOUT.saturating_add(self.timeout), transport.connect()).await
-        {
+        let connecting = channel::connect_tcp(transport);
+        let reason = match tokio::time::timeout(CONNECT_TIMEOUT.saturating_add(self.timeout), connecting).await {
             Ok(Ok(channel)) => return Ok(channel),
             Ok(Err(error)) => root_cause(&error),
             Err(_) => "connecting timed out (see --command-timeout)".to_owned(),

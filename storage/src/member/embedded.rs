@@ -5,11 +5,12 @@ use std::path::Path;
 
 use futures_util::future::BoxFuture;
 use hyper_util::rt::TokioIo;
+use kuorum_proto::channel::{self, Dialer};
 use tokio::io::DuplexStream;
 use tokio::sync::mpsc;
 use tokio_stream::StreamExt;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::transport::{Channel, Endpoint};
 
 use super::Member;
 use crate::config::Config;
@@ -54,10 +55,11 @@ impl Connector {
     /// A lazy channel, which connects again when a connection breaks.
     pub fn channel(&self) -> Channel {
         let connector = self.clone();
-        Endpoint::from_static("http://embedded").connect_with_connector_lazy(tower::service_fn(move |_: Uri| {
+        let dialer = Dialer::new(move |_| {
             let connector = connector.clone();
             async move { connector.connect().await.map(TokioIo::new) }
-        }))
+        });
+        channel::lazy(&Endpoint::from_static("http://embedded"), dialer)
     }
 }
 

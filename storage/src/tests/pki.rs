@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use hyper_util::rt::TokioIo;
+use kuorum_proto::channel::{self, Dialer};
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 
@@ -52,6 +53,6 @@ impl Pki {
             .identity(Identity::from_pem(read(&crt), read(&key)));
         let connect = |uri: Uri| std::future::ready(network::connect(uri.port_u16().unwrap()).map(TokioIo::new));
         let endpoint = Endpoint::from_shared(url.to_string()).unwrap().tls_config(tls).unwrap();
-        endpoint.connect_with_connector_lazy(tower::service_fn(connect))
+        channel::lazy(&endpoint, Dialer::new(connect))
     }
 }

@@ -4,6 +4,8 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper_util::rt::TokioIo;
+use kuorum_proto::channel::{self, Dialer};
 use kuorum_raft::network::{tune, tune_without_pings};
 use kuorum_raft::ports::{Connector, Member, NodeId};
 use rustls::pki_types::ServerName;
@@ -47,10 +49,11 @@ impl PeerConnector {
         // The connector handles TLS, so the endpoint uses `http` to disable tonic's own.
         let endpoint = tune(Endpoint::from_shared(format!("http://{authority}")).map_err(io::Error::other)?);
         let (platform, tls, name) = (self.platform.clone(), self.tls.clone(), name.map(str::to_string));
-        Ok(endpoint.connect_with_connector_lazy(tower_connector(move || {
+        let dialer = Dialer::new(move |_| {
             let (platform, tls, name, targets) = (platform.clone(), tls.clone(), name.clone(), targets.clone());
-            async move { connect_any(platform.as_ref(), &targets, tls.as_deref(), name.as_deref()).await }
-        })))
+            async move { connect_any(platform.as_ref(), &targets, tls.as_deref(), name.as_deref()).await.map(TokioIo::new) }
+        });
+        Ok(channel::lazy(&endpoint, dialer))
     }
 }
 
@@ -62,22 +65,6 @@ impl Connector for PeerConnector {
     fn snapshot_channel(&self, _id: NodeId, member: &Member) -> io::Result<Channel> {
         self.open_tuned(&member.peer_urls, Some(&member.name), tune_without_pings)
     }
-}
-
-type Io = hyper_util::rt::TokioIo<Box<dyn Stream>>;
-
-/// Returns a tower service that ignores the URI, because `connect` already has its targets.
-fn tower_connector<F, Fut>(
-    connect: F,
-) -> impl tower::Service<Uri, Response = Io, Error = io::Error, Future = impl Send> + Send + 'static
-where
-    F: Fn() -> Fut + Send + 'static,
-    Fut: Future<Output = io::Result<Box<dyn Stream>>> + Send + 'static,
-{
-    tower::service_fn(move |_: Uri| {
-        let connecting = connect();
-        async move { Ok(hyper_util::rt::TokioIo::new(connecting.await?)) }
-    })
 }
 
 /// Returns the first connection that succeeds. Attempts overlap, so that an address that drops packets does not use up

@@ -6,16 +6,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::TryFutureExt;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
+use kuorum_proto::channel::{self, Dialer};
 use kuorum_proto::error::root_cause;
 use kuorum_proto::{Prefix, TRANSFER_BYTES};
 use tokio::io::BufReader;
 use tokio::net::TcpStream;
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
-use tower::ServiceExt;
+use tower::{BoxError, ServiceExt};
 
 /// How long a member may take to accept a connection before another one is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -94,19 +96,15 @@ impl Connect for TlsFiles {
             let ca = kuorum_certificates::pem::clean_bundle(&read(&self.ca).await?);
             let identity = Identity::from_pem(read(&self.cert).await?, read(&self.key).await?);
             let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)).identity(identity);
-            let buffered = ServiceExt::<Uri>::map_response(tcp(), |stream: TokioIo<TcpStream>| {
-                TokioIo::new(BufReader::with_capacity(TRANSFER_BYTES as usize, until_silent(stream.into_inner())))
+            let buffered = Dialer::new(|url| {
+                dial(url).map_ok(|stream| TokioIo::new(BufReader::with_capacity(TRANSFER_BYTES as usize, stream)))
             });
             let transport = |source| ConnectError::Transport { url: url.clone(), source };
             // Each step needs its own timeout. A channel also reconnects by itself, and nothing else would abort a
             // handshake with a member that died during it.
             let endpoint = endpoint(&url)?.connect_timeout(2 * CONNECT_TIMEOUT);
-            endpoint
-                .tls_config(tls.timeout(CONNECT_TIMEOUT))
-                .map_err(transport)?
-                .connect_with_connector(buffered)
-                .await
-                .map_err(transport)
+            let endpoint = endpoint.tls_config(tls.timeout(CONNECT_TIMEOUT)).map_err(transport)?;
+            channel::connect(endpoint, buffered).await.map_err(transport)
         })
     }
 }
@@ -132,22 +130,18 @@ impl Connect for PlainText {
         Box::pin(async move {
             // Check again, because leader hints can contain URLs that were not configured.
             Self::check(&url)?;
-            let wrap = |stream: TokioIo<TcpStream>| TokioIo::new(until_silent(stream.into_inner()));
-            let connector = ServiceExt::<Uri>::map_response(tcp(), wrap);
-            endpoint(&url)?
-                .connect_with_connector(connector)
-                .await
-                .map_err(|source| ConnectError::Transport { url, source })
+            let dialer = Dialer::new(|url| dial(url).map_ok(TokioIo::new));
+            channel::connect(endpoint(&url)?, dialer).await.map_err(|source| ConnectError::Transport { url, source })
         })
     }
 }
 
-fn tcp() -> HttpConnector {
+async fn dial(url: Uri) -> Result<SilenceTimeout<TcpStream>, BoxError> {
     let mut tcp = HttpConnector::new();
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
-    tcp
+    Ok(until_silent(tcp.oneshot(url).await?.into_inner()))
 }
 
 /// Makes a connection of an [`endpoint`] fail when its member falls silent.

@@ -9,6 +9,7 @@ use kuorum_etcd::{live, snapshot};
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_migration::{Records, Source};
 use kuorum_outbound::unix;
+use kuorum_proto::channel::connect_tcp;
 use kuorum_proto::error::root_cause;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
@@ -119,7 +120,7 @@ fn endpoint<'a>(url: &'a str, connection: &ConnectionArgs) -> Result<(Endpoint, 
 async fn connect(endpoint: &Endpoint, socket: Option<&str>) -> Result<live::Reader> {
     let channel: Channel = match socket {
         Some(socket) => unix::channel_with(endpoint, socket),
-        None => endpoint.connect().await.map_err(|error| anyhow!("{}", root_cause(&error)))?,
+        None => connect_tcp(endpoint.clone()).await.map_err(|error| anyhow!("{}", root_cause(&error)))?,
     };
     Ok(live::Reader::connect(channel).await?)
 }

@@ -1,0 +1,50 @@
+//! Opens gRPC channels over any kind of connection.
+//!
+//! tonic's HTTP/2 client is compiled again in each crate that connects, and for each type of connector. These functions
+//! are not generic, so it is compiled once.
+
+use std::pin::Pin;
+
+use hyper::rt::{Read, Write};
+use tonic::transport::{Channel, Endpoint, Error, Uri};
+use tower::BoxError;
+use tower::util::BoxService;
+
+trait Connection: Read + Write + Send + Unpin {}
+impl<T: Read + Write + Send + Unpin> Connection for T {}
+
+/// Opens a channel's connections.
+pub struct Dialer(BoxService<Uri, Box<dyn Connection>, BoxError>);
+
+impl Dialer {
+    /// Creates a dialer that calls `dial` with the endpoint's URL for each connection.
+    pub fn new<F, C, E>(dial: impl Fn(Uri) -> F + Send + 'static) -> Self
+    where
+        F: Future<Output = Result<C, E>> + Send + 'static,
+        C: Read + Write + Send + Unpin + 'static,
+        E: Into<BoxError>,
+    {
+        Self(BoxService::new(tower::service_fn(move |url| {
+            let dialing = dial(url);
+            async move { Ok(Box::new(dialing.await.map_err(Into::into)?) as Box<dyn Connection>) }
+        })))
+    }
+}
+
+/// A channel whose first connection is being opened.
+pub type Connecting = Pin<Box<dyn Future<Output = Result<Channel, Error>> + Send>>;
+
+/// Returns a channel that connects at its first call, and again after failures.
+pub fn lazy(endpoint: &Endpoint, dialer: Dialer) -> Channel {
+    endpoint.connect_with_connector_lazy(dialer.0)
+}
+
+/// Like [`lazy`], but fails unless the first connection succeeds.
+pub fn connect(endpoint: Endpoint, dialer: Dialer) -> Connecting {
+    Box::pin(async move { endpoint.connect_with_connector(dialer.0).await })
+}
+
+/// Like [`connect`], over TCP.
+pub fn connect_tcp(endpoint: Endpoint) -> Connecting {
+    Box::pin(async move { endpoint.connect().await })
+}
