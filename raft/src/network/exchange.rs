@@ -164,13 +164,15 @@ impl AppendStream {
         })
     }
 
-    /// Adds the digest where the peer has to compare its log, and compresses the request.
+    /// Adds the digest where the peer has to compare its log, and counts and compresses the request.
     fn complete(&mut self, mut request: v1::AppendRequest, reporter: &PeerReporter) -> v1::AppendRequest {
         // A heartbeat names an entry that the peer has acknowledged, so only its first one after a restart matters.
         if request.prev != self.continues_at && (reporter.carries_entries || self.continues_at.is_none()) {
             request.prev_digest = reporter.peers.commit_guard.digest(request.prev.map(id_from_wire));
         }
         self.continues_at = request.entries.last().map_or(request.prev, |entry| entry.id);
+        // The receiver sees only the decompressed request, and both ends should count alike.
+        self.counters.record_sent(request.encoded_len());
         match self.accepts_compression.then(|| compression::compress(&request)).flatten() {
             Some(compressed) => v1::AppendRequest { compressed, ..v1::AppendRequest::default() },
             None => request,
@@ -281,7 +283,6 @@ impl<'p, S> AppendSession<'p, S> {
         let last_entry = request.entries.last().and_then(|entry| Some(entry.id?.index));
         self.inflight.push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
         let request = stream.complete(request, &self.reporter);
-        stream.counters.record_sent(request.encoded_len());
         // If this fails, the request gets no response, which ends the session.
         let _ = stream.requests.try_send(request);
     }
