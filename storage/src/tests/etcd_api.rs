@@ -186,6 +186,9 @@ async fn members_remove_themselves_down_to_one() {
     let (read, saved) = tokio::join!(kv.range(health_read()), removed.snapshot(Empty {}));
     assert_error(read, Code::Unavailable, "no leader");
     assert_eq!(saved.unwrap_err().code(), Code::FailedPrecondition, "its data may lack acknowledged writes");
+
+    // The follower never got its removal, and learns of it when it asks for votes.
+    assert!(cluster.wait_for_exit("m3").await.contains("it was removed from the cluster"));
     cluster.shutdown().await;
 }
 

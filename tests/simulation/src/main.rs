@@ -62,7 +62,7 @@ fn main() -> Result<ExitCode> {
             let report = sandbox::run(seed, args.trace, move || run::run(seed, args.options))?;
             match args.json {
                 true => println!("{}", serde_json::to_string(&report)?),
-                false => println!("{}{}", report.describe(seed, args.options), report.counts),
+                false => println!("{}{}", report.describe(seed, args.options.flags()), report.counts),
             }
             report.passed()
         }

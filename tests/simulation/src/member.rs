@@ -20,7 +20,7 @@ use crate::network::{client_url, member_name, peer_url};
 use crate::process::Process;
 use crate::report::{self, Check};
 use crate::scenario::{Change, DIVERGED_MEMBER, Plan};
-use crate::world::World;
+use crate::world::{Exit, World};
 
 const HEARTBEATS_PER_ELECTION_TIMEOUT: u64 = 5;
 
@@ -38,13 +38,6 @@ pub struct Image {
 
 /// Paths and their contents. A directory has none, and comes before its entries.
 type Files = Vec<(PathBuf, Option<Vec<u8>>)>;
-
-/// An error with which a member exits by design.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Exit {
-    Diverged,
-    Removed,
-}
 
 struct Host {
     world: Arc<World>,

@@ -9,8 +9,6 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
-use crate::run::Options;
-
 /// Later violations of one check mostly repeat the first.
 const VIOLATIONS_PER_CHECK_MAX: usize = 2;
 
@@ -116,12 +114,12 @@ impl Report {
     }
 
     /// Returns the verdict, and for a failure the violations and the command that repeats them.
-    pub fn describe(&self, seed: u64, options: Options) -> String {
+    pub fn describe(&self, seed: u64, flags: impl Iterator<Item = String>) -> String {
         let verdict = if self.passed() { "passed" } else { "FAILED" };
         let mut text = format!("seed {seed} {verdict}, digest {:016x}\n", self.digest);
         text.extend(self.violations.iter().map(|(check, message)| format!("  {check:?}: {message}\n")));
         if !self.passed() {
-            let flags: String = options.flags().map(|flag| format!(" {flag}")).collect();
+            let flags: String = flags.map(|flag| format!(" {flag}")).collect();
             text += &format!("  repeat with: make simulate SEED={seed} ARGS='--trace{flags}'\n");
         }
         text

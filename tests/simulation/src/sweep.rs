@@ -52,7 +52,7 @@ impl Sweep {
         self.counts.merge(&report.counts);
         if !report.passed() {
             self.failed.push(seed);
-            println!("{}", report.describe(seed, options));
+            println!("{}", report.describe(seed, options.flags()));
         }
         if self.finished.is_multiple_of(PROGRESS_INTERVAL) {
             eprintln!("{} seeds run, {} failed", self.finished, self.failed.len());

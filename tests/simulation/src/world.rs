@@ -11,10 +11,16 @@ use tokio_util::sync::CancellationToken;
 
 use crate::defects::Defect;
 use crate::history::History;
-use crate::member::Exit;
 use crate::network::Connections;
 use crate::report::{self, Check};
 use crate::scenario::Scenario;
+
+/// An error with which a member exits by design.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    Diverged,
+    Removed,
+}
 
 pub struct World {
     pub scenario: Scenario,

@@ -7,10 +7,10 @@ use turmoil::Sim;
 
 use super::{Faults, Over};
 use crate::defects::Defect;
-use crate::member::Exit;
 use crate::operator::Command;
 use crate::report;
 use crate::scenario::{Change, DIVERGED_MEMBER};
+use crate::world::Exit;
 
 /// Long enough for a member to hear from the leader, and for its shutdown.
 const EXIT_TIME: Duration = Duration::from_secs(8);
