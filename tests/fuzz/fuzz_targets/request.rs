@@ -8,8 +8,8 @@ use kuorum_apiserver_core::request::info::RequestInfo;
 use kuorum_apiserver_core::request::query::encode_path;
 use kuorum_apiserver_core::request::target::Target;
 use kuorum_fuzz::{Step, add_generated_seeds, add_recorded_seeds};
-use kuorum_schema::request::{Attributes, User};
 use kuorum_schema::Verb;
+use kuorum_schema::request::{Attributes, User};
 use kuorum_schema::selector::FieldSelector;
 use libfuzzer_sys::fuzz_target;
 
