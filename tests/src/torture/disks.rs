@@ -61,7 +61,8 @@ fn copy_tree(from: &Path, to: &Path) -> Result<()> {
     }
     let output = Command::new("cp").arg("-a").args([from, to]).output().context("start cp")?;
     ensure!(output.status.success(), "copy {}: {}", from.display(), String::from_utf8_lossy(&output.stderr));
-    Ok(())
+    // Otherwise a later power loss would damage files that the member has never written.
+    Ok(nix::unistd::syncfs(std::fs::File::open(to)?)?)
 }
 
 /// Opens the database in a data directory that no member uses.
