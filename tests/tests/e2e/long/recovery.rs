@@ -43,11 +43,13 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start_with_env(3, 2, SHORT_LOG)?;
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let leader = cluster.leader()?;
-    let lagging = cluster.store_names().into_iter().find(|name| *name != leader).context("a follower")?;
+    let first_leader = cluster.leader()?;
+    let mut followers = cluster.store_names().into_iter().filter(|name| *name != first_leader);
+    let (lagging, leader) = followers.next().zip(followers.next()).context("two followers")?;
     let crashed = cluster.crash(&lagging)?;
     let load = runtime.block_on(Load::start(&[cluster.kubeconfig_of(1), cluster.kubeconfig_of(2)], 2))?;
-    // The log is purged up to one snapshot before the next is built.
+    // A follower purges its log up to one snapshot before the next is built. A leader also waits for its next attempt
+    // to reach the member, so the follower takes over.
     let mut snapshots = BTreeSet::new();
     wait::until("three snapshots while the member is down", || {
         let names =
@@ -55,6 +57,7 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
         snapshots.extend(names.filter(|name| name.to_string_lossy().starts_with("snapshot-")));
         Ok((snapshots.len() > 3).then_some(()))
     })?;
+    cluster.ctl(&["move-leader", &leader])?;
 
     let start = Instant::now();
     crashed.spawn()?;
@@ -83,9 +86,7 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
     );
 
     // With this member back, the cluster tolerates losing another.
-    let other =
-        cluster.store_names().into_iter().find(|name| *name != leader && *name != lagging).context("another")?;
-    cluster.crash(&other)?;
+    cluster.crash(&first_leader)?;
     let k = Kubectl::newest(&cluster.kubeconfig())?;
     k.run(&["create", "cm", "with-its-vote"])?;
     cluster.check_logs()
