@@ -10,7 +10,7 @@ pub fn channel(socket: &str) -> Channel {
     channel_with(&Endpoint::from_static("http://localhost"), socket)
 }
 
-/// Like [`channel`], with the TLS settings and timeouts of `endpoint`.
+/// Like [`channel()`], with the TLS settings and timeouts of `endpoint`.
 pub fn channel_with(endpoint: &Endpoint, socket: &str) -> Channel {
     let socket = socket.to_owned();
     let dialer = Dialer::new(move |_| {
