@@ -9,6 +9,6 @@ fn the_manual_shows_the_recorded_results() -> Result<()> {
 }
 
 #[test]
-fn the_comparison_of_faults_measures_and_judges_correctly() -> Result<()> {
+fn the_fault_benchmark_measures_and_compares_correctly() -> Result<()> {
     script::run("faults", &mut script::python("figures/test_faults.py")).map(drop)
 }

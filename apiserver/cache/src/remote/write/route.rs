@@ -12,7 +12,7 @@ use crate::remote::rotation::Rotation;
 const BACKOFF_MIN: Duration = Duration::from_millis(5);
 const BACKOFF_MAX: Duration = Duration::from_millis(80);
 /// How long only the session's member is tried. It knows of a new leader first, and the others may be unreachable.
-const PATIENCE: Duration = Duration::from_secs(3);
+const ENTRANCE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a detour lasts. The time doubles whenever the return fails, as it does among members of release 0.3.
 const DETOUR_MIN: Duration = Duration::from_secs(5);
 const DETOUR_MAX: Duration = Duration::from_secs(640);
@@ -74,7 +74,8 @@ impl Route {
         }
         self.failure.take_if(|failure| failure.url != url);
         let (now, leader) = (Instant::now(), members.leader().borrow().clone());
-        let failure = self.failure.get_or_insert(Failure { url: url.to_owned(), give_up_at: now + PATIENCE, leader });
+        let failure =
+            self.failure.get_or_insert(Failure { url: url.to_owned(), give_up_at: now + ENTRANCE_TIMEOUT, leader });
         if is_final {
             failure.give_up_at = now;
         }
