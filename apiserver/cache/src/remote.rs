@@ -108,7 +108,7 @@ impl Backend for Remote {
 
     /// A fence takes a leader, a quorum and a working session. Writes may take another path.
     fn available(&self) -> bool {
-        !self.contact.is_lost() && !self.writer.is_failing()
+        !self.contact.is_lost() && !self.contact.is_cut_off(self.fences.silence()) && !self.writer.is_failing()
     }
 
     fn is_stale(&self) -> bool {

@@ -9,6 +9,9 @@ use tokio::time::{Duration, Instant};
 pub(crate) const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The shorter wait after quorum loss. Allows one more attempt on each member.
 const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a fence may wait while no member responds at all. Members do respond during an election, so this need not
+/// outlast one. It is kube-apiserver's `--etcd-readycheck-timeout`.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(2);
 /// After this long without a fence, the caches count as stale.
 const STALE_AFTER: Duration = Duration::from_secs(10);
 /// After this long without a fence, one probes for a quorum. An idle front-end thus costs one round per second.
@@ -20,11 +23,14 @@ pub(crate) struct LeaderContact {
     last: Mutex<Instant>,
     /// When bulk data last arrived, or a member last said that it is busy with a large transaction.
     progress: Mutex<Option<Instant>>,
+    /// When any member last reported its status.
+    last_status: Mutex<Instant>,
 }
 
 impl LeaderContact {
     pub fn new() -> Self {
-        LeaderContact { last: Mutex::new(Instant::now()), progress: Mutex::default() }
+        let now = Instant::now();
+        LeaderContact { last: Mutex::new(now), progress: Mutex::default(), last_status: Mutex::new(now) }
     }
 
     /// Records an acknowledged fence.
@@ -39,6 +45,15 @@ impl LeaderContact {
     /// Whether the quorum is lost, as far as this front-end can tell.
     pub fn is_lost(&self) -> bool {
         self.elapsed() > LEADER_TIMEOUT
+    }
+
+    pub fn record_status(&self) {
+        *self.last_status.lock() = Instant::now();
+    }
+
+    /// Whether this front-end reaches no member, given how long a fence has `waited`.
+    pub fn is_cut_off(&self, waited: Duration) -> bool {
+        waited.min(self.last_status.lock().elapsed()).min(self.since_progress()) > CUT_OFF_AFTER
     }
 
     pub fn is_stale(&self) -> bool {

@@ -58,7 +58,7 @@ pub(super) async fn run(
                     let is_named_leader = !hint.confirmed && hint.url == url;
                     let is_due = members.reports().is_due(&url, is_named_leader);
                     if (is_searching || is_due) && asked.insert(url.clone()) {
-                        requests.push(ask(&members, &writer.position, url, is_due));
+                        requests.push(ask(&members, &contact, &writer.position, url, is_due));
                     }
                 }
             }
@@ -67,13 +67,16 @@ pub(super) async fn run(
 }
 
 /// Records what the member at `url` says, unless it belongs to another cluster. Returns the URL.
-async fn ask(members: &Members, position: &Position, url: String, is_sample: bool) -> String {
+async fn ask(members: &Members, contact: &LeaderContact, position: &Position, url: String, is_sample: bool) -> String {
     let revision = position.revision();
     let answer = tokio::time::timeout(STATUS_TIMEOUT, query(members, &url)).await;
     if matches!(answer, Ok(None)) {
         members.discard(&url);
     }
     let answer = answer.ok().flatten().filter(|answer| !position.conflicts_with(answer.status.history));
+    if answer.is_some() {
+        contact.record_status();
+    }
     if let Some(Answer { status, .. }) = answer.as_ref().filter(|answer| answer.leads()) {
         members.confirm_leader(status.leader_id, status.term, &url);
     }

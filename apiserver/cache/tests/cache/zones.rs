@@ -73,6 +73,22 @@ async fn followers_that_cannot_forward_leave_a_front_end_unready_until_it_reache
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_front_end_that_reaches_no_member_is_unready_sooner_than_during_an_election() {
+    let is_cut_off: fn(&Cluster) = |cluster| cluster.set_down(&[0, 1, 2]);
+    let has_no_quorum: fn(&Cluster) = |cluster| (0..3).for_each(|member| cluster.break_reads(member, ReadFault::Hang));
+    for (fault, seconds) in [(is_cut_off, 2), (has_no_quorum, 5)] {
+        let cluster = Cluster::new();
+        let (store, _) = front_end(&cluster);
+        store.fence(deadline()).await.unwrap();
+        fault(&cluster);
+        let start = Instant::now();
+        store.fence(start + Duration::from_millis(10)).await.unwrap_err();
+        wait::until_true("the store to be unavailable", async || !store.available()).await;
+        assert_eq!(start.elapsed().as_secs(), seconds);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn caches_are_stale_only_after_a_long_outage_and_watches_then_resume() {
     let cluster = Cluster::new();
     let before = cluster.put(KEY, packed("a"));
