@@ -34,6 +34,8 @@ class Observations:
     watches: list[Interval] = field(default_factory=list)
     relists: int = 0
     lost_leaderships: int = 0
+    # The durations of requests that do not reach the store.
+    overheads: list[float] = field(default_factory=list)
 
     def fail(self, began: float, error: Exception) -> None:
         self.failures.append((began, time.monotonic()))
@@ -55,6 +57,8 @@ class Metrics:
     p99_ms: float
     kilobytes_per_write: float
     exited_servers: int
+    # What the client, haproxy, the router and TLS add to every request; 0 if it was not measured.
+    overhead_ms: float = 0
 
 
 def covered(intervals: Iterable[Interval], window: Interval) -> float:
@@ -122,4 +126,5 @@ def summarize(groups: list[Observations], window: Interval, bytes_between_zones:
         p99_ms=percentile(latencies, 99),
         kilobytes_per_write=bytes_between_zones / 1000 / max(1, acknowledged),
         exited_servers=exited_servers,
+        overhead_ms=1000 * percentile(sorted(groups[0].overheads) or [0], 50),
     )

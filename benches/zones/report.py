@@ -57,10 +57,13 @@ class Row:
     def both(self, metric: str) -> str:
         return f"{number(getattr(self.ours, metric))} / {number(getattr(self.theirs, metric))}"
 
+    def net_p50_ms(self) -> float:
+        return self.ours.p50_ms - self.ours.overhead_ms
+
     def objections(self) -> list[str]:
         found = [TITLES[metric] + ("" if metric in COLUMNS else f" ({self.both(metric)})") for metric in self.worse()]
-        if (bound := self.scenario.write_bound_ms()) and self.ours.p50_ms > bound:
-            found.append(f"p50 above its bound of {number(bound)}")
+        if (bound := self.scenario.write_bound_ms()) and self.net_p50_ms() > bound:
+            found.append(f"p50 of {number(self.net_p50_ms())} without overhead, above its bound of {number(bound)}")
         return found
 
     def cells(self) -> list[str]:
@@ -81,6 +84,8 @@ def lines(named: list[Row], seeded: list[Row]) -> Iterator[str]:
         totals = ", ".join(f"{TITLES[metric]} {total(seeded, metric)}" for metric in COLUMNS[:5])
         worse = sum(bool(row.objections()) for row in seeded)
         yield f"It is worse in {worse} of {len(seeded)} seeded combinations, whose sums are: {totals}."
+    if bounded := [f"{row.name} {number(row.net_p50_ms())}" for row in named if row.scenario.write_bound_ms()]:
+        yield f"Without the overhead, which is the median of `GET /version`, kuorum's p50 is: {', '.join(bounded)}."
     yield NOISE
 
 

@@ -76,6 +76,7 @@ class Trial:
         large_objects = [fault for fault in self.scenario.faults if isinstance(fault, LargeObject)]
         self.large_writers = [self.connect(FRONT_ENDS[0]) for _ in large_objects]
         clients = [[self.connect(name) for _ in range(4)] for name in FRONT_ENDS]
+        timer = self.connect(FRONT_ENDS[0]) if self.scenario.write_bound_ms() else None
         for name, seen, (writer, reader, informer, candidate) in zip(FRONT_ENDS, self.groups, clients):
             spawn(workload.Informer(informer, seen).run)
             spawn(workload.Candidate(candidate, name, seen).run)
@@ -83,6 +84,9 @@ class Trial:
             for role, client in (workload.write, writer), (workload.read, reader):
                 spawn(role, client, name, seen)
                 time.sleep(REQUEST_SECONDS / 4)
+        if timer:
+            time.sleep(REQUEST_SECONDS * 7 / 8)
+            spawn(workload.time_overhead, timer, self.groups[0])
 
     def warm_up(self) -> None:
         self.links.is_delayed = True

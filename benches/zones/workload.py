@@ -66,6 +66,15 @@ def read(client: Client, name: str, seen: Observations) -> None:
     repeat(lambda: client.call("GET", f"{PODS}/{name}"), seen)
 
 
+def time_overhead(client: Client, seen: Observations) -> None:
+    def request() -> None:
+        began = time.monotonic()
+        client.call("GET", "/version")
+        seen.overheads.append(time.monotonic() - began)
+
+    repeat(request, seen)
+
+
 def write(client: Client, name: str, seen: Observations) -> None:
     numbers, first_attempt = count(), math.inf
 

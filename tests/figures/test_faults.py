@@ -152,7 +152,9 @@ class Verdict(unittest.TestCase):
 
     def test_without_a_fault_the_median_has_a_bound(self):
         self.assertEqual(self.row(Scenario(), p50_ms=25).objections(), [])
-        self.assertEqual(self.row(Scenario(), p50_ms=26).objections(), ["p50 above its bound of 25"])
+        self.assertEqual(self.row(Scenario(), p50_ms=26, overhead_ms=1).objections(), [])
+        objections = self.row(Scenario(), p50_ms=27, overhead_ms=1).objections()
+        self.assertEqual(objections, ["p50 of 26 without overhead, above its bound of 25"])
         self.assertEqual(self.row(Scenario(leader=2), p50_ms=45).objections(), [])
 
     def test_a_seed_has_a_row_only_if_it_is_worse(self):
