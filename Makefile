@@ -77,7 +77,7 @@ check: setup-build setup-check ## Check formatting, dependency rules, lints and 
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml --check
 	deploy/scripts/deny
 	deploy/scripts/lint-scripts
-	cargo clippy --release --workspace --all-targets --test e2e -- -D warnings
+	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e -- -D warnings
 	RUSTDOCFLAGS="-D warnings" cargo doc --release --workspace --no-deps --document-private-items
 
 .PHONY: check-macos
@@ -88,7 +88,7 @@ check-macos: setup-build ## Type-check the product for macOS
 fix: setup-build ## Format the code and apply clippy's automatic fixes
 	cargo fmt --all
 	cargo fmt --manifest-path tests/fuzz/Cargo.toml
-	cargo clippy --release --workspace --all-targets --test e2e --fix --allow-dirty --allow-staged
+	cargo clippy --release --workspace --all-targets --features kuorum-tests/e2e --fix --allow-dirty --allow-staged
 
 .PHONY: docs
 docs: setup-build ## Regenerate docs/reference (flags, ctl, metrics) and the catalog's descriptions
