@@ -11,12 +11,11 @@ use std::time::{Duration, SystemTime};
 
 use kuorum_certificates::ciphers::Protocols;
 use kuorum_certificates::expiry::Expiry;
-use parking_lot::Mutex;
+use kuorum_platform::reloading::Reloading;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
-use tokio::time::Instant;
 
 pub use self::allowed::Allowed;
 use self::allowed::{Filter, FilteredClients};
@@ -62,7 +61,7 @@ const RELOAD_CHECK: Duration = Duration::from_secs(1);
 /// TLS configuration that reloads when its files change.
 pub struct Tls {
     settings: Settings,
-    loaded: Mutex<LoadedConfig>,
+    loaded: Reloading<LoadedConfig>,
 }
 
 struct LoadedConfig {
@@ -70,10 +69,6 @@ struct LoadedConfig {
     client: Arc<ClientConfig>,
     filter: Arc<Filter>,
     expiries: [Expiry; 2],
-    mtimes: Vec<Option<SystemTime>>,
-    /// The modification times of the files that last failed to load, which are reported once.
-    invalid: Option<Vec<Option<SystemTime>>>,
-    checked: Instant,
 }
 
 impl Tls {
@@ -82,8 +77,8 @@ impl Tls {
     /// # Errors
     /// If a file cannot be read, or the certificate and key do not match.
     pub fn new(settings: Settings) -> Result<Self, Error> {
-        let loaded = load(&settings)?;
-        Ok(Self { settings, loaded: Mutex::new(loaded) })
+        let mut files = Files { mtimes: mtimes(&settings), invalid: None, settings: settings.clone() };
+        Ok(Self { loaded: Reloading::new(load(&settings)?, RELOAD_CHECK, move || files.reload()), settings })
     }
 
     /// Checks a server's verified chain against the allowed names and the revocation list. A client's chain is checked
@@ -96,7 +91,7 @@ impl Tls {
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
     ) -> Result<(), rustls::Error> {
-        self.with_current(|l| l.filter.clone()).check(leaf, intermediates)
+        self.loaded.current().filter.check(leaf, intermediates)
     }
 
     /// Returns the identity in a verified certificate.
@@ -109,41 +104,45 @@ impl Tls {
     }
 
     pub fn server(&self) -> Arc<ServerConfig> {
-        self.with_current(|l| l.server.clone())
+        self.loaded.current().server.clone()
     }
 
     pub fn client(&self) -> Arc<ClientConfig> {
-        self.with_current(|l| l.client.clone())
+        self.loaded.current().client.clone()
     }
 
     /// Returns when the certificate and the CA bundle that are in use expire, in this order.
     pub fn expiries(&self) -> [Expiry; 2] {
-        self.with_current(|l| l.expiries.clone())
+        self.loaded.current().expiries.clone()
     }
+}
 
-    /// Reloads changed files, then calls `pick`. If they fail to load, the old configuration stays, because a rotation
-    /// may be in progress.
-    fn with_current<T>(&self, pick: impl FnOnce(&LoadedConfig) -> T) -> T {
-        let mut loaded = self.loaded.lock();
-        if loaded.checked.elapsed() >= RELOAD_CHECK {
-            loaded.checked = Instant::now();
-            let mtimes = mtimes(&self.settings);
-            if mtimes != loaded.mtimes {
-                match load(&self.settings) {
-                    Ok(new) => {
-                        let certificate = self.settings.server.certificate.display();
-                        tracing::info!(%certificate, "certificate reloaded");
-                        *loaded = new;
-                    }
-                    // The attempt is repeated, because a change of the permissions leaves the times as they are.
-                    Err(error) if loaded.invalid.replace(mtimes.clone()).as_ref() != Some(&mtimes) => {
-                        tracing::warn!(%error, "failed to reload certificates; keeping the old ones");
-                    }
-                    Err(_) => {}
-                }
+/// What is known of the files.
+struct Files {
+    settings: Settings,
+    mtimes: Vec<Option<SystemTime>>,
+    /// The modification times of the files that last failed to load, which are reported once.
+    invalid: Option<Vec<Option<SystemTime>>>,
+}
+
+impl Files {
+    /// Loads the files if they have changed. If that fails, the old configuration stays, because a rotation may be in
+    /// progress.
+    fn reload(&mut self) -> Option<LoadedConfig> {
+        let mtimes = Some(mtimes(&self.settings)).filter(|mtimes| *mtimes != self.mtimes)?;
+        let loaded = load(&self.settings);
+        match &loaded {
+            Ok(_) => {
+                tracing::info!(certificate = %self.settings.server.certificate.display(), "certificate reloaded");
+                (self.mtimes, self.invalid) = (mtimes, None);
             }
+            // The attempt is repeated, because a change of the permissions leaves the times as they are.
+            Err(error) if self.invalid.replace(mtimes.clone()).as_ref() != Some(&mtimes) => {
+                tracing::warn!(%error, "failed to reload certificates; keeping the old ones");
+            }
+            Err(_) => {}
         }
-        pick(&loaded)
+        loaded.ok()
     }
 }
 
@@ -172,7 +171,6 @@ fn first_expiry(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<Expi
 }
 
 fn load(settings: &Settings) -> Result<LoadedConfig, Error> {
-    let mtimes = mtimes(settings);
     let Protocols { provider, versions } = &settings.protocols;
     let server_chain = certificates(&settings.server.certificate)?;
     let client_chain = certificates(&settings.client.certificate)?;
@@ -202,13 +200,5 @@ fn load(settings: &Settings) -> Result<LoadedConfig, Error> {
         .with_root_certificates(roots)
         .with_client_auth_cert(client_chain, private_key(&settings.client.key)?)?;
     client.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(LoadedConfig {
-        server: Arc::new(server),
-        client: Arc::new(client),
-        filter,
-        expiries,
-        mtimes,
-        invalid: None,
-        checked: Instant::now(),
-    })
+    Ok(LoadedConfig { server: Arc::new(server), client: Arc::new(client), filter, expiries })
 }

@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use http::header::{ACCEPT, AUTHORIZATION, CONTENT_TYPE, HOST, PROXY_AUTHORIZATION, UPGRADE, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::{BodyExt, Full, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use kuorum_certificates::Roots;
 use kuorum_schema::Value;
 use kuorum_schema::messages::with_causes;
@@ -32,7 +32,7 @@ use crate::proxy::Proxies;
 use crate::queue::CallQueue;
 use crate::redirect::{self, Redirects, redirect_target};
 use crate::route::{Network, Route};
-use crate::transport::{Body, Transport};
+use crate::transport::{Body, LongRunning, Transport};
 
 /// Larger responses are rejected. No review or key set exceeds this size.
 const RESPONSE_BYTES_MAX: usize = 3 * 1024 * 1024;
@@ -354,10 +354,10 @@ impl Client {
         headers.extend(endpoint.headers.clone());
         headers.extend(endpoint.host.clone().map(|host| (HOST, host)));
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("kuorum/", env!("CARGO_PKG_VERSION"))));
-        let mut request = Request::new(Full::new(body).map_err(Into::into).boxed_unsync());
+        let mut request = Request::new(body);
         (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, endpoint.url.clone(), headers);
         let exchange = async {
-            let (parts, body) = self.stream(request).await?.into_parts();
+            let (parts, body) = self.send_buffered(request).await?.into_parts();
             let body = Limited::new(body, endpoint.response_bytes_max).collect().await.map_err(|error| {
                 match error.is::<http_body_util::LengthLimitError>() {
                     true => CallError::too_long(endpoint.response_bytes_max),
@@ -373,7 +373,23 @@ impl Client {
     /// Sends a request with the client's credentials and streams the response. The caller must limit time and size.
     pub fn stream(&self, request: Request<Body>) -> BoxFuture<'_, Result<Response<Incoming>, CallError>> {
         // Boxed so that hyper's client is compiled in this crate, and not again in each that calls it.
-        Box::pin(self.send(request))
+        match request.body().is_end_stream() {
+            true => self.send_buffered(request.map(|_| Bytes::new())),
+            false => Box::pin(self.send(request)),
+        }
+    }
+
+    /// Like Go's transport, sends a request again that the server has turned away without processing it.
+    fn send_buffered(&self, request: Request<Bytes>) -> BoxFuture<'_, Result<Response<Incoming>, CallError>> {
+        Box::pin(async move {
+            let mut retries = 0;
+            loop {
+                match self.send(request.clone().map(|body| Full::new(body).map_err(Into::into).boxed_unsync())).await {
+                    Err(CallError::NotProcessed(_)) if retries < RETRIES_MAX => retries += 1,
+                    result => return result,
+                }
+            }
+        })
     }
 
     async fn send(&self, mut request: Request<Body>) -> Result<Response<Incoming>, CallError> {
@@ -387,7 +403,11 @@ impl Client {
             .transport
             .connections(exec_credentials.as_ref().and_then(|exec_credentials| exec_credentials.identity.as_ref()))
             .map_err(transport_error)?;
-        let pool = if headers.contains_key(UPGRADE) { &connections.upgrades } else { &connections.calls };
+        let pool = match () {
+            () if headers.contains_key(UPGRADE) => &connections.upgrades,
+            () if request.extensions().get::<LongRunning>().is_some() => &connections.dedicated,
+            () => &connections.calls,
+        };
         let response = pool.request(request).await;
         self.record_metrics(&method, response.as_ref().ok().map(Response::status), started.elapsed());
         let response = response.map_err(|error| CallError::from_connection_error(&error, &url))?;
@@ -432,7 +452,7 @@ impl Client {
             Credentials::Fixed(value) => Ok((Some(value.clone()), None)),
             Credentials::File(path) => {
                 let unreadable = |e| CallError::Transport(format!("cannot read {}: {e}", path.display()));
-                let token = tokio::fs::read(path).await.map_err(unreadable)?;
+                let token = kuorum_platform::single_flight::read(path).await.map_err(unreadable)?;
                 let token = String::from_utf8_lossy(&to_utf8_bytes(&token)).trim().to_owned();
                 Ok((bearer(&token)?, None))
             }

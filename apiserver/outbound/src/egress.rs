@@ -23,7 +23,7 @@ use crate::shape::Ignored;
 use crate::stream::Stream;
 use crate::tcp::tcp_connector;
 use crate::tls::client_config;
-use crate::trust::{Pem, TrustReloader, TrustSource};
+use crate::trust::{Pem, TrustSource};
 
 /// A tunnel to a network.
 #[derive(Clone)]
@@ -148,7 +148,7 @@ impl Tunnel {
                     identity: file("clientCert").zip(file("clientKey")),
                     skip_verify: false,
                 };
-                let trust = TrustReloader::new(source)?.current();
+                let trust = source.read()?;
                 Tunnel::Connect(url.parse()?, Arc::new(client_config(trust.roots.clone(), trust.identity.clone())?))
             }
             _ => bail!("needs proxyProtocol Direct without a transport, GRPC with uds, or HTTPConnect with uds or tcp"),

@@ -27,6 +27,9 @@ pub enum CallError {
     /// The server could not be reached, or the response was incomplete.
     #[error("{0}")]
     Transport(String),
+    /// The server has refused the stream, or was closing the HTTP/2 connection gracefully.
+    #[error("{0}")]
+    NotProcessed(String),
     #[error("read: connection reset by peer")]
     Reset,
     /// The server closed the connection before the response was complete.
@@ -55,6 +58,7 @@ impl CallError {
             }
             CallError::NotSent(_)
             | CallError::Transport(_)
+            | CallError::NotProcessed(_)
             | CallError::Closed
             | CallError::AddressNotAllowed
             | CallError::Timeout(_)
@@ -90,6 +94,11 @@ impl CallError {
         for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
             if cause.downcast_ref().and_then(io::Error::raw_os_error).is_some_and(|code| NO_FILES.contains(&code)) {
                 return CallError::NotSent("too many open files");
+            }
+            if cause.downcast_ref().is_some_and(is_not_processed)
+                || cause.downcast_ref().is_some_and(hyper::Error::is_canceled)
+            {
+                return CallError::NotProcessed(cause.to_string());
             }
             let closed = cause.downcast_ref().is_some_and(hyper::Error::is_incomplete_message);
             let text = match cause.downcast_ref().map(io::Error::kind) {
@@ -143,6 +152,12 @@ impl From<CallError> for GuardError<CallError> {
             error => GuardError::Failed(error),
         }
     }
+}
+
+/// Only the streams above the last ID of a GOAWAY get it as their error.
+fn is_not_processed(error: &h2::Error) -> bool {
+    let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
+    error.is_remote() && error.reason() == Some(reason)
 }
 
 /// Returns the certificate verification failure in `error`, if any.

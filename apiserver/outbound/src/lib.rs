@@ -43,5 +43,5 @@ pub use redirect::redirect_target;
 pub use response_cache::ResponseCache;
 pub use route::{Protocols, Route};
 pub use tls::TrustError;
-pub use transport::Body;
+pub use transport::{Body, LongRunning};
 pub use trust::Pem;

@@ -19,10 +19,9 @@ pub type Tcp = HttpConnector<BoxCloneSyncService<Name, std::vec::IntoIter<Socket
 pub fn tcp_connector(route: Route) -> Tcp {
     // The checked addresses are the ones that get dialed, which prevents DNS rebinding.
     let resolve = tower::service_fn(move |name: Name| async move {
-        let addresses: Vec<_> = tokio::net::lookup_host((name.as_str(), 0))
-            .await
-            .map_err(|_| std::io::Error::other(format!("dial tcp: lookup {name}: no such host")))?
-            .collect();
+        let not_found = |_| std::io::Error::other(format!("dial tcp: lookup {name}: no such host"));
+        let addresses = kuorum_platform::dns::resolve(name.as_str()).await.map_err(not_found)?;
+        let addresses: Vec<_> = addresses.into_iter().map(|address| SocketAddr::new(address, 0)).collect();
         if addresses.iter().all(|address| (route.allowed)(address.ip())) {
             Ok(addresses.into_iter())
         } else {

@@ -1,5 +1,6 @@
 //! Tests of the outbound client against local servers.
 
+mod http2;
 mod small_servers;
 
 use std::path::Path;

@@ -11,6 +11,7 @@ use http::Uri;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kuorum_certificates::Identity;
+use kuorum_platform::reloading::Reloading;
 use rustls_pki_types::ServerName;
 use tower::Service;
 
@@ -20,7 +21,7 @@ use crate::proxy::Proxies;
 use crate::route::{Protocols, Route};
 use crate::stream::Stream;
 use crate::tls::{TrustError, client_config};
-use crate::trust::{Trust, TrustReloader, TrustSource};
+use crate::trust::{self, Trust, TrustSource};
 
 /// Idle connections are closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -39,11 +40,16 @@ const CONNECTION_WINDOW_BYTES: u32 = 1 << 30;
 /// The body of a request.
 pub type Body = http_body_util::combinators::UnsyncBoxBody<Bytes, BoxError>;
 
+/// Marks a request that stays open for long. The pool has one HTTP/2 connection per server, whose streams such requests
+/// would use up, so each gets a connection of its own.
+#[derive(Clone, Copy)]
+pub struct LongRunning;
+
 type Pool = hyper_util::client::legacy::Client<TimeoutConnector, Body>;
 
 /// The connection pools of one client, with the settings needed to rebuild them.
 pub struct Transport {
-    certificates: TrustReloader,
+    certificates: Reloading<Trust>,
     server_name: Option<ServerName<'static>>,
     pub proxies: Proxies,
     route: Route,
@@ -58,6 +64,8 @@ pub struct Connections {
     pub calls: Pool,
     /// An HTTP/1.1 pool for connection upgrades, which HTTP/2 does not support.
     pub upgrades: Pool,
+    /// Opens a connection for each request.
+    pub dedicated: Pool,
 }
 
 impl Transport {
@@ -68,7 +76,7 @@ impl Transport {
         route: Route,
     ) -> Result<Self, TrustError> {
         Ok(Transport {
-            certificates: TrustReloader::new(source)?,
+            certificates: trust::follow(source)?,
             server_name,
             proxies,
             route,
@@ -86,11 +94,14 @@ impl Transport {
         {
             return Ok(current);
         }
-        let (calls, upgrades) = (
-            self.build_pool(&trust, plugin_identity, self.route.protocols)?,
-            self.build_pool(&trust, plugin_identity, Protocols::Http1)?,
-        );
-        let connections = Arc::new(Connections { trust, plugin_identity: plugin_identity.cloned(), calls, upgrades });
+        let pool = |protocols, idle_max| self.build_pool(&trust, plugin_identity, protocols, idle_max);
+        let connections = Arc::new(Connections {
+            calls: pool(self.route.protocols, IDLE_PER_HOST_MAX)?,
+            upgrades: pool(Protocols::Http1, IDLE_PER_HOST_MAX)?,
+            dedicated: pool(self.route.protocols, 0)?,
+            plugin_identity: plugin_identity.cloned(),
+            trust,
+        });
         self.current.store(Some(connections.clone()));
         Ok(connections)
     }
@@ -104,6 +115,7 @@ impl Transport {
         trust: &Trust,
         plugin_identity: Option<&Identity>,
         protocols: Protocols,
+        idle_max: usize,
     ) -> Result<Pool, TrustError> {
         let connector = Connector::new(client_config(trust.roots.clone(), None)?, self.proxies.clone(), self.route);
         let tls = client_config(trust.roots.clone(), trust.identity.as_ref().or(plugin_identity).cloned())?;
@@ -119,7 +131,7 @@ impl Transport {
             .timer(TokioTimer::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_max_idle_per_host(IDLE_PER_HOST_MAX)
+            .pool_max_idle_per_host(idle_max)
             // Like Go, send `Content-Length` rather than `content-length`, which hand-written servers may not find, and
             // accept their folded and malformed header lines.
             .http1_title_case_headers(true)

@@ -3,11 +3,11 @@
 use std::borrow::Cow;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use kuorum_certificates::{Identity, Roots};
+use kuorum_platform::reloading::Reloading;
 use kuorum_schema::text::to_utf8_bytes;
-use parking_lot::Mutex;
 
 use super::tls::TrustError;
 
@@ -68,7 +68,7 @@ pub struct Trust {
 }
 
 impl TrustSource {
-    fn read(&self) -> Result<Trust, TrustError> {
+    pub fn read(&self) -> Result<Trust, TrustError> {
         let (ca, identity, skip_verify) = match self {
             TrustSource::Fixed(roots) => return Ok(Trust { roots: roots.clone(), identity: None }),
             TrustSource::Pem { ca, identity, skip_verify } => (ca, identity, skip_verify),
@@ -85,55 +85,36 @@ impl TrustSource {
         Ok(Trust { roots, identity })
     }
 
+    fn pems(&self) -> impl Iterator<Item = &Pem> {
+        let (ca, identity) = match self {
+            TrustSource::Fixed(_) => (&None, &None),
+            TrustSource::Pem { ca, identity, .. } => (ca, identity),
+        };
+        ca.iter().chain(identity.iter().flat_map(|(chain, key)| [chain, key]))
+    }
+
     fn stamps(&self) -> Vec<Option<(SystemTime, u64)>> {
-        let TrustSource::Pem { ca, identity, .. } = self else { return Vec::new() };
-        let identity = identity.iter().flat_map(|(chain, key)| [chain, key]);
-        ca.iter().chain(identity).map(Pem::stamp).collect()
+        self.pems().map(Pem::stamp).collect()
     }
 }
 
-/// Caches the certificates of a source and reloads them when the files change.
-pub struct TrustReloader {
-    source: TrustSource,
-    last: Mutex<LoadedTrust>,
+/// Loads the certificates of a source, and follows its files. If a reload fails, for example in the middle of a rotation,
+/// the error is logged and the old certificates are kept.
+pub fn follow(source: TrustSource) -> Result<Reloading<Trust>, TrustError> {
+    let (reload, trust) = (reloader(source.clone()), source.read()?);
+    let has_files = source.pems().any(|pem| matches!(pem, Pem::File(_)));
+    Ok(Reloading::new(trust, if has_files { RELOAD_INTERVAL } else { Duration::MAX }, reload))
 }
 
-struct LoadedTrust {
-    trust: Arc<Trust>,
-    stamps: Vec<Option<(SystemTime, u64)>>,
-    checked_at: Instant,
-}
-
-impl TrustReloader {
-    pub fn new(source: TrustSource) -> Result<Self, TrustError> {
-        let stamps = source.stamps();
-        let trust = Arc::new(source.read()?);
-        Ok(TrustReloader { source, last: Mutex::new(LoadedTrust { trust, stamps, checked_at: Instant::now() }) })
-    }
-
-    /// Returns the current certificates. If a reload fails, for example in the middle of a rotation, the error is
-    /// logged and the old certificates are kept.
-    pub fn current(&self) -> Arc<Trust> {
-        self.reload_if_older_than(RELOAD_INTERVAL)
-    }
-
-    fn reload_if_older_than(&self, interval: Duration) -> Arc<Trust> {
-        let mut last = self.last.lock();
-        if last.checked_at.elapsed() < interval {
-            return last.trust.clone();
-        }
-        last.checked_at = Instant::now();
-        let stamps = self.source.stamps();
-        if stamps != last.stamps {
-            match self.source.read() {
-                Ok(trust) => last.trust = Arc::new(trust),
-                Err(error) => {
-                    tracing::error!(%error, "webhook client certificates failed to reload; keeping the old ones")
-                }
-            }
-            last.stamps = stamps;
-        }
-        last.trust.clone()
+fn reloader(source: TrustSource) -> impl FnMut() -> Option<Trust> {
+    let mut stamps = source.stamps();
+    move || {
+        let current = source.stamps();
+        let read = (std::mem::replace(&mut stamps, current) != stamps).then(|| source.read())?;
+        read.inspect_err(
+            |error| tracing::error!(%error, "webhook client certificates failed to reload; keeping the old ones"),
+        )
+        .ok()
     }
 }
 
@@ -155,20 +136,14 @@ mod tests {
         let file = |path: &PathBuf| Pem::File(path.clone());
         let source =
             TrustSource::Pem { ca: Some(file(&ca)), identity: Some((file(&cert), file(&key))), skip_verify: false };
-        assert!(TrustReloader::new(source.clone()).is_err());
+        assert!(follow(source.clone()).is_err());
         write(&generate(), 1);
-        let reloader = TrustReloader::new(source).unwrap();
-        let first = reloader.reload_if_older_than(Duration::ZERO);
-        assert!(Arc::ptr_eq(&first, &reloader.reload_if_older_than(Duration::ZERO)));
+        let mut reload = reloader(source);
+        assert!(reload().is_none());
         let new = generate();
         write(&new, 200);
-        assert!(Arc::ptr_eq(&first, &reloader.current()), "no reload within the interval");
-        let renewed = reloader.reload_if_older_than(Duration::ZERO);
-        assert_eq!(renewed.identity.as_ref().unwrap().cert[0], *new.cert.der());
+        assert_eq!(reload().unwrap().identity.unwrap().cert[0], *new.cert.der());
         std::fs::write(&key, "half").unwrap();
-        assert!(
-            Arc::ptr_eq(&renewed, &reloader.reload_if_older_than(Duration::ZERO)),
-            "an invalid file keeps the old certificates"
-        );
+        assert!(reload().is_none(), "an invalid file keeps the old certificates");
     }
 }

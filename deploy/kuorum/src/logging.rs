@@ -1,5 +1,7 @@
 //! Logging setup. Logs go to standard error, as text or JSON.
 
+mod stderr;
+
 use anyhow::{Context, Result};
 use clap::{Args, ValueEnum};
 use kuorum_apiserver::layers::log_context::WithAuditId;
@@ -122,8 +124,8 @@ pub fn init(level: &str, format: Format, warnings: &[String]) -> Result<()> {
     };
     let filter = EnvFilter::try_new(directives).with_context(|| format!("--log-level {level:?}"))?;
     let filtered = tracing_subscriber::registry().with(Filter(filter)).with(QuietShutdown);
-    let lines =
-        tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(std::io::stderr().is_terminal());
+    let writer = stderr::Queued::start(std::io::stderr()).context("start the thread that writes the log")?;
+    let lines = tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(std::io::stderr().is_terminal());
     match format {
         Format::Text => filtered.with(lines.map_event_format(WithAuditId)).init(),
         Format::Json => {

@@ -13,6 +13,11 @@ pub fn cgroup_memory_limit() -> Option<u64> {
     None
 }
 
+/// Returns no size.
+pub fn physical_memory() -> Option<u64> {
+    None
+}
+
 /// Fails as on a file system that cannot preallocate.
 pub fn preallocate(_file: &File, _bytes: u64) -> io::Result<()> {
     needs_linux("preallocation")

@@ -5,13 +5,16 @@
 //! latter.
 
 pub mod cores;
+pub mod dns;
 #[cfg(not(target_os = "linux"))]
 mod fallback;
 pub mod files;
 #[cfg(target_os = "linux")]
 mod linux;
 pub mod listener;
+pub mod reloading;
 pub mod silence;
+pub mod single_flight;
 
 use std::env::consts::{ARCH, OS};
 use std::ffi::OsStr;

@@ -14,6 +14,11 @@ use nix::fcntl::{FallocateFlags, fallocate};
 pub use port_sharing::{has_other_listener, prefer_second_listener, share_port};
 use socket2::{Protocol, SockRef};
 
+/// Returns the size of the machine's memory in bytes.
+pub fn physical_memory() -> Option<u64> {
+    nix::sys::sysinfo::sysinfo().ok().map(|info| info.ram_total())
+}
+
 /// Turns transparent huge pages off for this process. Older kernels cannot, which only costs memory.
 pub fn disable_huge_pages() {
     let _ = nix::sys::prctl::set_thp_disable(true);

@@ -43,7 +43,7 @@ pub struct Os;
 #[tonic::async_trait]
 impl Platform for Os {
     async fn connect(&self, host: &str, port: u16) -> io::Result<(Box<dyn Stream>, SocketAddr)> {
-        let stream = TcpStream::connect((host, port)).await?;
+        let stream = TcpStream::connect(&*kuorum_platform::dns::resolve_member(host, port).await?).await?;
         stream.set_nodelay(true)?;
         let address = stream.peer_addr()?;
         Ok((Box::new(stream), address))

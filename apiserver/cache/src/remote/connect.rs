@@ -8,9 +8,11 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt;
 use hyper_util::client::legacy::connect::HttpConnector;
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
+use kuorum_platform::{dns, single_flight};
 use kuorum_proto::channel::{self, Dialer};
 use kuorum_proto::error::root_cause;
 use kuorum_proto::{Prefix, TRANSFER_BYTES};
@@ -91,7 +93,7 @@ impl Connect for TlsFiles {
     fn connect(&self, url: String) -> Pin<Box<dyn Future<Output = Result<Channel, ConnectError>> + Send + '_>> {
         Box::pin(async move {
             let read = async |path: &PathBuf| {
-                tokio::fs::read(path).await.map_err(|source| ConnectError::File { path: path.clone(), source })
+                single_flight::read(path).await.map_err(|source| ConnectError::File { path: path.clone(), source })
             };
             let ca = kuorum_certificates::pem::clean_bundle(&read(&self.ca).await?);
             let identity = Identity::from_pem(read(&self.cert).await?, read(&self.key).await?);
@@ -137,7 +139,8 @@ impl Connect for PlainText {
 }
 
 async fn dial(url: Uri) -> Result<SilenceTimeout<TcpStream>, BoxError> {
-    let mut tcp = HttpConnector::new();
+    let resolve = |name: Name| async move { dns::resolve_member(name.as_str(), 0).await.map(Vec::into_iter) };
+    let mut tcp = HttpConnector::new_with_resolver(tower::service_fn(resolve));
     tcp.enforce_http(false);
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));

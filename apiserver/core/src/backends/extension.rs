@@ -76,6 +76,7 @@ impl ExtensionEndpoint<'_> {
         let url = self.url(path)?;
         let mut request = http::Request::new(Body::default());
         (*request.uri_mut(), *request.headers_mut()) = (url.clone(), request_headers(user, accept)?);
+        request.extensions_mut().insert(kuorum_outbound::LongRunning);
         let response = self.client.stream(request).await;
         let response = response.map_err(|error| error.format_with_request("Get", &url.to_string()))?;
         if !response.status().is_success() {

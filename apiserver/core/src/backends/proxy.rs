@@ -10,7 +10,8 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use hyper::upgrade::{OnUpgrade, Upgraded};
 use hyper_util::rt::TokioIo;
-use kuorum_outbound::{CallError, Client};
+use kuorum_outbound::{CallError, Client, LongRunning};
+use kuorum_schema::Verb;
 use tokio::time::Instant;
 
 use super::pipe;
@@ -104,9 +105,12 @@ fn strip_hop_by_hop(headers: &mut HeaderMap) {
 pub async fn send(
     request: &Request,
     client: &Client,
-    outgoing: OutgoingRequest,
+    mut outgoing: OutgoingRequest,
 ) -> Result<http::Response<Incoming>, CallError> {
     request.release_seats();
+    if request.info().verb == Verb::Watch || request.query().flag("follow") {
+        outgoing.extensions_mut().insert(LongRunning);
+    }
     let sent = client.stream(outgoing);
     if !request.info().is_long_running() {
         return sent.await;
