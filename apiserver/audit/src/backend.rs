@@ -10,7 +10,8 @@ mod webhook;
 
 pub use batch::{BatchConfig, Mode};
 pub use log::{Format, LogConfig};
-pub use sink::{Sink, SubmitResult};
+pub use sink::Sink;
+pub(crate) use sink::Write;
 pub use truncate::TruncateConfig;
 pub(crate) use union::Union;
 pub use webhook::{SendError, Sender, WebhookConfig};

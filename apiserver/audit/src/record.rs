@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::SystemTime;
 
+use futures_util::future::join_all;
 use kuorum_schema::request::Attributes;
 use parking_lot::Mutex;
+use tokio::time::{Instant, timeout_at};
 
-use crate::backend::{SubmitResult, Union};
+use crate::backend::{Union, Write};
 use crate::event::{AuthenticationMetadata, Event, ObjectReference, ResponseStatus, UserInfo};
 use crate::json;
 use crate::policy::{AuditDecision, Level, Stage};
@@ -25,6 +27,8 @@ pub struct RequestDetails {
     pub user_agent: String,
     pub api_version: String,
     pub received: SystemTime,
+    /// The request waits for a blocking backend until then.
+    pub deadline: Instant,
 }
 
 /// The record of a request in progress. Dropping it before completion records that the client disconnected.
@@ -33,6 +37,7 @@ pub struct Record {
     decision: AuditDecision,
     event: Mutex<Event>,
     complete: AtomicBool,
+    deadline: Instant,
 }
 
 impl Record {
@@ -70,20 +75,23 @@ impl Record {
             stage_timestamp: details.received,
             annotations: BTreeMap::new(),
         };
-        Record { sinks, decision, event: Mutex::new(event), complete: AtomicBool::new(false) }
+        Record {
+            sinks,
+            decision,
+            event: Mutex::new(event),
+            complete: AtomicBool::new(false),
+            deadline: details.deadline,
+        }
     }
 
     pub fn level(&self) -> Level {
         self.decision.level
     }
 
-    /// Emits `RequestReceived`. Returns `false` if that failed and the request must be rejected.
+    /// Emits `RequestReceived`. Returns `false` if the request must be rejected: a strict backend has failed, or a
+    /// blocking one has not written the event by the deadline.
     pub async fn emit_received(&self) -> bool {
-        match self.emit(Stage::RequestReceived) {
-            SubmitResult::Done => true,
-            SubmitResult::Failed => false,
-            SubmitResult::Wait(wait) => wait.await,
-        }
+        self.emit_and_wait(Stage::RequestReceived).await
     }
 
     /// Emits `ResponseStarted` for a long-running request.
@@ -109,7 +117,7 @@ impl Record {
     /// Emits `ResponseComplete` for a long-running request, with the status that its response started with.
     pub fn emit_stream_ended(&self) {
         self.complete.store(true, Ordering::SeqCst);
-        self.emit_in_background(Stage::ResponseComplete);
+        self.emit(Stage::ResponseComplete);
     }
 
     /// Emits `Panic`.
@@ -179,9 +187,9 @@ impl Record {
         }
     }
 
-    fn emit(&self, stage: Stage) -> SubmitResult {
+    fn emit(&self, stage: Stage) -> Vec<Write> {
         if self.decision.omit_stages.contains(stage) {
-            return SubmitResult::Done;
+            return Vec::new();
         }
         let mut event = self.event.lock();
         event.stage = stage;
@@ -192,19 +200,11 @@ impl Record {
         self.sinks.submit(&event)
     }
 
-    async fn emit_and_wait(&self, stage: Stage) {
-        if let SubmitResult::Wait(wait) = self.emit(stage) {
-            wait.await;
-        }
-    }
-
-    /// Emits an event from synchronous code. A spawned task waits for the backends.
-    fn emit_in_background(&self, stage: Stage) {
-        if let SubmitResult::Wait(wait) = self.emit(stage)
-            && let Ok(runtime) = tokio::runtime::Handle::try_current()
-        {
-            runtime.spawn(wait);
-        }
+    /// Returns whether the request may continue.
+    async fn emit_and_wait(&self, stage: Stage) -> bool {
+        let mut writes = self.emit(stage);
+        let written = timeout_at(self.deadline, join_all(writes.iter_mut().map(Write::wait))).await;
+        written.is_ok_and(|results| !results.contains(&false))
     }
 }
 
@@ -219,7 +219,7 @@ impl Drop for Record {
             .lock()
             .response_status
             .get_or_insert_with(|| ResponseStatus::new("Failure", "Timeout", message, 504));
-        self.emit_in_background(Stage::ResponseComplete);
+        self.emit(Stage::ResponseComplete);
     }
 }
 

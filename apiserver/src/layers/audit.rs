@@ -17,6 +17,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::tasks::panic_message;
 use kuorum_audit::{Record, RequestDetails, ResponseStatus};
 use kuorum_schema::protobuf;
+use tokio::time::Instant;
 
 use super::{Stage, StageResult};
 
@@ -27,14 +28,16 @@ pub struct Audit<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Audit<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
-        let Some(record) = begin_record(request, &request.user) else { return self.0.run(request, payload).await };
+        let Some(record) = begin_record(request, &request.user, request.deadline) else {
+            return self.0.run(request, payload).await;
+        };
         // Move the annotations of authentication to the record now, so that the first event has them.
         drop(AnnotateOnDrop(request, &record));
         let work = async {
             let _annotate = AnnotateOnDrop(request, &record);
             self.0.run(request, payload).await
         };
-        Box::pin(run_audited(record.clone(), request.info(), work)).await
+        Box::pin(run_audited(record.clone(), request, work)).await
     }
 }
 
@@ -48,7 +51,7 @@ impl Drop for AnnotateOnDrop<'_> {
 }
 
 /// Begins the audit record of a request. Returns `None` if the request is not audited.
-fn begin_record(request: &ReceivedRequest, user: &User) -> Option<Arc<Record>> {
+fn begin_record(request: &ReceivedRequest, user: &User, deadline: Instant) -> Option<Arc<Record>> {
     let auditor = request.app.auditor.get()?;
     let (peer, parts, info, id) = (&request.peer, request.parts(), request.info(), &request.id);
     let details = || RequestDetails {
@@ -59,13 +62,14 @@ fn begin_record(request: &ReceivedRequest, user: &User) -> Option<Arc<Record>> {
         user_agent: header_text(&parts.headers, USER_AGENT.as_str()).to_owned(),
         api_version: info.version.to_owned(),
         received: SystemTime::now(),
+        deadline,
     };
     auditor.begin(&info.attributes(user), details).map(Arc::new)
 }
 
 /// Audits a request that was rejected for its credentials or its `timeout` parameter.
 pub async fn record_early_rejection(request: &ReceivedRequest, error: &ApiError) {
-    if let Some(record) = begin_record(request, User::unknown()) {
+    if let Some(record) = begin_record(request, User::unknown(), Instant::now() + request.app.config.request_timeout) {
         record.set_response_object(&error.status().to_json());
         record.emit_early_rejection(response_status(error, &record, request.info())).await;
     }
@@ -74,13 +78,19 @@ pub async fn record_early_rejection(request: &ReceivedRequest, error: &ApiError)
 /// Runs `work` and audits its result.
 async fn run_audited(
     record: Arc<Record>,
-    info: &RequestInfo<'_>,
+    request: &Request,
     work: impl Future<Output = Result<Response, ApiError>>,
 ) -> Result<Response, ApiError> {
     if !record.emit_received().await {
         metrics::counter!("apiserver_audit_requests_rejected_total").increment(1);
-        return Err(ApiError::internal("failed to store audit event"));
+        let is_late = request.deadline <= Instant::now();
+        return Err(if is_late {
+            ApiError::deadline_exceeded()
+        } else {
+            ApiError::internal("failed to store audit event")
+        });
     }
+    let info = request.info();
     let work = std::panic::AssertUnwindSafe(audit::scope(record.clone(), work)).catch_unwind();
     match work.await {
         Ok(Ok(response)) => Ok(record_response(record, info, response).await),

@@ -244,6 +244,9 @@ async fn watches_are_recorded_when_they_begin_and_when_they_end() {
     let a = audited(&format!("{COMPLETE}rules: [{{level: RequestResponse}}]")).await;
     let s = &a.server;
     s.get(&format!("{CONFIG_MAPS}?watch=true&timeoutSeconds=1")).await.is(200);
+    // No request waits for the event that ends a watch.
+    let flush = || s.app.auditor.get().unwrap().close();
+    flush().await;
     let stages: Vec<_> = a.take().iter().map(|e| (e["stage"].clone(), e["responseStatus"]["code"].clone())).collect();
     assert_eq!(stages, [(json!("ResponseStarted"), json!(200)), (json!("ResponseComplete"), json!(200))]);
 
@@ -259,6 +262,7 @@ async fn watches_are_recorded_when_they_begin_and_when_they_end() {
     s.post(CONFIG_MAPS, &config_map("seen")).await.is(201);
     assert!(response.body_mut().frame().await.is_some());
     drop(response);
+    flush().await;
     let ends = a.take();
     assert_eq!(ends.last().unwrap()["stage"], "ResponseComplete");
     assert_eq!(ends.last().unwrap()["verb"], "watch");

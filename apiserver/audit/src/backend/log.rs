@@ -2,15 +2,20 @@
 
 use std::io::{self, Write};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use parking_lot::Mutex;
+use bytes::Bytes;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::batch::{BatchConfig, Mode};
 use super::rotation::{RotatingFile, RotationLimits};
 use super::truncate::TruncateConfig;
+use super::webhook::SendError;
 use crate::event::Event;
+
+/// The lines that wait for the writer. Further ones stay with their requests.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
 
 /// The format of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -55,36 +60,52 @@ pub struct LogConfig {
     pub truncate: Option<TruncateConfig>,
 }
 
-/// The destination of log lines.
+/// Writes the log on a thread of its own, so that a disk or a pipe that blocks delays only those who wait for a line.
 #[derive(Clone)]
-pub enum Writer {
-    Stdout,
-    File(Arc<Mutex<RotatingFile>>),
+pub struct Writer {
+    queue: mpsc::Sender<Pending>,
+    room: Arc<Semaphore>,
+}
+
+/// Whole lines in the queue.
+struct Pending {
+    lines: Bytes,
+    written: oneshot::Sender<Result<(), SendError>>,
+    _room: OwnedSemaphorePermit,
 }
 
 impl Writer {
     pub fn open(config: &LogConfig) -> io::Result<Self> {
-        if config.path.as_os_str() == "-" {
-            return Ok(Writer::Stdout);
-        }
         let limits = RotationLimits {
             bytes_max: config.max_size.saturating_mul(1 << 20),
             age_max: Duration::from_secs(config.max_age.saturating_mul(86_400)),
             backups_max: config.max_backups,
             compress: config.compress,
         };
-        Ok(Writer::File(Arc::new(Mutex::new(RotatingFile::open(&config.path, limits)?))))
+        let is_stdout = config.path.as_os_str() == "-";
+        let mut file = (!is_stdout).then(|| RotatingFile::open(&config.path, limits)).transpose()?;
+        let write = move |lines: &[u8]| match &mut file {
+            Some(file) => file.write(lines),
+            None => io::stdout().write_all(lines).and_then(|()| io::stdout().flush()),
+        };
+        let (queue, pending) = mpsc::channel();
+        std::thread::Builder::new().name("audit-log".to_owned()).spawn(|| write_pending(pending, write))?;
+        Ok(Writer { queue, room: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)) })
     }
 
-    /// Writes whole lines.
-    pub fn write(&self, lines: &[u8]) -> io::Result<()> {
-        match self {
-            Writer::Stdout => {
-                let mut out = io::stdout().lock();
-                out.write_all(lines)?;
-                out.flush()
-            }
-            Writer::File(file) => file.lock().write(lines),
-        }
+    /// Writes whole lines. If the queue has room, they take their place in it at the first poll.
+    pub async fn write(&self, lines: Bytes) -> Result<(), SendError> {
+        let room = self.room.clone().acquire_many_owned(lines.len().min(QUEUED_BYTES_MAX) as u32);
+        let (written, result) = oneshot::channel();
+        let pending = Pending { lines, written, _room: tokio::task::coop::unconstrained(room).await? };
+        self.queue.send(pending).map_err(|_| "the writer of the log has ended")?;
+        result.await?
+    }
+}
+
+/// Runs until the writer is dropped.
+fn write_pending(queue: mpsc::Receiver<Pending>, mut write: impl FnMut(&[u8]) -> io::Result<()>) {
+    for Pending { lines, written, _room } in queue {
+        let _ = written.send(write(&lines).map_err(Into::into));
     }
 }

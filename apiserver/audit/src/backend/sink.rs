@@ -4,9 +4,11 @@ use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use tokio::sync::mpsc;
+use tokio::runtime::Handle;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
 use super::batch::{self, BatchConfig, Mode, Throttle};
@@ -15,6 +17,11 @@ use super::truncate::{TruncateConfig, encode_within_limit};
 use super::webhook::{self, Sender, WebhookConfig};
 use crate::event::Event;
 
+/// The events of ended requests that may wait for a blocking backend. As many as the default buffer of batch mode holds.
+const BACKGROUND_EVENTS_MAX: u32 = 10_000;
+/// Further batches stay in the buffer, whose size is bounded.
+const BATCHES_IN_FLIGHT_MAX: usize = 64;
+
 /// An audit backend. It must be created inside a tokio runtime, because batch mode spawns a task.
 pub struct Sink {
     destination: Destination,
@@ -22,6 +29,7 @@ pub struct Sink {
     truncate: Option<TruncateConfig>,
     queue: Mutex<Option<mpsc::Sender<Bytes>>>,
     worker: Mutex<Option<JoinHandle<()>>>,
+    background: Arc<Semaphore>,
 }
 
 #[derive(Clone)]
@@ -30,14 +38,37 @@ enum Destination {
     Webhook { sender: Sender, initial_backoff: std::time::Duration },
 }
 
-/// The result of submitting an event.
-pub enum SubmitResult {
-    /// The request may continue.
-    Done,
-    /// The event could not be recorded, and the request must be rejected.
-    Failed,
-    /// The write is in progress. The future yields whether the request may continue.
-    Wait(BoxFuture<'static, bool>),
+/// An event that a blocking backend is writing. If its request stops waiting, a task takes over.
+pub struct Write {
+    /// Yields whether the event was written. `None` afterwards.
+    progress: Option<BoxFuture<'static, bool>>,
+    is_strict: bool,
+    name: &'static str,
+    background: Arc<Semaphore>,
+}
+
+impl Write {
+    /// Returns whether the request may continue.
+    pub async fn wait(&mut self) -> bool {
+        let Some(progress) = &mut self.progress else { return true };
+        let is_written = progress.await;
+        self.progress = None;
+        is_written || !self.is_strict
+    }
+}
+
+impl Drop for Write {
+    fn drop(&mut self) {
+        let (Some(mut progress), Ok(runtime)) = (self.progress.take(), Handle::try_current()) else { return };
+        // The first poll keeps the order of the log's lines.
+        if progress.as_mut().now_or_never().is_some() {
+            return;
+        }
+        match self.background.clone().try_acquire_owned() {
+            Ok(permit) => drop(runtime.spawn(progress.map(|_| drop(permit)))),
+            Err(_) => record_failure(self.name, "too many events wait for the backend", 1),
+        }
+    }
 }
 
 impl Sink {
@@ -53,7 +84,8 @@ impl Sink {
     }
 
     fn new(destination: Destination, mode: Mode, batch: BatchConfig, truncate: Option<TruncateConfig>) -> Self {
-        let sink = Sink { destination, mode, truncate, queue: Mutex::default(), worker: Mutex::default() };
+        let background = Arc::new(Semaphore::new(BACKGROUND_EVENTS_MAX as usize));
+        let sink = Sink { destination, mode, truncate, queue: Mutex::default(), worker: Mutex::default(), background };
         if mode == Mode::Batch {
             let (sender, receiver) = mpsc::channel(batch.buffer_size.max(1));
             *sink.queue.lock() = Some(sender);
@@ -63,37 +95,27 @@ impl Sink {
         sink
     }
 
-    /// Submits an event.
-    pub fn submit(&self, event: &Event) -> SubmitResult {
+    /// Submits an event, and returns its write if the request has to wait for that.
+    pub(super) fn submit(&self, event: &Event) -> Option<Write> {
         let encode = |event: &Event| match &self.destination {
             Destination::Log { format, .. } => format.line(event),
             Destination::Webhook { .. } => event.json(),
         };
+        let name = self.destination.name();
         let Some(bytes) = encode_within_limit(self.truncate, event, encode) else {
-            self.destination.record_failure("event is too large even after truncating", 1);
-            return SubmitResult::Done;
+            record_failure(name, "event is too large even after truncating", 1);
+            return None;
         };
-        let strict = self.mode == Mode::BlockingStrict;
-        match (&self.destination, self.mode) {
-            (_, Mode::Batch) => {
-                let queued = self.queue.lock().as_ref().map(|queue| queue.try_send(bytes));
-                if !matches!(queued, Some(Ok(()))) {
-                    self.destination.record_failure("audit buffer queue blocked", 1);
-                }
-                SubmitResult::Done
+        if self.mode == Mode::Batch {
+            let queued = self.queue.lock().as_ref().map(|queue| queue.try_send(bytes));
+            if !matches!(queued, Some(Ok(()))) {
+                record_failure(name, "audit buffer queue blocked", 1);
             }
-            (Destination::Log { writer, .. }, _) => match writer.write(&bytes) {
-                Ok(()) => SubmitResult::Done,
-                Err(error) => {
-                    self.destination.record_failure(&error.to_string(), 1);
-                    if strict { SubmitResult::Failed } else { SubmitResult::Done }
-                }
-            },
-            (Destination::Webhook { .. }, _) => {
-                let destination = self.destination.clone();
-                SubmitResult::Wait(Box::pin(async move { destination.write(vec![bytes]).await || !strict }))
-            }
+            return None;
         }
+        let (destination, is_strict) = (self.destination.clone(), self.mode == Mode::BlockingStrict);
+        let progress = Box::pin(async move { destination.write(vec![bytes]).await });
+        Some(Write { progress: Some(progress), is_strict, name, background: self.background.clone() })
     }
 
     /// Flushes buffered events and stops accepting new ones.
@@ -103,6 +125,7 @@ impl Sink {
         if let Some(worker) = worker {
             let _ = worker.await;
         }
+        let _ = self.background.acquire_many(BACKGROUND_EVENTS_MAX).await;
     }
 }
 
@@ -114,24 +137,24 @@ impl Destination {
         }
     }
 
-    fn record_failure(&self, error: &str, events: usize) {
-        tracing::error!(plugin = self.name(), error, events, "audit backend failed; these events are lost");
-        metrics::counter!("apiserver_audit_error_total", "plugin" => self.name()).increment(events as u64);
-    }
-
     /// Writes a batch, and returns whether that succeeded.
     async fn write(&self, events: Vec<Bytes>) -> bool {
         let result = match self {
-            Destination::Log { writer, .. } => {
-                let lines = events.concat();
-                writer.write(&lines).map_err(Into::into)
-            }
+            Destination::Log { writer, .. } => match &*events {
+                [line] => writer.write(line.clone()).await,
+                lines => writer.write(lines.concat().into()).await,
+            },
             Destination::Webhook { sender, initial_backoff } => {
                 webhook::send(sender, webhook::event_list(&events), *initial_backoff).await
             }
         };
-        result.inspect_err(|error| self.record_failure(&error.to_string(), events.len())).is_ok()
+        result.inspect_err(|error| record_failure(self.name(), &error.to_string(), events.len())).is_ok()
     }
+}
+
+fn record_failure(plugin: &'static str, error: &str, events: usize) {
+    tracing::error!(plugin, error, events, "audit backend failed; these events are lost");
+    metrics::counter!("apiserver_audit_error_total", "plugin" => plugin).increment(events as u64);
 }
 
 /// Writes batches until the queue is closed and empty. Webhook batches are sent concurrently, so a retry does not delay
@@ -156,6 +179,9 @@ async fn write_batches(
                 let destination = destination.clone();
                 sending.spawn(async move { destination.write(events).await });
                 while sending.try_join_next().is_some() {}
+                if sending.len() >= BATCHES_IN_FLIGHT_MAX {
+                    sending.join_next().await;
+                }
             }
         }
     }

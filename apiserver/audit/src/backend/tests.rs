@@ -85,6 +85,7 @@ fn begin(auditor: &Arc<Auditor>, id: &str) -> Record {
         user_agent: "test".to_owned(),
         api_version: "v1".to_owned(),
         received: SystemTime::now(),
+        deadline: tokio::time::Instant::now() + Duration::from_secs(60),
     };
     auditor.begin(&request, details).unwrap()
 }
@@ -143,6 +144,7 @@ async fn cancellations_panics_rejections_and_watches_are_recorded() {
     let watch = begin(&auditor, "watch");
     watch.emit_response_started(200).await;
     watch.emit_stream_ended();
+    auditor.close().await;
     let events: Vec<_> = lines(&path)
         .iter()
         .map(|e| {
@@ -236,4 +238,24 @@ async fn objects_are_removed_from_oversized_events() {
     assert!(lines[0]["requestObject"].is_object());
     assert!(lines[1]["requestObject"].is_null());
     assert_eq!(lines[1]["annotations"]["audit.k8s.io/truncated"], "true");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_request_waits_for_a_blocked_log_until_its_deadline_and_loses_no_event() {
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("audit.log");
+    let sink = Sink::log(&LogConfig { max_size: 1, ..log(&path, Mode::Blocking) }).unwrap();
+    let auditor = auditor("rules: [{level: Metadata}]", vec![sink]);
+    // The writer waits for this lock, as for a disk that hangs. This runtime has one thread, which it must not block.
+    let blocker = std::fs::File::open(&path).unwrap();
+    blocker.lock().unwrap();
+    let record = begin(&auditor, "one");
+    assert!(!record.emit_received().await);
+    record.emit_completed(code(504)).await;
+    drop(blocker);
+    auditor.close().await;
+    assert_eq!(
+        lines(&path).iter().map(|line| &line["stage"]).collect::<Vec<_>>(),
+        ["RequestReceived", "ResponseComplete"]
+    );
 }

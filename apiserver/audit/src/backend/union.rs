@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 
-use super::{Sink, SubmitResult};
+use super::{Sink, Write};
 use crate::event::Event;
 
 /// The backends, which clones share.
@@ -16,25 +16,10 @@ impl Union {
         Union(sinks.into())
     }
 
-    /// Submits an event to every backend, and combines their results.
-    pub fn submit(&self, event: &Event) -> SubmitResult {
+    /// Submits an event to every backend, and returns the writes of the blocking ones.
+    pub fn submit(&self, event: &Event) -> Vec<Write> {
         metrics::counter!("apiserver_audit_event_total").increment(1);
-        let mut waits = Vec::new();
-        let mut failed = false;
-        for sink in self.0.iter() {
-            match sink.submit(event) {
-                SubmitResult::Done => {}
-                SubmitResult::Failed => failed = true,
-                SubmitResult::Wait(wait) => waits.push(wait),
-            }
-        }
-        match (failed, waits.is_empty()) {
-            (true, true) => SubmitResult::Failed,
-            (false, true) => SubmitResult::Done,
-            (failed, false) => SubmitResult::Wait(Box::pin(async move {
-                join_all(waits).await.into_iter().all(|accepted| accepted) && !failed
-            })),
-        }
+        self.0.iter().filter_map(|sink| sink.submit(event)).collect()
     }
 
     pub async fn close(&self) {
