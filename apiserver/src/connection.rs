@@ -260,6 +260,9 @@ async fn serve_http1(
                 announce_close(response.headers_mut());
             } else if app.stopping.load(Ordering::Acquire) {
                 announce_close(response.headers_mut());
+            } else if response.status().is_server_error() && !app.store.available() {
+                // The load balancer then chooses a ready front-end for the retry.
+                announce_close(response.headers_mut());
             }
             Ok::<_, Infallible>(outgoing::track(&app, response))
         }
