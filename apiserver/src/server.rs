@@ -53,6 +53,8 @@ pub enum ServeError {
     Watchdog(std::io::Error),
     #[error("not enough memory: {0}")]
     Memory(memory::Shortage),
+    #[error(transparent)]
+    Takeover(#[from] serving::Stalled),
     #[error("the store denies access: {0}")]
     WrongPrefix(String),
 }
@@ -133,28 +135,30 @@ async fn start_and_serve(
     app.shares_port.store(port.has_other_listener(), Ordering::Release);
     auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
     encryption.iter().for_each(|encryption| drop(app.encryption.set(encryption.clone())));
-    let shedding = app.shedding.clone();
-    let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| shedding.record_delay(delay))
+    let cpu = app.overload.cpu.clone();
+    let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| cpu.record_delay(delay))
         .map_err(ServeError::Watchdog)?;
     let weak_app = Arc::downgrade(&app);
     monitoring::spawn_upkeep(move || Some(weak_app.upgrade()?.overload.recorders()));
-    let out_of_memory = memory::guard(&app.store);
+    memory::apply_limit(&app);
     app.store.start();
     let background = Background::new(app.clone());
+    background.spawn_blocking("memory-limit", &app, memory::follow_limit);
     reload::watch_files(&background, certificates);
     kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);
     let serve = async {
-        if port.has_other_listener()
-            && shutdown.run_until_cancelled(serving::wait_for_takeover(&app, &port)).await.is_none()
-        {
-            return Ok(());
+        if port.has_other_listener() {
+            let Some(waited) = shutdown.run_until_cancelled(serving::wait_for_takeover(&app, &port)).await else {
+                return Ok(());
+            };
+            waited?;
         }
         let listener = port.listen().map_err(|source| ServeError::Listen { address, source })?;
         started(address);
         if let Some(ready) = ready {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(when_ready(app.clone(), ready)));
         }
-        serving::serve(&app, listener, Handshakes::new(tls, app.shedding.clone()), &shutdown).await;
+        serving::serve(&app, listener, Handshakes::new(tls, app.overload.cpu.clone()), &shutdown).await;
         Ok(())
     };
     let result = tokio::select! {
@@ -162,15 +166,17 @@ async fn start_and_serve(
         result = serve => result,
         Err(error) = auth::setup::connect_signer(&app.config, &app.authenticator) => Err(error.into()),
         error = release::run(app.clone()) => Err(error.into()),
-        shortage = out_of_memory => Err(ServeError::Memory(shortage)),
+        shortage = memory::shortage(&app) => Err(ServeError::Memory(shortage)),
         reason = app.store.wrong_prefix() => Err(ServeError::WrongPrefix(reason)),
     };
     app.shutdown.cancel();
     app.drain.cancel();
 
     background.wait().await;
-    if let Some(auditor) = auditor {
-        auditor.close().await;
+    if let Some(auditor) = auditor
+        && tokio::time::timeout(app.config.request_timeout, auditor.close()).await.is_err()
+    {
+        tracing::error!("audit backend does not respond; its remaining events are lost");
     }
     if let Some(tracer) = &app.tracer {
         tracer.shutdown().await;

@@ -18,7 +18,7 @@ use crate::subresources::binding;
 /// Handles the POST of a Binding or a review.
 pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     decode::body_format(request)?;
-    let body = payload.read().await?;
+    let body = request.base.read_body(payload).await?;
     let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
     let mut object = decode::object(request, &body, options.field_validation)?;
     if !matches!(request.kind.descriptor.backend, Backend::Binding) {

@@ -60,6 +60,20 @@ groups:
     annotations:
       summary: A front-end reaches no leader.
       description: Front-end {{ $labels.instance }} rejects writes and linearizable reads. Check the members and the network.
+  - alert: KuorumResourceNotCached
+    expr: kuorum_uncached_resource{reason="memory"} == 1
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: A resource does not fit into a front-end's memory.
+      description: Front-end {{ $labels.instance }} serves {{ $labels.resource }} from the store. Delete some, or add memory.
+  - alert: KuorumCacheOverBudget
+    expr: kuorum_cache_bytes{part="objects"} > 1.2 * kuorum_cache_budget_bytes{part="objects"}
+    for: 10m
+    labels: {severity: critical}
+    annotations:
+      summary: The resources that must be cached are outgrowing a front-end's memory.
+      description: Front-end {{ $labels.instance }} will soon reject new objects. Add memory, or see `kuorum ctl usage`.
   - alert: KuorumCertificateExpiresSoon
     expr: kuorum_certificate_expiration_timestamp_seconds - time() < 30 * 86400
     for: 5m

@@ -25,11 +25,14 @@ impl StoreInner {
         for (_, events) in by_resource {
             // Skip a resource that is not loaded yet. Its load will cover these events.
             let resource = events.first().and_then(|event| self.resource_for_key(&event.key));
-            if let Some(resource) = resource.filter(Resource::is_loaded) {
-                resource.apply(&events);
+            match resource {
+                Some(resource) if resource.is_cached() => resource.apply(&events),
+                Some(resource) if resource.is_uncached() => resource.announce(&events),
+                _ => {}
             }
         }
         self.context.progress.advance(last.revision);
+        self.enforce_budget();
     }
 }
 
@@ -85,13 +88,13 @@ mod tests {
     use super::*;
     use crate::context::Context;
     use crate::watch::{ChunkLimits, JsonLines, Scope, WatchStart};
-    use crate::{ResourceSpec, value};
+    use crate::{CachePolicy, ResourceSpec, value};
 
     #[tokio::test]
     async fn bookmark_is_not_older_than_event_of_partially_applied_batch() {
         let context = Arc::new(Context::default());
         let spec = ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() };
-        let resource = Resource::new(spec, Arc::downgrade(&context), context.pins.open_account());
+        let resource = Resource::new(spec, CachePolicy::Always, &context);
         resource.replace(Vec::new(), 0);
         let (start, revision) = (WatchStart::After(0), 1);
         let mut watcher = resource.watch(start, Scope::default(), None, tokio::time::Instant::now()).await.unwrap();

@@ -9,10 +9,10 @@ use kuorum_proto::v1::{self, StatusResponse};
 use kuorum_schema::features::Release;
 use tokio::time::Instant;
 
-pub use crate::context::{PastEvents, PastRead, PastReader};
+pub use crate::context::{PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
-use crate::resource::Resource;
+use crate::resource::{CachePolicy, Resource};
 use crate::txn::{CommitOutcome, Txn};
 
 /// A store that keeps the caches current. Methods without a comment do what those of [`Store`](crate::Store) promise.
@@ -21,7 +21,7 @@ pub trait Backend: PastReader + Any {
 
     fn stop(&self);
 
-    /// Loads a resource that is new or marked for reload, now or in the background.
+    /// Loads a resource that is new, or tries its unreadable values again, now or in the background.
     fn load(&self, resource: &Resource);
 
     fn available(&self) -> bool;
@@ -68,18 +68,24 @@ impl Caches {
         self.upgrade().map(|store| store.context.progress.compact(revision))
     }
 
-    /// Replaces the budget for pinned versions, which otherwise follows the size of the caches.
+    /// Limits the budget for pinned versions, which otherwise follows the size of the caches.
     pub fn set_pinned_budget(&self, bytes: usize) -> Result<(), StoreError> {
-        self.upgrade().map(|store| store.context.pins.set_fixed(bytes))
+        self.upgrade().map(|store| store.context.pins.cap(bytes))
     }
 
     /// Fills a resource that needs a load with `kvs`, which are its values at `revision` in key order.
     pub fn load<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
-        if resource.take_needs_load() {
-            let decode =
-                |kv: &v1::KeyValue| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
-            resource.replace(kvs.map(decode).collect(), revision);
+        match resource.policy() {
+            _ if resource.is_loaded() => resource.retry_unreadable(),
+            CachePolicy::Never => resource.start_uncached(revision),
+            CachePolicy::Always | CachePolicy::IfRoom => Self::reload(resource, kvs, revision),
         }
+    }
+
+    /// Replaces the objects of a resource, as after a gap in the events.
+    pub fn reload<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
+        let decode = |kv: &v1::KeyValue| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision);
+        resource.replace(kvs.map(decode).collect(), revision);
     }
 
     /// Applies whole transactions in revision order. Only one caller at a time may do so.

@@ -4,22 +4,27 @@ use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join_all};
 use kuorum_proto::v1;
 use tokio::sync::{Semaphore, watch};
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::error::StoreError;
 use crate::key::resource_prefix;
+use crate::memory::MemoryBudget;
 use crate::negotiation::Negotiation;
 use crate::pinned::Budget;
 use crate::snapshot::SnapshotError;
 use crate::transform::{ENCRYPTED_PREFIX, ValueTransformer};
 use crate::txn::{CommitOutcome, Txn};
 
+/// A read of a range ends with the value at which it reaches this size.
+pub const RANGE_BYTES_MAX: usize = 1 << 20;
+
 #[derive(Default)]
 pub(crate) struct Context {
     pub progress: Progress,
+    pub memory: MemoryBudget,
     pub pins: Budget,
     pub reads: ReadLimits,
     pub negotiation: Negotiation,
@@ -53,14 +58,29 @@ impl Default for ReadLimits {
 
 /// Reads old revisions from a backend.
 pub trait PastReader: Send + Sync {
-    /// Returns the first `limit` key-values in `keys` at `revision`.
-    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, Vec<v1::KeyValue>>;
+    /// Returns the first `limit` key-values in `keys` at `revision`, or fewer if they reach [`RANGE_BYTES_MAX`].
+    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, PastKeys>;
 
     /// Returns the first events in `(after, up_to]` under `prefix`, in whole revisions of about `bytes_max` in total.
     fn events<'a>(&'a self, prefix: &'a str, after: u64, up_to: u64, bytes_max: usize) -> PastRead<'a, PastEvents>;
 }
 
 pub type PastRead<'a, T> = BoxFuture<'a, Result<T, SnapshotError>>;
+
+/// The first key-values of a range.
+pub struct PastKeys {
+    pub kvs: Vec<v1::KeyValue>,
+    /// Whether a limit was reached, so that more may follow.
+    pub is_cut: bool,
+}
+
+impl PastKeys {
+    /// `kvs` must have the keys that the store has measured.
+    pub fn new(kvs: Vec<v1::KeyValue>, limit: usize) -> Self {
+        let bytes: usize = kvs.iter().map(v1::KeyValue::data_bytes).sum();
+        PastKeys { is_cut: kvs.len() >= limit || bytes >= RANGE_BYTES_MAX, kvs }
+    }
+}
 
 /// Events with their previous values.
 pub struct PastEvents {
@@ -81,11 +101,11 @@ impl Context {
         revision: u64,
         limit: usize,
         deadline: Instant,
-    ) -> Result<Vec<v1::KeyValue>, SnapshotError> {
+    ) -> Result<PastKeys, SnapshotError> {
         let read = tokio::time::timeout_at(deadline, self.reader()?.range_at(keys, revision, limit));
-        let kvs = read.await.map_err(|_| StoreError::Deadline)??;
-        self.prepare_kvs(&kvs).await;
-        Ok(kvs)
+        let past = read.await.map_err(|_| StoreError::Deadline)??;
+        self.prepare_kvs(&past.kvs, Duration::MAX).await;
+        Ok(past)
     }
 
     /// Calls [`PastReader::events`], and prepares the decryption of the values.
@@ -97,7 +117,7 @@ impl Context {
         bytes_max: usize,
     ) -> Result<PastEvents, SnapshotError> {
         let past = self.reader()?.events(prefix, after, up_to, bytes_max).await?;
-        self.prepare_events(&past.events).await;
+        self.prepare_events(&past.events, Duration::MAX).await;
         Ok(past)
     }
 
@@ -141,27 +161,29 @@ impl Context {
         }
     }
 
-    /// Prefetches the key material needed to decrypt these values.
-    pub async fn prepare<'a>(&self, values: impl IntoIterator<Item = (&'a Bytes, &'a Bytes)>) {
-        let Some(transformer) = self.transformer.get() else { return };
-        let prefetch = |(key, stored): (&'a Bytes, &'a Bytes)| {
+    /// Fetches the key material that these values need. See [`ValueTransformer::prepare`].
+    fn prepare<'a>(
+        &self,
+        values: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
+        patience: Duration,
+    ) -> Vec<BoxFuture<'static, ()>> {
+        let Some(transformer) = self.transformer.get() else { return Vec::new() };
+        let fetch = |(key, stored): (&Bytes, &Bytes)| {
             let prefix = resource_prefix(key).filter(|_| stored.starts_with(ENCRYPTED_PREFIX))?;
-            transformer.prepare(prefix, stored)
+            transformer.prepare(prefix, stored, patience)
         };
-        // Collect first, so that the caller's iterator is not held across an await.
-        let prefetches: Vec<_> = values.into_iter().filter_map(prefetch).collect();
-        for prefetch in prefetches {
-            prefetch.await;
-        }
+        values.filter_map(fetch).collect()
     }
 
-    pub async fn prepare_kvs(&self, kvs: &[v1::KeyValue]) {
-        self.prepare(kvs.iter().map(|kv| (&kv.key, &kv.value))).await;
+    pub async fn prepare_kvs(&self, kvs: &[v1::KeyValue], patience: Duration) {
+        let fetches = self.prepare(kvs.iter().map(|kv| (&kv.key, &kv.value)), patience);
+        join_all(fetches).await;
     }
 
-    pub async fn prepare_events(&self, events: &[v1::Event]) {
-        self.prepare(events.iter().flat_map(|event| [(&event.key, &event.value), (&event.key, &event.prev_value)]))
-            .await;
+    pub async fn prepare_events(&self, events: &[v1::Event], patience: Duration) {
+        let values = events.iter().flat_map(|event| [(&event.key, &event.value), (&event.key, &event.prev_value)]);
+        let fetches = self.prepare(values, patience);
+        join_all(fetches).await;
     }
 }
 

@@ -1,6 +1,7 @@
 //! The registered resources: the part of a store that its backend updates.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 
 use kuorum_proto::v1;
@@ -10,6 +11,7 @@ use tokio::sync::{Notify, watch};
 use crate::context::Context;
 use crate::error::StoreError;
 use crate::key::resource_prefix;
+use crate::memory::DataSize;
 use crate::observer::Observer;
 use crate::own_writes::OwnWrites;
 use crate::resource::Resource;
@@ -26,32 +28,12 @@ pub(crate) struct StoreInner {
     pub own_writes: OwnWrites,
     /// See [`crate::Store::defer`].
     pub deferred: OnceLock<&'static [&'static str]>,
-    /// See [`crate::Store::guard_loads`].
-    pub load_guard: OnceLock<Arc<dyn LoadGuard>>,
+    /// The revision at the last call of [`StoreInner::release_old_versions`].
+    pub aged_revision: AtomicU64,
+    /// See [`crate::Store::out_of_memory`].
+    pub out_of_memory: watch::Sender<Option<DataSize>>,
     /// See [`crate::Store::wrong_prefix`].
     pub wrong_prefix: watch::Sender<Option<String>>,
-}
-
-/// Decides whether objects may be loaded into memory.
-pub trait LoadGuard: Send + Sync {
-    /// Returns whether `size` is of no concern. Otherwise the cluster's own objects are counted.
-    fn is_ample(&self, size: DataSize) -> bool;
-
-    /// If this returns false, nothing is loaded and the caller must shut down.
-    fn permits(&self, size: DataSize) -> bool;
-}
-
-/// The size of current objects. Zero if the member does not report it.
-#[derive(Clone, Copy, Debug)]
-pub struct DataSize {
-    pub objects: u64,
-    pub bytes: u64,
-}
-
-impl From<&v1::StatusResponse> for DataSize {
-    fn from(status: &v1::StatusResponse) -> Self {
-        DataSize { objects: status.live_keys, bytes: status.live_bytes }
-    }
 }
 
 type HandlerFactory = Box<dyn Fn(&Resource) -> Option<Arc<dyn Observer>> + Send + Sync>;

@@ -9,19 +9,22 @@
 //!
 //! A module imports only modules that come before it in this list:
 //!
-//! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `observer`, `txn`,
+//! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `memory`, `observer`, `txn`,
 //!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `own_writes`, `repoll`.
-//! 2. One resource: `context`, `watch`, `resource`, `past_objects`, `replay`, `watch_start`, `stats`.
-//! 3. All resources: `inner`, `apply`, `backend`.
+//! 2. One resource: `context`, `watch`, `resource`, `unreadable`, `uncached`, `past_objects`, `read_through`, `replay`,
+//!    `watch_start`, `stats`.
+//! 3. All resources: `inner`, `eviction`, `apply`, `backend`.
 //! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
 
 mod apply;
 pub mod backend;
 mod context;
 mod error;
+mod eviction;
 mod inner;
 mod key;
 pub mod kubernetes_version;
+mod memory;
 mod negotiation;
 mod node_index;
 mod object;
@@ -41,23 +44,25 @@ mod stats;
 mod store;
 mod transform;
 mod txn;
+mod uncached;
+mod unreadable;
 pub mod value;
 pub mod watch;
 mod watch_start;
 
 pub use backend::MemberState;
 pub use error::StoreError;
-pub use inner::{DataSize, LoadGuard};
 pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
-pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Variant};
+pub use memory::{DataSize, MemoryShares, MemoryUsage};
+pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Variant, limit_encodings};
 pub use observer::Observer;
 pub use past_objects::PastRange;
 pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
 pub use repoll::repolled;
-pub use resource::{Resource, ResourceSpec};
+pub use resource::{CachePolicy, Resource, ResourceSpec};
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;
 pub use transform::{KeyTag, TransformerError, Unreadable, ValueTransformer};

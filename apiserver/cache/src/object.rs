@@ -99,6 +99,18 @@ impl Object {
         })
     }
 
+    /// Stands for an object of a resource that is not cached. It has only a key and a revision.
+    pub(crate) fn placeholder(key: &str, revision: u64) -> Option<Self> {
+        const HEAD: &str = r#"{"metadata":{"#;
+        let stored = value::pack(format!(r#"{HEAD}"uid":""}}}}"#).as_bytes(), HEAD.len() as u32);
+        Object::decode(key, &stored, 0, revision, &[]).ok()
+    }
+
+    /// Whether this only tells an event handler which object has changed. See [`Observer`](crate::Observer).
+    pub fn is_placeholder(&self) -> bool {
+        self.create_revision == 0
+    }
+
     pub(crate) fn with_key_tag(self, key_tag: KeyTag) -> Self {
         Object { key_tag, ..self }
     }
@@ -252,6 +264,12 @@ impl Object {
     pub fn memory_bytes(&self) -> usize {
         size_of::<Self>() + self.text.len() + size_of_val(&*self.field_starts) + self.json_line.memory_bytes()
     }
+}
+
+/// Limits the protobuf messages of all cached objects in this process to `bytes`, and their variants to half of that.
+pub fn limit_encodings(bytes: usize) {
+    message::BUDGET.cap(bytes);
+    variant::BUDGET.cap(bytes / 2);
 }
 
 /// Joins the parts of a stored value around a resourceVersion. Also returns the length without the newline.

@@ -8,6 +8,9 @@ use crate::object::Object;
 /// before readers see the change, so a fence also covers the observer. With
 /// [`Resource::add_event_handler`](crate::Resource::add_event_handler) it is notified afterwards. It runs in the task
 /// that applies events, so it must be fast and must not block.
+///
+/// A resource that is not cached looks empty. Its event handlers get a [placeholder](Object::is_placeholder) in place of
+/// each version, and also as the version before a creation.
 pub trait Observer: Send + Sync {
     /// Replaces the full set of objects. Called at registration, after the initial load, and after a gap in the
     /// events.

@@ -6,28 +6,28 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use tokio::time::{Instant, timeout_at};
 
+use crate::context::PastKeys;
 use crate::error::StoreError;
 use crate::key::prefix_end;
 use crate::resource::Resource;
-use crate::snapshot::{ResourceState, Snapshot, SnapshotCursor, SnapshotError};
+use crate::snapshot::{ResourceState, Snapshot, SnapshotError};
 use crate::watch::{Revisions, Scope};
 
 /// Maximum objects in a batch, enough for the default page of kubectl and client-go.
 const BATCH_OBJECTS_MAX: usize = 512;
-/// Maximum size of a batch, as estimated from the current objects.
-const BATCH_BYTES_MAX: usize = 2 << 20;
 
 impl Resource {
     /// Returns all objects at `revision` if that needs no read of the store.
     pub fn snapshot_in_memory(&self, revision: u64) -> Result<Option<Snapshot>, SnapshotError> {
-        Ok(self.existing_snapshot(revision)?.or_else(|| self.rewind(revision)))
+        let find = |resource: &Self| Ok(resource.existing_snapshot(revision)?.or_else(|| resource.rewind(revision)));
+        self.if_cached(find).unwrap_or(Ok(None))
     }
 
     /// Returns all objects at `revision`, from the store unless that snapshot exists. Concurrent callers share a read.
     pub async fn snapshot_at(&self, revision: u64, deadline: Instant) -> Result<Snapshot, SnapshotError> {
         let _one_at_a_time =
             timeout_at(deadline, self.shared.loading.lock()).await.map_err(|_| StoreError::Deadline)?;
-        if let Some(snapshot) = self.existing_snapshot(revision)? {
+        if let Some(snapshot) = self.if_cached(|resource| resource.existing_snapshot(revision)).unwrap_or(Ok(None))? {
             return Ok(snapshot);
         }
         let (mut range, mut objects) = (self.range_at(revision, &Scope::default(), ""), Vec::new());
@@ -40,7 +40,7 @@ impl Resource {
     }
 
     /// Begins to read the key range of `scope` at `revision` from the store, from the key `start` on.
-    pub fn range_at(&self, revision: u64, scope: &Scope, start: &str) -> PastRange<'_> {
+    pub fn range_at(&self, revision: u64, scope: &Scope, start: &str) -> PastRange {
         let prefix = &self.spec().prefix;
         let (first, end) = match (scope.key(self.spec().namespaced), &scope.namespace) {
             (Some(key), _) => (format!("{prefix}{key}"), format!("{prefix}{key}\0").into()),
@@ -48,7 +48,7 @@ impl Resource {
             (None, Some(namespace)) => (format!("{prefix}{namespace}/"), format!("{prefix}{namespace}0").into()),
             (None, None) => (prefix.clone(), prefix_end(prefix.as_bytes())),
         };
-        PastRange { resource: self, revision, next: first.max(format!("{prefix}{start}")).into(), end }
+        PastRange { resource: self.clone(), revision, next: first.max(format!("{prefix}{start}")).into(), end }
     }
 
     /// Returns the current snapshot if nothing has changed since `revision`, or the one that a paged list retains.
@@ -86,26 +86,27 @@ impl Resource {
 }
 
 /// A range of keys at a past revision, which is read from the store as far as the caller needs it.
-pub struct PastRange<'r> {
-    resource: &'r Resource,
+pub struct PastRange {
+    resource: Resource,
     revision: u64,
     /// The store keys in `next..end` have not been read.
     next: Bytes,
     end: Bytes,
 }
 
-impl PastRange<'_> {
+impl PastRange {
     /// Reads up to `count` further objects, or returns `None` at the end.
     pub async fn next_batch(&mut self, count: usize, deadline: Instant) -> Result<Option<Snapshot>, SnapshotError> {
-        if self.next >= self.end {
+        if self.is_exhausted() {
             return Ok(None);
         }
         let store = self.resource.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let _turn = timeout_at(deadline, store.reads.for_lists.acquire()).await.map_err(|_| StoreError::Deadline)?;
         let count = count.clamp(1, BATCH_OBJECTS_MAX);
-        let end = self.batch_end(count);
-        let kvs = store.range_at(self.next.clone()..end.clone(), self.revision, count, deadline).await?;
-        self.next = kvs.last().filter(|_| kvs.len() >= count).map_or(end, |kv| [&kv.key, &b"\0"[..]].concat().into());
+        let PastKeys { kvs, is_cut } =
+            store.range_at(self.next.clone()..self.end.clone(), self.revision, count, deadline).await?;
+        let after_last = kvs.last().filter(|_| is_cut).map(|kv| [&kv.key, &b"\0"[..]].concat().into());
+        self.next = after_last.unwrap_or_else(|| self.end.clone());
         let mut objects = Vec::with_capacity(kvs.len());
         for kv in &kvs {
             objects.extend(self.resource.decode_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?);
@@ -113,29 +114,15 @@ impl PastRange<'_> {
         Ok(Some(Snapshot::from_sorted(objects, self.revision)))
     }
 
-    /// Estimates the number of unread objects by the current ones. To count them, a member would read them all.
+    /// Returns whether nothing is left to read. Otherwise the next batch may still be empty.
+    pub fn is_exhausted(&self) -> bool {
+        self.next >= self.end
+    }
+
+    /// Estimates the number of unread objects by the cached ones. To count them, a member would read them all.
     pub fn estimate_remaining(&self) -> usize {
-        self.current_objects().remaining()
-    }
-
-    /// Returns a key about `count` objects ahead, because a member reads a range to its end whatever the limit.
-    fn batch_end(&self, mut count: usize) -> Bytes {
-        let (mut current, mut bytes) = (self.current_objects(), 0);
-        while let Some(object) = current.next_object() {
-            if count == 0 || bytes >= BATCH_BYTES_MAX {
-                return [&self.resource.spec().prefix, object.key()].concat().into();
-            }
-            count -= usize::from(object.create_revision() <= self.revision);
-            bytes += object.json_len();
-        }
-        self.end.clone()
-    }
-
-    /// Returns the objects that the unread keys have now.
-    fn current_objects(&self) -> SnapshotCursor {
-        let current = self.resource.snapshot();
-        let objects = &current.state.objects;
+        let objects = &self.resource.snapshot().state.objects;
         let rank = |key: &[u8]| self.resource.relative_key(key).map_or(objects.len(), |key| objects.rank(key));
-        current.cursor_for_ranks(objects, rank(&self.next)..rank(&self.end))
+        rank(&self.end).saturating_sub(rank(&self.next))
     }
 }

@@ -94,7 +94,8 @@ struct Ledger {
     pinned_bytes: usize,
     /// The JSON of the current objects of all accounts.
     current_bytes: Arc<AtomicUsize>,
-    fixed_budget_bytes: Option<usize>,
+    /// What the memory limit leaves.
+    cap_bytes: Option<usize>,
     evictions: u64,
     last_account: u64,
 }
@@ -154,8 +155,8 @@ impl Budget {
         PinnedStats { bytes: ledger.pinned_bytes, budget_bytes: ledger.budget_bytes(), evictions: ledger.evictions }
     }
 
-    pub fn set_fixed(&self, budget_bytes: usize) {
-        self.0.lock().fixed_budget_bytes = Some(budget_bytes);
+    pub fn cap(&self, bytes: usize) {
+        self.0.lock().cap_bytes = Some(bytes);
     }
 }
 
@@ -267,7 +268,8 @@ fn account_keys(account: u64) -> RangeInclusive<PinKey> {
 
 impl Ledger {
     fn budget_bytes(&self) -> usize {
-        self.fixed_budget_bytes.unwrap_or(BUDGET_BYTES_MIN.max(self.current_bytes.load(Ordering::Relaxed) / 2))
+        let wanted = BUDGET_BYTES_MIN.max(self.current_bytes.load(Ordering::Relaxed) / 2);
+        wanted.min(self.cap_bytes.unwrap_or(usize::MAX))
     }
 
     /// The entry at `key`; a new one is charged `bytes`.

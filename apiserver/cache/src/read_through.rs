@@ -1,37 +1,149 @@
-//! Reads single objects from the store while their resource is not loaded yet.
+//! Reads current objects wherever they are: in the cache, or else in the store.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::time::Instant;
+use tokio::time::{Duration, Instant};
 
 use crate::error::StoreError;
 use crate::object::Object;
-use crate::resource::Resource;
-use crate::snapshot::SnapshotError;
+use crate::resource::{DecodedValue, Resource};
+use crate::snapshot::{Snapshot, SnapshotError};
+use crate::transform::Unreadable;
+use crate::watch::Scope;
+
+/// For one batch of a reader that has no deadline.
+pub(crate) const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Resource {
-    /// Returns what [`Resource::get`] would return if the resource were loaded. Linearizable after a fence.
+    /// Returns what `read` finds in the cache, unless the cache lacks the resource. It can be evicted at any moment.
+    pub fn if_cached<T>(&self, read: impl FnOnce(&Self) -> T) -> Option<T> {
+        self.is_cached().then(|| read(self)).filter(|_| self.is_cached())
+    }
+
+    /// Returns what [`Resource::get`] finds, or `None` if only the store can tell whether the object exists.
+    pub fn look_up(&self, namespace: &str, name: &str) -> Option<Option<Arc<Object>>> {
+        let look_up = |resource: &Self| match resource.get(namespace, name) {
+            // Its key may be on its way from a KMS plugin, or have just arrived.
+            None if resource.unreadable(namespace, name).is_some() => None,
+            None => Some(resource.get(namespace, name)),
+            found => Some(found),
+        };
+        self.if_cached(look_up).flatten()
+    }
+
+    /// Returns the current version of an object. Linearizable after a fence.
     pub async fn read(
         &self,
         namespace: &str,
         name: &str,
         deadline: Instant,
     ) -> Result<Option<Arc<Object>>, StoreError> {
-        if self.is_loaded() {
-            return Ok(self.get(namespace, name));
+        match self.look_up(namespace, name) {
+            Some(object) => Ok(object),
+            None => match Box::pin(self.read_from_store(namespace, name, deadline)).await? {
+                Some(DecodedValue::Object(object)) => Ok(Some(object)),
+                // If the cache knows of it, `check_readable` reports it.
+                Some(DecodedValue::Unreadable(value)) if !self.is_cached() => Err(value.error(&self.spec().prefix)),
+                _ => Ok(None),
+            },
         }
-        Box::pin(self.read_from_store(self.key(namespace, name), deadline)).await
     }
 
-    async fn read_from_store(&self, key: String, deadline: Instant) -> Result<Option<Arc<Object>>, StoreError> {
+    /// Like [`Resource::unreadable`], also for a resource that is not cached.
+    pub async fn read_unreadable(
+        &self,
+        namespace: &str,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<Option<Unreadable>, StoreError> {
+        Ok(match self.read_from_store(namespace, name, deadline).await? {
+            Some(DecodedValue::Unreadable(value)) => Some(value),
+            _ => None,
+        })
+    }
+
+    /// Passes the objects of `namespace`, or of all if it is empty, from the key `start` on to `visit`, until it breaks.
+    /// They are those of one revision, which is current after a fence.
+    pub async fn for_each(
+        &self,
+        namespace: &str,
+        start: &str,
+        mut visit: impl FnMut(&Arc<Object>) -> ControlFlow<()>,
+    ) -> Result<(), StoreError> {
+        let mut visit_all = |objects: Snapshot| {
+            let mut cursor = objects.cursor(namespace, start);
+            while let Some(object) = cursor.next_object() {
+                visit(object)?;
+            }
+            ControlFlow::Continue(())
+        };
+        if let Some(snapshot) = self.if_cached(Resource::snapshot) {
+            let _ = visit_all(snapshot);
+            return Ok(());
+        }
+        let scope = Scope { namespace: (!namespace.is_empty()).then(|| namespace.to_owned()), ..Scope::default() };
+        let mut range = self.range_at(self.current_revision(), &scope, start);
+        while let Some(batch) = range.next_batch(usize::MAX, Instant::now() + BATCH_TIMEOUT).await.map_err(transient)?
+            && visit_all(batch).is_continue()
+        {}
+        Ok(())
+    }
+
+    /// Returns the first `limit` objects of [`Resource::for_each`] for which `is_wanted` holds.
+    pub async fn find(
+        &self,
+        (namespace, start): (&str, &str),
+        limit: usize,
+        is_wanted: impl Fn(&Object) -> bool,
+    ) -> Result<Vec<Arc<Object>>, StoreError> {
+        let mut found = Vec::new();
+        let collect = |object: &Arc<Object>| {
+            found.extend(is_wanted(object).then(|| object.clone()));
+            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
+        self.for_each(namespace, start, collect).await?;
+        Ok(found)
+    }
+
+    /// Counts the objects of `namespace`, or of all if it is empty.
+    pub async fn count(&self, namespace: &str) -> Result<usize, StoreError> {
+        if let Some(count) = self.if_cached(|cache| cache.snapshot().cursor(namespace, "").remaining()) {
+            return Ok(count);
+        }
+        let mut count = 0;
+        let add = |_: &Arc<Object>| {
+            count += 1;
+            ControlFlow::Continue(())
+        };
+        self.for_each(namespace, "", add).await?;
+        Ok(count)
+    }
+
+    /// Returns whether `namespace`, or any if it is empty, has an object.
+    pub async fn has_objects(&self, namespace: &str) -> Result<bool, StoreError> {
+        Ok(!self.find((namespace, ""), 1, |_| true).await?.is_empty())
+    }
+
+    async fn read_from_store(
+        &self,
+        namespace: &str,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<Option<DecodedValue>, StoreError> {
         let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
+        let key = self.key(namespace, name);
         let end = Bytes::from(format!("{key}\0"));
-        let kvs = store.range_at(key.into()..end, store.progress.revision(), 1, deadline).await;
-        let kvs = kvs.map_err(|error| match error {
-            SnapshotError::Store(error) => error,
-            error => StoreError::Unavailable(error.to_string()),
-        })?;
-        kvs.first().map_or(Ok(None), |kv| self.decode_uncached(&kv.key, &kv.value, kv.create_revision, kv.mod_revision))
+        let past = store.range_at(key.into()..end, store.progress.revision(), 1, deadline).await.map_err(transient)?;
+        Ok(past.kvs.first().map(|kv| self.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)))
+    }
+}
+
+/// The current revision has been compacted meanwhile, and another attempt will use a later one.
+fn transient(error: SnapshotError) -> StoreError {
+    match error {
+        SnapshotError::Store(error) => error,
+        error => StoreError::Unavailable(error.to_string()),
     }
 }

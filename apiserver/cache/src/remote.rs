@@ -6,7 +6,6 @@ mod contact;
 mod fence;
 mod keyspace;
 mod lineage;
-mod load_guard;
 mod member_status;
 mod members;
 mod nearest;
@@ -36,7 +35,7 @@ use self::keyspace::Keyspace;
 use self::members::Members;
 use self::position::Position;
 use self::write::TxnWriter;
-use crate::backend::{Backend, Caches, MemberState, PastEvents, PastRead, PastReader};
+use crate::backend::{Backend, Caches, MemberState, PastEvents, PastKeys, PastRead, PastReader};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
 use crate::resource::Resource;
@@ -140,7 +139,7 @@ impl Backend for Remote {
 }
 
 impl PastReader for Remote {
-    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, Vec<v1::KeyValue>> {
+    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, PastKeys> {
         Box::pin(self.past_range(keys, revision, limit))
     }
 

@@ -3,7 +3,6 @@
 use std::borrow::Borrow;
 use std::collections::HashSet;
 use std::hash::{Hash, Hasher};
-use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
@@ -15,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::context::Context;
 use crate::error::StoreError;
+use crate::memory::{Charge, cached_bytes};
 use crate::node_index::NodeIndex;
 use crate::object::{Field, Object};
 use crate::object_tree::ObjectTree;
@@ -35,6 +35,24 @@ pub struct ResourceSpec {
     pub fields: Vec<Field>,
 }
 
+/// Whether the objects of a resource are kept in memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CachePolicy {
+    /// For a resource whose readers rely on [`Resource::get`], on [`Resource::snapshot`] or on an observer.
+    Always,
+    IfRoom,
+    Never,
+}
+
+/// Where the objects of a resource are read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Residence {
+    /// Before the initial load. Only single objects are read, from the store.
+    Loading,
+    Cached,
+    Uncached,
+}
+
 /// A handle on one resource. Cheap to clone.
 #[derive(Clone)]
 pub struct Resource {
@@ -43,6 +61,7 @@ pub struct Resource {
 
 pub(crate) struct ResourceInner {
     pub spec: ResourceSpec,
+    policy: CachePolicy,
     pub store: Weak<Context>,
     /// Written only by the applier, inside the index's write lock.
     pub state: ArcSwap<ResourceState>,
@@ -52,13 +71,14 @@ pub(crate) struct ResourceInner {
     /// Changes together with `state`, inside its own write lock.
     nodes: RwLock<NodeIndex>,
     observers: Observers,
-    event_handlers: Observers,
+    pub event_handlers: Observers,
+    /// The memory of the current objects.
+    charge: Charge,
     pub pins: Account,
     pub unreadable: UnreadableSet,
     /// Whether values were unreadable at the hub's last reset. The ring cannot tell since when they are repaired.
     pub had_unreadable: AtomicBool,
-    /// Whether the initial load has finished.
-    loaded: watch::Sender<bool>,
+    pub residence: watch::Sender<Residence>,
     /// Held while all objects of an old revision are read from the store.
     pub loading: tokio::sync::Mutex<()>,
     /// Held while past events are read into the hub's index, so that watchers that resume together share a read.
@@ -68,21 +88,23 @@ pub(crate) struct ResourceInner {
 type Observers = RwLock<Vec<Arc<dyn Observer>>>;
 
 impl Resource {
-    pub(crate) fn new(spec: ResourceSpec, store: Weak<Context>, pins: Account) -> Self {
+    pub(crate) fn new(spec: ResourceSpec, policy: CachePolicy, store: &Arc<Context>) -> Self {
         let shared = ResourceInner {
-            hub: Hub::new(&spec.fields),
+            hub: Hub::new(&spec.fields, store.memory.history.charge()),
             nodes: RwLock::new(NodeIndex::new(&spec.fields, [])),
             metrics: ResourceMetrics::new(&spec.prefix),
             spec,
-            store,
+            policy,
+            store: Arc::downgrade(store),
             state: ArcSwap::default(),
             index: RwLock::default(),
             observers: RwLock::default(),
             event_handlers: RwLock::default(),
-            pins,
+            charge: store.memory.objects.charge(),
+            pins: store.pins.open_account(),
             unreadable: UnreadableSet::default(),
             had_unreadable: AtomicBool::new(false),
-            loaded: watch::Sender::new(false),
+            residence: watch::Sender::new(Residence::Loading),
             loading: tokio::sync::Mutex::default(),
             indexing: Arc::default(),
         };
@@ -95,7 +117,26 @@ impl Resource {
 
     /// Returns whether the initial load has finished. A newly registered resource is empty.
     pub fn is_loaded(&self) -> bool {
-        *self.shared.loaded.borrow()
+        *self.shared.residence.borrow() != Residence::Loading
+    }
+
+    /// Returns whether all objects are in memory. Otherwise [`Resource::get`] and [`Resource::snapshot`] find none.
+    pub fn is_cached(&self) -> bool {
+        *self.shared.residence.borrow() == Residence::Cached
+    }
+
+    /// Returns whether the resource is served from the store.
+    pub fn is_uncached(&self) -> bool {
+        *self.shared.residence.borrow() == Residence::Uncached
+    }
+
+    pub fn policy(&self) -> CachePolicy {
+        self.shared.policy
+    }
+
+    /// Returns about how much memory the current objects take.
+    pub fn cached_bytes(&self) -> usize {
+        self.shared.charge.bytes()
     }
 
     /// Waits for the initial load.
@@ -110,7 +151,7 @@ impl Resource {
     /// Like [`Resource::wait_loaded`], without a deadline.
     pub async fn loaded(&self) {
         // The sender lives as long as `self`.
-        let _ = self.shared.loaded.subscribe().wait_for(|loaded| *loaded).await;
+        let _ = self.shared.residence.subscribe().wait_for(|residence| *residence != Residence::Loading).await;
     }
 
     /// Adds an observer that is notified before readers see a change, starting with the current objects. For indexes,
@@ -199,16 +240,12 @@ impl Resource {
         None
     }
 
-    pub(crate) fn release_old_snapshots(&self) {
-        self.shared.pins.release_expired();
-    }
-
     pub(crate) fn compact_revision(&self) -> u64 {
         self.shared.store.upgrade().map_or(0, |store| store.progress.compacted())
     }
 
     /// Returns the revision up to which all events have been applied.
-    pub(crate) fn current_revision(&self) -> u64 {
+    pub fn current_revision(&self) -> u64 {
         self.shared.store.upgrade().map_or(0, |store| store.progress.revision())
     }
 
@@ -219,14 +256,47 @@ impl Resource {
             tracing::error!(key = %String::from_utf8_lossy(key), "store key does not name an object; ignoring it");
             return DecodedValue::Foreign;
         };
-        let object = self.decrypt(key, value).and_then(|(plaintext, key_tag)| {
-            let object = Object::decode(name, &plaintext, created, modified, &spec.fields)?;
-            Ok(Arc::new(object.with_key_tag(key_tag)))
-        });
-        match object {
-            Ok(object) => DecodedValue::Object(object),
-            Err(error) => DecodedValue::Unreadable(self.report_unreadable(name, modified, error.to_string())),
-        }
+        self.decode(name, key, value, (created, modified)).map_or_else(
+            |error| {
+                let (prefix, reason) = (&spec.prefix, error.to_string());
+                tracing::error!(
+                    key = name,
+                    prefix,
+                    reason,
+                    "stored value is unreadable; requests for it fail until it is repaired or deleted"
+                );
+                // The value is a slice of a larger message.
+                let stored = Bytes::copy_from_slice(value);
+                let (revision, create_revision) = (modified, created);
+                DecodedValue::Unreadable(Unreadable { key: name.into(), revision, reason, create_revision, stored })
+            },
+            DecodedValue::Object,
+        )
+    }
+
+    /// `name` is `key` without the resource's prefix.
+    pub(crate) fn decode(
+        &self,
+        name: &str,
+        key: &[u8],
+        value: &Bytes,
+        (created, modified): (u64, u64),
+    ) -> Result<Arc<Object>, TransformerError> {
+        let (plaintext, key_tag) = self.decrypt(key, value)?;
+        Ok(Arc::new(Object::decode(name, &plaintext, created, modified, &self.spec().fields)?.with_key_tag(key_tag)))
+    }
+
+    /// Decrypts a stored value, returning its plaintext and key tag.
+    fn decrypt(&self, key: &[u8], stored: &Bytes) -> Result<(Bytes, KeyTag), TransformerError> {
+        let store = self.shared.store.upgrade();
+        let Some(transformer) = store.as_ref().and_then(|store| store.transformer.get()) else {
+            if stored.starts_with(ENCRYPTED_PREFIX) {
+                return Err("identity transformer tried to read encrypted data".into());
+            }
+            return Ok((stored.clone(), 0));
+        };
+        let (plaintext, key_tag) = transformer.decrypt(&self.spec().prefix, key, stored)?;
+        Ok((plaintext.map_or_else(|| stored.clone(), Bytes::from), key_tag))
     }
 
     /// Like [`Resource::decode_value`], for an uncached version. An unreadable value is an error.
@@ -261,16 +331,31 @@ impl Resource {
     /// Replaces all objects, at the initial load or after a gap in the events. `values` must be in strict key order.
     pub(crate) fn replace(&self, values: Vec<DecodedValue>, revision: u64) {
         self.install(values, revision);
-        self.set_loaded();
+        self.set_cached();
     }
 
-    pub(crate) fn set_loaded(&self) {
-        self.shared.loaded.send_replace(true);
+    pub(crate) fn set_cached(&self) {
+        self.shared.residence.send_replace(Residence::Cached);
     }
 
-    /// Like [`Resource::replace`], but the resource does not count as loaded yet.
-    #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
+    /// Like [`Resource::replace`], but the resource does not count as cached yet.
     pub(crate) fn install(&self, values: Vec<DecodedValue>, revision: u64) {
+        self.replace_state(values, revision, |swap| self.reset_hub(revision, swap));
+    }
+
+    /// Drops all objects without ending the watches.
+    pub(crate) fn clear(&self) {
+        self.replace_state(Vec::new(), self.current_revision(), |swap| self.shared.hub.publish(&[], swap));
+    }
+
+    /// `under_hub_lock` must call its argument.
+    #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
+    fn replace_state(
+        &self,
+        values: Vec<DecodedValue>,
+        revision: u64,
+        under_hub_lock: impl FnOnce(Box<dyn FnOnce() + '_>),
+    ) {
         let (mut objects, mut unreadable) = (Vec::with_capacity(values.len()), Vec::new());
         for value in values {
             match value {
@@ -284,7 +369,7 @@ impl Resource {
         let state = Arc::new(ResourceState { objects: ObjectTree::from_sorted(objects), changed: revision });
         let replaced = self.shared.state.load_full();
         self.shared.pins.release_all();
-        self.reset_hub(revision, || {
+        under_hub_lock(Box::new(|| {
             let notify = |list: &Observers| {
                 let observers = list.read();
                 if !observers.is_empty() {
@@ -300,7 +385,8 @@ impl Resource {
                 self.shared.state.store(state.clone());
             }
             notify(&self.shared.event_handlers);
-        });
+        }));
+        self.shared.charge.set(cached_bytes(state.objects.iter()));
         self.shared.pins.record(replaced.objects.iter(), state.objects.iter());
     }
 
@@ -351,93 +437,13 @@ impl Resource {
             self.shared.state.store(state);
         }
         let removed = changes.iter().filter_map(|change| change.before.as_ref());
-        self.shared.pins.record(removed, changes.iter().filter_map(|change| change.after.as_ref()));
+        let added = changes.iter().filter_map(|change| change.after.as_ref());
+        // Only now, so that no reader finds a repaired object neither among the objects nor among the unreadable values.
+        self.shared.unreadable.remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
+        let bytes = self.cached_bytes() + cached_bytes(added.clone());
+        self.shared.charge.set(bytes.saturating_sub(cached_bytes(removed.clone())));
+        self.shared.pins.record(removed, added);
         notify(&self.shared.event_handlers);
-    }
-}
-
-impl Resource {
-    /// Checks that an object's stored value is readable.
-    ///
-    /// # Errors
-    /// [`StoreError::Unreadable`] if it is not.
-    pub fn check_readable(&self, namespace: &str, name: &str) -> Result<(), StoreError> {
-        let set = self.shared.unreadable.current.read();
-        if set.is_empty() {
-            return Ok(());
-        }
-        let key = if self.spec().namespaced { [namespace, "/", name].concat() } else { name.to_owned() };
-        set.get(&*key).map_or(Ok(()), |unreadable| Err(unreadable.error(&self.spec().prefix)))
-    }
-
-    /// Like [`Resource::check_readable`], for all keys of a namespace, or of all namespaces if it is empty.
-    ///
-    /// # Errors
-    /// [`StoreError::Unreadable`] for the first unreadable value.
-    pub fn check_all_readable(&self, namespace: &str) -> Result<(), StoreError> {
-        let set = self.shared.unreadable.current.read();
-        if set.is_empty() {
-            return Ok(());
-        }
-        let prefix = if namespace.is_empty() { String::new() } else { format!("{namespace}/") };
-        let mut from = set.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
-        match from.next() {
-            Some((key, unreadable)) if key.starts_with(&prefix) => Err(unreadable.error(&self.spec().prefix)),
-            _ => Ok(()),
-        }
-    }
-
-    /// Returns the unreadable value under a key, if any. An unsafe deletion uses its revision.
-    pub fn unreadable(&self, namespace: &str, name: &str) -> Option<Unreadable> {
-        let set = self.shared.unreadable.current.read();
-        if set.is_empty() {
-            return None;
-        }
-        let key = if self.spec().namespaced { [namespace, "/", name].concat() } else { name.to_owned() };
-        set.get(&*key).cloned()
-    }
-
-    /// Returns whether the object would be encrypted differently if it were written now.
-    pub fn is_stale(&self, object: &Object) -> bool {
-        let Some(store) = self.shared.store.upgrade() else { return false };
-        store.transformer.get().is_some_and(|t| t.is_stale(&self.spec().prefix, object.key_tag()))
-    }
-
-    /// Decrypts a stored value, returning its plaintext and key tag.
-    pub(crate) fn decrypt(&self, key: &[u8], stored: &Bytes) -> Result<(Bytes, KeyTag), TransformerError> {
-        let store = self.shared.store.upgrade();
-        let Some(transformer) = store.as_ref().and_then(|store| store.transformer.get()) else {
-            if stored.starts_with(ENCRYPTED_PREFIX) {
-                return Err("identity transformer tried to read encrypted data".into());
-            }
-            return Ok((stored.clone(), 0));
-        };
-        let (plaintext, key_tag) = transformer.decrypt(&self.spec().prefix, key, stored)?;
-        Ok((plaintext.map_or_else(|| stored.clone(), Bytes::from), key_tag))
-    }
-
-    /// Logs a value that could not be decrypted or decoded, and returns its record.
-    pub(crate) fn report_unreadable(&self, key: &str, revision: u64, reason: String) -> Unreadable {
-        tracing::error!(
-            key,
-            prefix = self.spec().prefix,
-            reason,
-            "stored value is unreadable; requests for it fail until it is repaired or deleted"
-        );
-        Unreadable { key: key.into(), revision, reason }
-    }
-
-    /// Marks the resource for reload if it has unreadable values, and returns whether it does.
-    pub(crate) fn mark_for_reload(&self) -> bool {
-        let set = &self.shared.unreadable;
-        let needed = !set.is_empty();
-        set.needs_reload.fetch_or(needed, Ordering::SeqCst);
-        needed
-    }
-
-    /// Returns whether the resource needs a load, and clears the reload mark. Called only by the loading task.
-    pub(crate) fn take_needs_load(&self) -> bool {
-        self.shared.unreadable.needs_reload.swap(false, Ordering::SeqCst) || !self.is_loaded()
     }
 }
 

@@ -85,7 +85,7 @@ impl Snapshot {
         self.cursor_for_ranks(&self.state.objects, rank..rank + usize::from(self.get(key).is_some()))
     }
 
-    pub(crate) fn cursor_for_ranks(&self, objects: &ObjectTree, ranks: Range<usize>) -> SnapshotCursor {
+    fn cursor_for_ranks(&self, objects: &ObjectTree, ranks: Range<usize>) -> SnapshotCursor {
         SnapshotCursor {
             snapshot: self.clone(),
             objects: objects.clone(),

@@ -11,12 +11,13 @@ use tokio::time::Instant;
 
 use crate::backend::{Backend, Caches, MemberState};
 use crate::error::StoreError;
-use crate::inner::{DataSize, LoadGuard, StoreInner};
+use crate::inner::StoreInner;
+use crate::memory::{DataSize, MemoryShares, MemoryUsage};
 use crate::observer::Observer;
 use crate::pinned::{Pinned, PinnedStats};
 use crate::remote::Remote;
 use crate::remote::connect::Config;
-use crate::resource::{Resource, ResourceSpec};
+use crate::resource::{CachePolicy, Resource, ResourceSpec};
 use crate::transform::ValueTransformer;
 use crate::txn::{CommitOutcome, Expect, Txn};
 
@@ -44,11 +45,15 @@ impl Store {
     /// Registers a resource, or returns the existing one with this prefix. A resource registered after [`Store::start`]
     /// is empty until it is loaded; see [`Resource::wait_loaded`].
     pub fn register(&self, spec: ResourceSpec) -> Resource {
+        self.register_with(spec, CachePolicy::Always)
+    }
+
+    /// Like [`Store::register`], for a resource whose readers can do without the cache.
+    pub fn register_with(&self, spec: ResourceSpec, policy: CachePolicy) -> Resource {
         let factories = self.inner.handler_factories.lock();
         let existing = self.resource(&spec.prefix);
         let resource = existing.unwrap_or_else(|| {
-            let resource =
-                Resource::new(spec, Arc::downgrade(&self.inner.context), self.inner.context.pins.open_account());
+            let resource = Resource::new(spec, policy, &self.inner.context);
             let handlers = factories.iter().filter_map(|factory| factory(&resource));
             handlers.for_each(|handler| resource.add_event_handler(handler));
             self.inner.resources.write().insert(resource.spec().prefix.clone(), resource.clone());
@@ -186,6 +191,7 @@ impl Store {
 
     /// Applies a transaction, at most once, retrying across changes of the leader until the deadline.
     pub async fn commit(&self, mut txn: Txn, deadline: Instant) -> Result<CommitOutcome, StoreError> {
+        self.inner.check_growth(&txn)?;
         self.inner.context.encrypt_puts(&mut txn)?;
         let absent = self.inner.context.absent_keys(&txn);
         let timer = RequestTimer::start(&txn, &self.inner);
@@ -224,15 +230,26 @@ impl Store {
         let _ = self.inner.context.transformer.set(transformer);
     }
 
-    /// Asks `guard` before each load of all objects. Call before [`Store::start`]; later calls are ignored.
-    pub fn guard_loads(&self, guard: impl LoadGuard + 'static) {
-        let _ = self.inner.load_guard.set(Arc::new(guard));
+    /// Sets the memory budget, which applies from the next event on. Without one, there is no limit.
+    pub fn set_memory(&self, shares: MemoryShares) {
+        self.inner.context.memory.set_shares(shares);
+        self.inner.context.pins.cap(shares.transient());
     }
 
-    /// Estimates the size of the cached objects.
-    pub fn cached_size(&self) -> DataSize {
-        let sizes: Vec<_> = self.inner.resources().iter().map(Resource::stats).collect();
-        DataSize { objects: sizes.iter().map(|size| size.0).sum(), bytes: sizes.iter().map(|size| size.1).sum() }
+    pub fn memory_shares(&self) -> MemoryShares {
+        self.inner.context.memory.shares()
+    }
+
+    pub fn memory_usage(&self) -> MemoryUsage {
+        self.inner.context.memory.usage()
+    }
+
+    /// Resolves with the size of all stored objects if those that must be cached do not fit into the budget. Nothing
+    /// more is loaded then, and the caller must shut down.
+    pub async fn out_of_memory(&self) -> DataSize {
+        let mut size = self.inner.out_of_memory.subscribe();
+        // The sender lives as long as `self`.
+        size.wait_for(Option::is_some).await.ok().and_then(|size| *size).unwrap_or_default()
     }
 
     /// Resolves with an explanation if the first load is denied, because the certificate is confined to another prefix.
@@ -242,12 +259,11 @@ impl Store {
         reason.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()).unwrap_or_default()
     }
 
-    /// Reloads resources that have unreadable values. Call after the transformer's keys have changed.
-    pub fn reload_unreadable(&self) {
+    /// Tries the unreadable values again. Call after the transformer's keys have changed.
+    pub fn retry_unreadable(&self) {
         for resource in self.inner.resources() {
-            if resource.mark_for_reload() {
-                self.backend.load(&resource);
-            }
+            resource.mark_for_retry();
+            self.backend.load(&resource);
         }
     }
 }

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -33,9 +34,11 @@ pub trait ValueTransformer: Send + Sync {
     /// Returns whether a value with this key tag would be encrypted differently now.
     fn is_stale(&self, prefix: &str, key_tag: KeyTag) -> bool;
 
-    /// Prefetches the key material that [`ValueTransformer::decrypt`] needs for this value. Returns `None` if there is
-    /// nothing to fetch.
-    fn prepare<'a>(&'a self, prefix: &'a str, stored: &'a Bytes) -> Option<BoxFuture<'a, ()>>;
+    /// Begins to fetch the key material that [`ValueTransformer::decrypt`] needs for this value. The future ends when
+    /// that fetch does, or has lasted for `patience`, also if an earlier value began it. If the key arrives later,
+    /// [`Store::retry_unreadable`](crate::Store::retry_unreadable) must be called. Returns `None` if there is nothing to
+    /// wait for.
+    fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>>;
 }
 
 /// A stored value that is corrupt or encrypted with an unavailable key.
@@ -46,6 +49,8 @@ pub struct Unreadable {
     /// The store's revision at which it was written.
     pub revision: u64,
     pub reason: String,
+    pub(crate) create_revision: u64,
+    pub(crate) stored: Bytes,
 }
 
 impl Unreadable {
@@ -58,8 +63,8 @@ impl Unreadable {
 #[derive(Default)]
 pub(crate) struct UnreadableSet {
     pub current: RwLock<BTreeMap<Box<str>, Unreadable>>,
-    /// Set if the keys have changed and the resource must be reloaded.
-    pub needs_reload: AtomicBool,
+    /// Set if the keys have changed, so that the values are worth another attempt.
+    pub needs_retry: AtomicBool,
 }
 
 impl UnreadableSet {
@@ -74,6 +79,18 @@ impl UnreadableSet {
     pub fn remove(&self, key: &str) {
         if !self.is_empty() {
             self.current.write().remove(key);
+        }
+    }
+
+    /// Removes the values that have these keys and revisions.
+    pub fn remove_repaired<'a>(&self, versions: impl Iterator<Item = (&'a str, u64)>) {
+        if !self.is_empty() {
+            let mut current = self.current.write();
+            for (key, revision) in versions {
+                if current.get(key).is_some_and(|value| value.revision == revision) {
+                    current.remove(key);
+                }
+            }
         }
     }
 

@@ -17,7 +17,7 @@ pub(crate) use event::{Batch, Revisions};
 pub use event::{ChunkLimits, Event, EventType};
 pub(crate) use hub::Hub;
 pub(crate) use recent::RecentEvents;
-pub(crate) use watcher::watch_selection;
+pub(crate) use watcher::{Batches, watch_selection};
 pub use watcher::{Chunk, Format, JsonLines, Watcher};
 
 use std::sync::Arc;

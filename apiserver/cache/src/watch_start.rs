@@ -1,13 +1,18 @@
 //! Starts watches, from the current state or after a revision. A start never waits for a read of the store.
 
+use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
+use tokio_util::task::AbortOnDropHandle;
 
+use crate::past_objects::PastRange;
 use crate::pinned::Pinned;
+use crate::read_through::BATCH_TIMEOUT;
 use crate::resource::Resource;
-use crate::snapshot::{Snapshot, SnapshotCursor};
+use crate::snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 use crate::watch::{
-    Batch, BucketKey, Filter, Hub, Revisions, Scope, WatchError, WatchSource, WatchStart, Watcher, watch_selection,
+    Batch, Batches, BucketKey, Filter, Hub, Revisions, Scope, WatchError, WatchSource, WatchStart, Watcher,
+    watch_selection,
 };
 
 impl Resource {
@@ -22,17 +27,29 @@ impl Resource {
         self.wait_loaded(deadline).await?;
         self.check_start(start, &scope)?;
         let namespaced = self.spec().namespaced;
-        let (subscription, (current, initial)) = self.shared.hub.subscribe(&scope, namespaced, || {
-            let snapshot = self.snapshot();
-            (snapshot.revision, (start == WatchStart::State).then(|| self.scope_cursor(&snapshot, &scope)))
+        let (subscription, (current, cached)) = self.shared.hub.subscribe(&scope, namespaced, || {
+            let initial =
+                |snapshot: &Snapshot| (start == WatchStart::State).then(|| self.scope_cursor(snapshot, &scope));
+            match self.if_cached(Resource::snapshot) {
+                Some(snapshot) => (snapshot.revision, Some(initial(&snapshot))),
+                None => (self.current_revision(), None),
+            }
         });
+        let is_cached = cached.is_some();
+        let initial = match cached {
+            None if start == WatchStart::State => {
+                let none_yet = Snapshot::from_sorted(Vec::new(), current).cursor("", "");
+                (Some(none_yet), Some(batches(self.range_at(current, &scope, ""))))
+            }
+            cached => (cached.flatten(), None),
+        };
         let after = match start {
             WatchStart::State => current,
             WatchStart::After(revision) => revision,
         };
         let mut selection = watch_selection(scope, filter, namespaced);
-        // A watch from a future revision skips events that others get.
-        selection.shareable &= after <= current;
+        // A watch from a future revision skips events that others get, and so may one that starts during a load.
+        selection.shareable &= after <= current && is_cached;
         Ok(Watcher::new(Box::new(self.clone()), subscription, selection, initial, after))
     }
 
@@ -59,6 +76,20 @@ impl Resource {
                 .unwrap_or_else(|| snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), "")),
         }
     }
+}
+
+/// Each read has its own task, so that a client that stops reading cannot keep its turn.
+fn batches(range: PastRange) -> Batches {
+    let read = async |mut range: PastRange| match range.next_batch(usize::MAX, Instant::now() + BATCH_TIMEOUT).await {
+        Ok(batch) => Ok(batch.map(|batch| (batch, range))),
+        Err(SnapshotError::Compacted { requested, oldest }) => Err(WatchError::Expired { requested, oldest }),
+        Err(SnapshotError::Future { .. }) => Err(WatchError::Closed),
+        Err(SnapshotError::Store(error)) => Err(error.into()),
+    };
+    let in_task = move |range| {
+        AbortOnDropHandle::new(tokio::spawn(read(range))).map(|read| read.unwrap_or(Err(WatchError::Closed)))
+    };
+    Box::pin(futures_util::stream::try_unfold(range, in_task))
 }
 
 impl WatchSource for Resource {

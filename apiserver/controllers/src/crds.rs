@@ -17,7 +17,7 @@ use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::objects::{fence, store_error};
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::{Expect, Object, Resource, Txn};
+use kuorum_cache::{Expect, Resource, Txn};
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -147,7 +147,7 @@ impl CrdController<'_> {
             // The fence makes every acknowledged create visible; later creates are rejected because the CRD is
             // terminating.
             fence(app, Instant::now() + DELETE_TIMEOUT).await?;
-            if app.resource(kind)?.snapshot().iter().next().is_some() {
+            if app.resource(kind)?.has_objects("").await.map_err(store_error)? {
                 return Ok(false);
             }
         }
@@ -170,29 +170,23 @@ impl CrdController<'_> {
     async fn delete_objects(&self, kind: &Arc<Kind>) -> Result<(), SyncError> {
         let (app, client) = (self.app, self.client.clone().without_admission());
         let objects = app.resource(kind)?;
-        let base = format!("/apis/{}", kind.api_version);
-        if !kind.is_served() {
-            // Without a served version there is no API path, and no client can remove finalizers, so delete directly in
-            // the store.
-            let all: Vec<Arc<Object>> = objects.snapshot().iter().cloned().collect();
-            for object in all {
-                let key = objects.key(object.namespace(), object.name());
-                let txn = Txn::new().expect(key.clone(), Expect::ModRevision(object.revision())).delete(key);
+        let mut start = String::new();
+        while let Some(first) = objects.find(("", &start), 1, |_| true).await.map_err(store_error)?.pop() {
+            if !kind.is_served() {
+                // Without a served version there is no API path, and no client can remove finalizers, so delete directly
+                // in the store.
+                let key = objects.key(first.namespace(), first.name());
+                let txn = Txn::new().expect(key.clone(), Expect::ModRevision(first.revision())).delete(key);
                 app.store.commit(txn, Instant::now() + DELETE_TIMEOUT).await.map_err(store_error)?;
+                start = format!("{}\0", first.key());
+                continue;
             }
-            return Ok(());
-        }
-        if kind.descriptor.scope == Scope::Cluster {
-            client.delete(&format!("{base}/{}", kind.descriptor.plural)).await?;
-            return Ok(());
-        }
-        let mut namespaces: Vec<String> =
-            objects.snapshot().iter().map(|object| object.namespace().to_owned()).collect();
-        namespaces.dedup();
-        for namespace in namespaces {
-            client
-                .delete(&format!("{base}/namespaces/{}/{}", escape_segment(&namespace), kind.descriptor.plural))
-                .await?;
+            super::delete_collection(&client, &super::collection_path(kind, first.namespace()), "").await?;
+            if kind.descriptor.scope == Scope::Cluster {
+                break;
+            }
+            // '0' is the character after '/'.
+            start = format!("{}0", first.namespace());
         }
         Ok(())
     }

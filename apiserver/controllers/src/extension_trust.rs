@@ -47,7 +47,10 @@ pub async fn run(app: Arc<App>) {
 /// Returns the revision of the ConfigMap and the generations of the two CAs, or `None` if the ConfigMap is missing.
 fn versions(app: &App) -> Option<(u64, [Option<u64>; 2])> {
     let (_, config_maps) = app.resource_named("", "v1", "configmaps").ok()?;
-    Some((config_maps.get("kube-system", NAME)?.revision(), cas(app).map(|ca| ca.map(ClientCa::generation))))
+    // If it is not cached, only the resync notices a change.
+    let revision =
+        config_maps.if_cached(|cache| Some(cache.get("kube-system", NAME)?.revision())).unwrap_or(Some(0))?;
+    Some((revision, cas(app).map(|ca| ca.map(ClientCa::generation))))
 }
 
 /// Returns the CAs of clients and of the front proxy.

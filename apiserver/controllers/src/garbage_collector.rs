@@ -7,6 +7,7 @@
 mod cross_namespace;
 mod extensions;
 mod owners;
+mod uncached;
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_cache::StoreError;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
@@ -64,7 +66,7 @@ impl Controller for GarbageCollector {
             self.owners.clear_waiting();
             self.queue.add(owners::ALL);
             self.enqueue_mirrored();
-            tokio::join!(join_all((0..WORKERS).map(|_| self.work())), self.extensions.run());
+            tokio::join!(join_all((0..WORKERS).map(|_| self.work())), self.extensions.run(), self.follow_uncached());
         })
     }
 }
@@ -190,31 +192,48 @@ impl GarbageCollector {
             if key == owners::ALL {
                 self.enqueue_deleted();
             }
-            let Some(item) = self.find(&key) else { continue };
-            match self.process(&item).await {
-                Ok(()) => {}
-                Err(ControllerError::Extension(error)) => {
-                    let error = error.to_string();
-                    tracing::warn!(key, error, "garbage collection waits for an extension API server");
-                    self.queue.add_after(key, EXTENSION_RETRY_INTERVAL);
-                }
-                Err(error) => {
-                    tracing::debug!(key, %error, "garbage collection failed; retrying");
-                    self.queue.add_after(key, RETRY_INTERVAL);
-                }
+            self.handle(key).await;
+        }
+    }
+
+    /// Processes the object at a queue key, and queues it again if that fails.
+    async fn handle(&self, key: String) {
+        let result = match self.find(&key).await {
+            Ok(Some(item)) => self.process(&item).await,
+            found => found.map(drop),
+        };
+        match result {
+            Ok(()) => {}
+            Err(ControllerError::Extension(error)) => {
+                let error = error.to_string();
+                tracing::warn!(key, error, "garbage collection waits for an extension API server");
+                self.queue.add_after(key, EXTENSION_RETRY_INTERVAL);
+            }
+            Err(error @ ControllerError::Store(StoreError::Unreadable { .. })) => {
+                tracing::debug!(key, %error, "garbage collection skips an object");
+            }
+            Err(error) => {
+                tracing::debug!(key, %error, "garbage collection failed; retrying");
+                self.queue.add_after(key, RETRY_INTERVAL);
             }
         }
     }
 
     /// Returns the object at a queue key. If it is gone, its dependents have already been queued.
-    fn find(&self, key: &str) -> Option<GcItem> {
-        let served = self.app.kinds.load();
-        let Some(kind) = served.registry.stored().find(|kind| key.starts_with(&kind.storage_prefix)) else {
-            return self.find_in_extensions(key);
-        };
-        let object = self.app.resource(kind).ok()?.get_key(key.strip_prefix(&kind.storage_prefix)?)?;
-        let (source, meta) = (Source::Store(kind.clone()), GcMetadata::from_object(&object));
-        Some(GcItem { source, object: object.value(), meta, key: key.to_owned() })
+    async fn find(&self, key: &str) -> Result<Option<GcItem>, ControllerError> {
+        let served = self.app.kinds.load_full();
+        let stored = served.registry.stored().find_map(|kind| Some((kind, key.strip_prefix(&kind.storage_prefix)?)));
+        let Some((kind, relative)) = stored else { return Ok(self.find_in_extensions(key)) };
+        let Ok(resource) = self.app.resource(kind) else { return Ok(None) };
+        let (namespace, name) =
+            relative.split_once('/').filter(|_| resource.spec().namespaced).unwrap_or(("", relative));
+        let object = resource.read(namespace, name, Instant::now() + CATCH_UP_TIMEOUT).await?;
+        Ok(object.map(|object| GcItem {
+            source: Source::Store(kind.clone()),
+            meta: GcMetadata::from_object(&object),
+            object: object.value(),
+            key: key.to_owned(),
+        }))
     }
 
     async fn process(&self, item: &GcItem) -> Result<(), ControllerError> {
@@ -236,7 +255,7 @@ impl GarbageCollector {
         if owners.iter().any(|owner| matches!(owner, OwnerState::Absent | OwnerState::Unknown)) {
             self.report_cross_namespace_owner(item).await;
         }
-        let dependents = self.owners.dependents(&item.meta.uid);
+        let dependents = if owners.contains(&OwnerState::Waiting) { self.dependents(item).await? } else { Vec::new() };
         match choose_action(&owners, !dependents.is_empty()) {
             GcAction::Keep => Ok(()),
             GcAction::Undecided => {
@@ -267,9 +286,7 @@ impl GarbageCollector {
         };
         let mut version = object_meta(&item.object).resource_version().to_owned();
         // In an ownership cycle the objects would wait for each other forever, so unblock this object's owners.
-        let waits =
-            |(key, _): &(Arc<str>, bool)| self.find(key).is_some_and(|dependent| dependent.is_finalizing(FOREGROUND));
-        if foreground && dependents.iter().any(waits) {
+        if foreground && self.is_any_waiting(dependents).await? {
             let mut owners = owner_references(item);
             owners
                 .iter_mut()
@@ -287,19 +304,31 @@ impl GarbageCollector {
         self.write(item, Method::DELETE, &options).await.map(drop)
     }
 
+    async fn is_any_waiting(&self, dependents: &[(Arc<str>, bool)]) -> Result<bool, ControllerError> {
+        for (key, _) in dependents {
+            if self.find(key).await?.is_some_and(|dependent| dependent.is_finalizing(FOREGROUND)) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
     /// Queues an owner's dependents for deletion, and removes `foregroundDeletion` once no blocking dependent is left.
     /// Upstream: `processDeletingDependentsItem`.
     async fn wait_for_dependents(&self, item: &GcItem) -> Result<(), ControllerError> {
         let uid = &item.meta.uid;
-        let must_wait = || self.owners.dependents(uid).iter().any(|(_, blocks)| *blocks);
         if self.owners.register_waiting(uid, &item.key) {
             self.owners.dependents(uid).iter().for_each(|(key, _)| self.queue.add(key));
         }
-        if must_wait() {
+        if self.owners.dependents(uid).iter().any(|(_, blocks)| *blocks) {
             return Ok(());
         }
         super::catch_up(&self.app).await?;
-        if must_wait() {
+        let dependents = self.dependents(item).await?;
+        if dependents.iter().any(|(_, blocks)| *blocks) {
+            // The graph does not follow those that are not cached.
+            dependents.iter().for_each(|(key, _)| self.queue.add(key));
+            self.queue.add_after(item.key.clone(), EXTENSION_RETRY_INTERVAL);
             return Ok(());
         }
         if self.is_blocked_in_extensions(item).await {
@@ -315,11 +344,14 @@ impl GarbageCollector {
         self.orphan_in_extensions(item).await?;
         super::catch_up(&self.app).await?;
         let uid = [&*item.meta.uid];
-        let dependents = self.owners.dependents(&item.meta.uid);
-        let dependents = dependents.iter().filter_map(|(key, _)| self.find(key));
-        let dependents: Vec<GcItem> = dependents.filter(|found| matches!(found.source, Source::Store(_))).collect();
-        for batch in dependents.chunks(WORKERS) {
-            let results = join_all(batch.iter().map(|dependent| self.remove_owners(dependent, &uid))).await;
+        let orphan = |key: Arc<str>| async move {
+            match self.find(&key).await? {
+                Some(dependent @ GcItem { source: Source::Store(_), .. }) => self.remove_owners(&dependent, &uid).await,
+                _ => Ok(()),
+            }
+        };
+        for batch in self.dependents(item).await?.chunks(WORKERS) {
+            let results = join_all(batch.iter().map(|(key, _)| orphan(key.clone()))).await;
             results.into_iter().collect::<Result<(), ControllerError>>()?;
         }
         self.remove_finalizer(item, ORPHAN).await
@@ -368,14 +400,14 @@ impl GarbageCollector {
             let (group, version) = owner.group_version();
             states.push(match self.app.extensions.serving(group, version) {
                 Some(extension) => self.extension_owner_state(&extension, owner, item).await,
-                None => self.stored_owner_state(owner, item),
+                None => self.stored_owner_state(owner, item).await,
             });
         }
         states
     }
 
-    fn stored_owner_state(&self, owner: &OwnerReference, item: &GcItem) -> OwnerState {
-        let served = self.app.kinds.load();
+    async fn stored_owner_state(&self, owner: &OwnerReference, item: &GcItem) -> OwnerState {
+        let served = self.app.kinds.load_full();
         let (group, version) = owner.group_version();
         let found = served.registry.kind(group, version, &owner.kind);
         let Some((kind, resource)) = found.and_then(|kind| Some((kind, self.app.resource(kind).ok()?))) else {
@@ -389,12 +421,14 @@ impl GarbageCollector {
             Scope::Namespaced if item.namespace().is_empty() => return OwnerState::Unknown,
             Scope::Namespaced => item.namespace(),
         };
-        let Some(object) = resource.get(namespace, &owner.name) else {
-            // A miss proves nothing if the resource is still loading or the owner is unreadable.
-            let is_known = resource.is_loaded() && resource.check_readable(namespace, &owner.name).is_ok();
-            return if is_known { OwnerState::Absent } else { OwnerState::Unknown };
-        };
-        OwnerState::of(&object.value(), owner)
+        match resource.read(namespace, &owner.name, Instant::now() + CATCH_UP_TIMEOUT).await {
+            Ok(Some(object)) => OwnerState::of(&object.value(), owner),
+            // A miss proves nothing if the owner is unreadable.
+            Ok(None) if resource.is_loaded() && resource.check_readable(namespace, &owner.name).is_ok() => {
+                OwnerState::Absent
+            }
+            _ => OwnerState::Unknown,
+        }
     }
 }
 

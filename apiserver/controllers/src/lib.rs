@@ -35,7 +35,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::LoopbackError;
+use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::Value;
@@ -49,6 +49,8 @@ pub use selection::{Selection, run};
 
 /// Timeout for the caches to catch up with the store.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The objects that a controller reads from the store or deletes at a time.
+const PAGE_OBJECTS: usize = 500;
 /// The delay before a failed sync is retried.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -111,5 +113,17 @@ fn ignore_not_found_or_conflict(created: Result<Value, LoopbackError>) -> Result
         Ok(_) => Ok(()),
         Err(error) if matches!(error.code, 404 | 409) => Ok(()),
         Err(error) => Err(error.into()),
+    }
+}
+
+/// Deletes a collection in pages, because it may not fit into memory. `query` has further parameters.
+async fn delete_collection(client: &Client, path: &str, query: &str) -> Result<(), LoopbackError> {
+    let mut token = String::new();
+    loop {
+        let page = client.delete(&format!("{path}?limit={PAGE_OBJECTS}&continue={token}&{query}")).await?;
+        match page["metadata"]["continue"].as_str() {
+            None | Some("") => return Ok(()),
+            Some(next) => token = next.to_owned(),
+        }
     }
 }

@@ -4,6 +4,7 @@ mod extensions;
 mod remaining;
 
 use std::collections::HashSet;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -141,33 +142,39 @@ impl NamespaceController {
         Ok(remaining)
     }
 
-    async fn delete_kinds(&self, name: &str, mut kinds: Vec<Arc<Kind>>) -> Result<RemainingContent, ControllerError> {
+    async fn delete_kinds(&self, name: &str, kinds: Vec<Arc<Kind>>) -> Result<RemainingContent, ControllerError> {
         let mut remaining = RemainingContent::default();
-        let resource = |kind: &Kind| self.app.store.resource(&kind.storage_prefix);
-        // An object that cannot be decrypted still exists, and would reappear in a new namespace of the same name.
-        let unreadable = kinds.iter().filter_map(|kind| resource(kind)?.check_all_readable(name).err());
-        remaining.failures.extend(unreadable.map(|error| error.to_string()));
-        let content = |kind: &Kind| Some(resource(kind)?.snapshot().cursor(name, ""));
-        kinds.retain(|kind| content(kind).is_some_and(|cursor| cursor.remaining() > 0));
-        if kinds.is_empty() {
+        let mut occupied = Vec::new();
+        for kind in kinds {
+            let Some(resource) = self.app.store.resource(&kind.storage_prefix) else { continue };
+            // An object that cannot be decrypted still exists, and would reappear in a new namespace of the same name.
+            remaining.failures.extend(resource.check_all_readable(name).err().map(|error| error.to_string()));
+            match resource.has_objects(name).await {
+                Ok(has_objects) => occupied.extend(has_objects.then_some((kind, resource))),
+                Err(error) => remaining.failures.push(error.to_string()),
+            }
+        }
+        if occupied.is_empty() {
             return Ok(remaining);
         }
         // A restore may undo the deletion at any time.
-        for kind in kinds.iter().take_while(|_| !super::is_namespace_active(&self.app, name)) {
+        for (kind, _) in occupied.iter().take_while(|_| !super::is_namespace_active(&self.app, name)) {
             // Some kinds default to orphaning their dependents, which would have to wait for the garbage collector.
-            let path = format!("{}?propagationPolicy=Background", collection_path(kind, name));
-            if let Err(error) = self.client.delete(&path).await {
+            let path = collection_path(kind, name);
+            if let Err(error) = super::delete_collection(&self.client, &path, "propagationPolicy=Background").await {
                 remaining.failures.push(error.message);
             }
         }
         super::catch_up(&self.app).await?;
-        for kind in kinds {
-            let Some(mut cursor) = content(&kind) else { continue };
-            remaining.add(
-                kind.descriptor.plural,
-                kind.descriptor.group,
-                std::iter::from_fn(|| cursor.next_object().map(|object| object.value())),
-            );
+        for (kind, resource) in occupied {
+            let mut count = 0;
+            let record = |object: &Arc<Object>| {
+                count += 1;
+                remaining.add_finalizers(&object.value());
+                ControlFlow::Continue(())
+            };
+            resource.for_each(name, "", record).await?;
+            remaining.add_count(kind.descriptor.plural, kind.descriptor.group, count);
         }
         Ok(remaining)
     }

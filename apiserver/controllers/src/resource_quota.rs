@@ -128,7 +128,7 @@ impl ResourceQuotaController {
         let hard = resource_list::parse(ResourceQuota::of(&value).spec().hard().raw());
         let (recorded, scopes) = (ResourceQuota::of(&value).status(), quota::scopes(&value));
         let recorded_usage = resource_list::parse(recorded.used().raw());
-        let mut used = self.calculate_usage(object.namespace(), &hard, &scopes)?;
+        let mut used = self.calculate_usage(object.namespace(), &hard, &scopes).await?;
         if scopes.is_empty() {
             let usage = |name: &String| {
                 Some((name.clone(), self.extension_usage(object.namespace(), name, recorded_usage.get(name), recount)?))
@@ -151,14 +151,14 @@ impl ResourceQuotaController {
     }
 
     /// Calculates a namespace's usage of the resources in `hard`, counting only objects that match `scopes`.
-    fn calculate_usage(
+    async fn calculate_usage(
         &self,
         namespace: &str,
         hard: &ResourceList,
         scopes: &[quota::ScopeRequirement],
     ) -> Result<ResourceList, ControllerError> {
         let mut used = ResourceList::new();
-        let served = self.app.kinds.load();
+        let served = self.app.kinds.load_full();
         for kind in served.registry.stored().filter(|kind| kind.descriptor.scope == Scope::Namespaced) {
             let descriptor = &kind.descriptor;
             let Some(evaluator) = Evaluator::for_resource(descriptor) else { continue };
@@ -172,15 +172,16 @@ impl ResourceQuotaController {
                 used.entry((*name).clone()).or_insert(Quantity::ZERO);
             }
             let resource = self.app.resource(kind)?;
-            let mut cursor = resource.snapshot().cursor(namespace, "");
             let only_objects = tracked.iter().all(|name| **name == count_name(descriptor));
+            // Only such kinds can be served from the store, and no scope matches them.
             if scopes.is_empty() && (evaluator == Evaluator::Objects || only_objects) {
-                let count = i64::try_from(cursor.remaining()).unwrap_or(i64::MAX);
+                let count = i64::try_from(resource.count(namespace).await?).unwrap_or(i64::MAX);
                 for name in tracked {
                     used.insert(name.clone(), Quantity::from_i64(count, Format::DecimalSi));
                 }
                 continue;
             }
+            let mut cursor = resource.snapshot().cursor(namespace, "");
             while let Some(object) = cursor.next_object() {
                 let object = kuorum_schema::codec::parse(&object.json())?;
                 if scopes.iter().all(|scope| evaluator.matches_scope(scope, &object)) {

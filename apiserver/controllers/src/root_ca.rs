@@ -12,6 +12,7 @@ use kuorum_cache::Object;
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, object};
+use tokio::time::Instant;
 
 use super::Controller;
 use super::ca_file::CaFile;
@@ -66,10 +67,11 @@ impl RootCaPublisher {
         let (_, config_maps) = self.app.resource_named("", "v1", "configmaps")?;
         let ca = self.ca.content()?;
         let path = format!("/api/v1/namespaces/{}/configmaps", escape_segment(namespace));
-        let Some(cached) = config_maps.get(namespace, CONFIG_MAP) else {
+        let Some(stored) = config_maps.read(namespace, CONFIG_MAP, Instant::now() + super::CATCH_UP_TIMEOUT).await?
+        else {
             return super::ignore_not_found_or_conflict(client.post(&path, &desired_config_map(&ca)).await);
         };
-        let mut current = cached.value();
+        let mut current = stored.value();
         let desired = desired_config_map(&ca);
         if ConfigMap::of(&current).data() == ConfigMap::of(&desired).data() {
             return Ok(());

@@ -53,7 +53,9 @@ impl TokenController {
         let (_, secrets) = app.resource_named("", "v1", "secrets")?;
         let (_, accounts) = app.resource_named("", "v1", "serviceaccounts")?;
         queue.follow(&secrets, |_: Option<&Object>, after: Option<&Object>| {
-            after.filter(|secret| is_token_secret(secret)).map(|secret| secret.namespace().to_owned())
+            after
+                .filter(|secret| secret.is_placeholder() || is_token_secret(secret))
+                .map(|secret| secret.namespace().to_owned())
         });
         queue.follow(&accounts, |before: Option<&Object>, after: Option<&Object>| {
             // Only the creation or deletion of an account affects its tokens.
@@ -82,7 +84,7 @@ impl TokenController {
 
     /// Reconciles a namespace's token Secrets with its service accounts.
     async fn sync_namespace(&self, client: &Client, namespace: &str) -> Result<(), ControllerError> {
-        let secrets = self.secrets(namespace)?;
+        let secrets = self.secrets(namespace).await?;
         let mut orphaned = Vec::new();
         for secret in secrets {
             match self.account(namespace, &secret.account)? {
@@ -106,14 +108,10 @@ impl TokenController {
     }
 
     /// Returns the token Secrets of a namespace.
-    fn secrets(&self, namespace: &str) -> Result<Vec<TokenSecret>, ControllerError> {
+    async fn secrets(&self, namespace: &str) -> Result<Vec<TokenSecret>, ControllerError> {
         let (_, secrets) = self.app.resource_named("", "v1", "secrets")?;
-        let mut cursor = secrets.snapshot().cursor(namespace, "");
-        let mut token_secrets = Vec::new();
-        while let Some(secret) = cursor.next_object() {
-            token_secrets.extend(TokenSecret::from_object(secret));
-        }
-        Ok(token_secrets)
+        let found = secrets.find((namespace, ""), usize::MAX, is_token_secret).await?;
+        Ok(found.iter().map(|secret| TokenSecret::from_object(secret)).collect())
     }
 
     async fn populate(
@@ -168,21 +166,18 @@ struct TokenSecret {
 }
 
 impl TokenSecret {
-    fn from_object(secret: &Object) -> Option<Self> {
-        if !is_token_secret(secret) {
-            return None;
-        }
+    fn from_object(secret: &Object) -> Self {
         let value = secret.value();
         let annotation = |name: &str| object_meta(&value).annotations().get(name).unwrap_or_default().to_owned();
         // Validation guarantees that the account name annotation is set.
-        Some(TokenSecret {
+        TokenSecret {
             name: secret.name().to_owned(),
             uid: object_meta(&value).uid().to_owned(),
             account: Reference { name: annotation(ACCOUNT_NAME), uid: annotation(ACCOUNT_UID) },
             has_token: !Secret::of(&value).data().raw()["token"].is_null(),
             ca: Secret::of(&value).data().raw()["ca.crt"].as_str().unwrap_or_default().to_owned(),
             is_immutable: Secret::of(&value).immutable() == Some(true),
-        })
+        }
     }
 }
 

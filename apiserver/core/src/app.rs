@@ -1,6 +1,7 @@
 //! The server state that all requests share.
 
 pub mod background;
+pub mod caching;
 pub mod charges;
 pub mod crds;
 mod eager_encoder;
@@ -20,7 +21,7 @@ use futures_util::future::BoxFuture;
 use kuorum_apiserver_options::ranges::ServiceRanges;
 use kuorum_apiserver_options::{Config, ConfigError};
 use kuorum_audit::Auditor;
-use kuorum_cache::{Field, Resource, ResourceSpec, Store};
+use kuorum_cache::{Field, MemoryShares, Resource, ResourceSpec, Store};
 use kuorum_encryption::Encryption;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -39,9 +40,7 @@ use crate::body::{Body, Payload};
 use crate::documents::Documents;
 use crate::overload::Overload;
 use crate::overload::cpu_isolation::Executor;
-use crate::overload::large_responses::LargeResponses;
 use crate::overload::priority::Priority;
-use crate::overload::shedding::Shedding;
 use crate::status::ApiError;
 use crate::tls::expiry::Expiries;
 use crate::traces::Tracer;
@@ -92,8 +91,6 @@ pub struct App {
 
     pub authorization: Authorization,
     pub overload: Overload,
-    pub large_responses: Arc<LargeResponses>,
-    pub shedding: Arc<Shedding>,
     pub executor: Arc<Executor>,
 
     pub service_ranges: ServiceRanges,
@@ -164,8 +161,7 @@ impl App {
         store.defer(loading::DEFERRED);
         store.register(release::resource_spec());
         for kind in registry.all_built_in_stored() {
-            store
-                .register(resource_spec(kind))
+            caching::register(&store, &config, kind)
                 .add_event_handler(Arc::new(eager_encoder::EagerEncoder(kind.schema.clone())));
         }
 
@@ -186,9 +182,7 @@ impl App {
             service_ranges: ServiceRanges::from_config(&config)?,
 
             authorization,
-            overload: Overload::from_config(&config),
-            large_responses: Arc::new(LargeResponses::new(cores)),
-            shedding: Arc::new(Shedding::new(cores)),
+            overload: Overload::new(&config, cores),
             executor: Arc::new(Executor::new(cores)),
 
             kinds: ArcSwap::from_pointee(kinds),
@@ -268,7 +262,8 @@ impl App {
         self.handler_chain.handle(self.clone(), peer, request)
     }
 
-    /// Returns the cache of a kind. Fails with 429 for a deferred resource that is not loaded yet.
+    /// Returns the cache of a kind. Fails with 429 for a deferred resource that is not loaded yet. Some resources may
+    /// not be cached: see [`caching`].
     pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
         let resource = self.registered(kind)?;
         if self.store.is_deferred(&resource) { Err(self.not_loaded(Priority::System).into()) } else { Ok(resource) }
@@ -296,6 +291,13 @@ impl App {
             .known_resource(group, version, plural)
             .ok_or_else(|| ApiError::internal(format!("{plural}.{group} is unknown")))?;
         Ok((kind.clone(), self.resource(kind)?))
+    }
+
+    /// Divides the memory between the caches, the request bodies and the responses.
+    pub fn set_memory(&self, shares: MemoryShares) {
+        self.store.set_memory(shares);
+        self.overload.bodies.set_memory(shares);
+        self.deliveries.set_memory(shares);
     }
 
     /// Whether requests get 429 during the drain. With a successor on the port, there is no reason to reject any.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use axum::extract::FromRequestParts;
+use bytes::Bytes;
 use http::header::X_CONTENT_TYPE_OPTIONS;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -21,10 +22,16 @@ use crate::app::App;
 use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::credentials::Credentials;
 use crate::auth::{Peer, User};
-use crate::body::Body;
-use crate::overload::large_responses::{Demand, LARGE_BYTES_MIN};
+use crate::body::{Body, Payload};
+use crate::overload::bodies::decoded_bytes;
+use crate::overload::cpu_isolation::LARGE_INPUT_BYTES;
+use crate::overload::fair_queue::{FairQueue, Permit};
+use crate::overload::fairness::queue_deadline;
+use crate::overload::owner::Owner;
 use crate::overload::priority::Priority;
-use crate::overload::transfer::Transfer;
+use crate::overload::throttled::Cause;
+use crate::overload::transfer::{LARGE_BYTES_MIN, Transfer};
+use crate::overload::{CAUSE_HEADER, Overloaded};
 use crate::request::audit_id::audit_id;
 use crate::request::head::RequestHead;
 use crate::request::info::RequestInfo;
@@ -54,6 +61,8 @@ pub struct ReceivedRequest {
     pub conversions: Conversions,
     /// Set for a list or watch that is subject to priority and fairness.
     pub transfer: OnceLock<Transfer>,
+    /// The share of memory for a large body that is being handled.
+    body_memory: Mutex<Option<Permit>>,
 }
 
 impl ReceivedRequest {
@@ -70,6 +79,7 @@ impl ReceivedRequest {
             waits_for_backend: AtomicBool::new(false),
             conversions: Conversions::default(),
             transfer: OnceLock::new(),
+            body_memory: Mutex::default(),
             app,
             peer,
         }
@@ -117,15 +127,8 @@ impl ReceivedRequest {
         self.waits_for_backend.load(Ordering::Relaxed)
     }
 
-    /// Asks to send a response of about `bytes`, which is part of `demand`. Call it before encoding anything. If it
-    /// fails, the request gives up its seats and its snapshot, and runs again when its turn comes.
-    pub fn admit_response(&self, bytes: usize, demand: Demand) -> Result<(), ApiError> {
-        match self.transfer.get() {
-            Some(transfer) if bytes >= LARGE_BYTES_MIN && !transfer.admit(&self.app.large_responses, demand) => {
-                Err(ApiError::too_many_requests("too many large responses are being sent", 1))
-            }
-            _ => Ok(()),
-        }
+    pub fn release_body_memory(&self) {
+        let _released_outside_the_lock = self.body_memory.lock().take();
     }
 
     pub fn is_terminated(&self) -> bool {
@@ -142,8 +145,56 @@ pub struct Request {
 }
 
 impl Request {
+    /// Returns the priority that the user has without any FlowSchema.
     pub fn priority(&self) -> Priority {
-        Priority::of(&self.user, self.info())
+        Priority::of(&self.user, self.info(), None)
+    }
+
+    pub fn owner(&self) -> Owner {
+        Owner::of(&self.user, self.peer.address.ip())
+    }
+
+    /// Asks to send a response of about `bytes`, which `continues` a list or not. Call it before encoding anything. If it
+    /// fails, the request gives up its seats and its snapshot, and runs again when its turn comes.
+    pub fn admit_response(&self, bytes: usize, continues: bool) -> Result<(), ApiError> {
+        let queue = &self.app.overload.large_responses;
+        match self.transfer.get().filter(|_| bytes >= LARGE_BYTES_MIN) {
+            Some(transfer) if !transfer.admit(queue, &self.owner(), bytes, continues) => {
+                Err(ApiError::too_many_requests("too many large responses are being sent", 1))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Reads the whole body. A large one first waits for the memory to receive it, and then for that to decode it.
+    pub async fn read_body(&self, payload: Payload) -> Result<Bytes, ApiError> {
+        let memory = &self.app.overload.bodies;
+        // A write of a custom resource may read its body again.
+        let free_bytes = if self.body_memory.lock().is_some() { usize::MAX } else { LARGE_INPUT_BYTES };
+        let (body, upload) = payload.read(free_bytes, |bytes| self.reserve_memory(&memory.uploads, bytes)).await?;
+        if upload.is_some() {
+            let bytes = decoded_bytes(&body);
+            if bytes > self.app.store.memory_shares().objects() {
+                return Err(ApiError::too_large("the request has too many items for this front-end's memory"));
+            }
+            let decoding = Box::pin(self.reserve_memory(&memory.decoded, bytes)).await?;
+            *self.body_memory.lock() = Some(decoding);
+        }
+        Ok(body)
+    }
+
+    async fn reserve_memory(&self, queue: &FairQueue, bytes: usize) -> Result<Permit, ApiError> {
+        let (owner, rejection) = (self.owner(), Overloaded::from(Cause::Memory));
+        let turn = async {
+            let mut permit = queue.enqueue(&owner, bytes, false).ok_or(rejection)?;
+            timeout_at(queue_deadline(self.deadline), permit.granted()).await.map_err(|_| rejection)?;
+            Ok(permit)
+        };
+        self.app.overload.wait(|| owner.clone(), Cause::Memory, turn).await.map_err(|_| {
+            self.mark_terminated();
+            self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Cause::Memory.name()));
+            ApiError::too_many_requests("too many large requests are in progress for this front-end's memory", 1)
+        })
     }
 
     /// Runs the authorizers for this request, or for a further permission that it needs or asks about.
@@ -195,6 +246,43 @@ pub struct ResourceRequest<'a> {
     pub warnings: &'a Warnings,
     /// Annotations that admission adds to the audit event.
     pub annotations: &'a Annotations,
+}
+
+/// What a streaming body keeps of a [`ResourceRequest`] to go on reading.
+pub struct OwnedRequest {
+    base: Request,
+    kind: Arc<Kind>,
+    offer: Offer,
+    accept: Accept,
+}
+
+impl From<&ResourceRequest<'_>> for OwnedRequest {
+    fn from(request: &ResourceRequest<'_>) -> Self {
+        let ResourceRequest { base, kind, offer, accept, .. } = *request;
+        OwnedRequest { base: base.clone(), kind: kind.clone(), offer, accept }
+    }
+}
+
+impl OwnedRequest {
+    pub fn as_request(&self) -> ResourceRequest<'_> {
+        let OwnedRequest { ref base, ref kind, offer, accept } = *self;
+        ResourceRequest {
+            base,
+            app: &base.app,
+            info: base.info(),
+            query: base.query(),
+            headers: &base.parts().headers,
+            offer,
+            accept,
+            user: &base.user,
+            kind,
+            fenced: false,
+            crd_revision: None,
+            deadline: base.deadline,
+            warnings: &base.warnings,
+            annotations: &base.annotations,
+        }
+    }
 }
 
 impl<'a> ResourceRequest<'a> {

@@ -1,6 +1,7 @@
 //! Wires encryption at rest into the front-end: the store's value transformer, and the task that tracks key changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -25,10 +26,8 @@ impl ValueTransformer for Transformer {
         self.0.is_stale(prefix, kuorum_encryption::KeyTag(key_tag))
     }
 
-    fn prepare<'a>(&'a self, prefix: &'a str, stored: &'a Bytes) -> Option<BoxFuture<'a, ()>> {
-        // Only KMS values need a remote call before decryption.
-        let remote = stored.starts_with(kuorum_encryption::kms::PREFIX.as_bytes());
-        remote.then(|| Box::pin(self.0.prepare(prefix, stored)) as BoxFuture<'a, ()>)
+    fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>> {
+        self.0.prepare(prefix, stored, patience)
     }
 }
 
@@ -41,14 +40,13 @@ pub async fn load(options: &ServingOptions, store: &Store) -> Result<Option<Arc<
     Ok(Some(encryption))
 }
 
-/// Watches the KMS plugins and the configuration file. After each change, the store retries the values that it could
-/// not decrypt.
-pub async fn run(encryption: Arc<Encryption>, store: Store) {
+/// Has the store try the values that it could not decrypt again, whenever a key has arrived.
+pub async fn retry_unreadable(encryption: Arc<Encryption>, store: Store) {
     let mut changes = encryption.changes();
-    let retry_on_change = async {
-        while changes.changed().await.is_ok() {
-            store.reload_unreadable();
+    loop {
+        store.retry_unreadable();
+        if changes.changed().await.is_err() {
+            return;
         }
-    };
-    tokio::join!(encryption.clone().run(), retry_on_change);
+    }
 }

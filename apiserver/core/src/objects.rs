@@ -29,7 +29,7 @@ use crate::status::ApiError;
 /// The storage of a request's kind.
 pub struct ObjectStorage<'a> {
     pub request: &'a ResourceRequest<'a>,
-    /// It may not be loaded yet.
+    /// It may not be loaded yet, or not be cached.
     resource: Resource,
     /// The kind in its storage version, which may be the requested version.
     pub stored: Arc<Kind>,
@@ -300,6 +300,9 @@ pub fn store_error(error: StoreError) -> ApiError {
         StoreError::OutcomeUnknown(_) => ApiError::timeout(error.to_string()),
         StoreError::TooLarge(_) => ApiError::too_large(error.to_string()),
         StoreError::NoSpace(_) => ApiError::no_space(),
+        StoreError::NoMemory(_) => {
+            ApiError::new(http::StatusCode::INSUFFICIENT_STORAGE, "InsufficientStorage", error.to_string())
+        }
         StoreError::OverPrefixQuota(reason) => ApiError::over_prefix_quota(reason),
         StoreError::Unreadable { .. } | StoreError::EncryptionFailed(_) => ApiError::internal(error),
         StoreError::Internal(_) => ApiError::internal(error),

@@ -1,18 +1,20 @@
-//! Overload protection: API Priority and Fairness, or max-in-flight limits if that is disabled; limits on large
-//! responses; load shedding; and CPU isolation. `docs/decisions/overload.md` tells how they work together.
+//! Decides which requests execute, wait or are rejected. `docs/decisions/overload.md` has the model.
 
+pub mod bodies;
+pub mod cpu;
 pub mod cpu_isolation;
+pub mod fair_queue;
 pub mod fairness;
 mod in_flight;
-pub mod large_responses;
-pub mod pacing;
+pub mod owner;
 pub mod priority;
-pub mod shedding;
-pub mod throttle;
+pub mod throttled;
 pub mod transfer;
 
+use std::pin::pin;
 use std::sync::Arc;
 
+use futures_util::poll;
 use kuorum_apiserver_options::Config;
 use kuorum_fairness::Work;
 use kuorum_fairness::flow_metrics::FlowMetrics;
@@ -21,39 +23,57 @@ use tokio::time::Instant;
 
 use crate::auth::User;
 use crate::request::info::RequestInfo;
+use bodies::BodyMemory;
+use cpu::CpuQueues;
+use fair_queue::FairQueue;
 use fairness::{Classification, Fairness};
 use in_flight::InFlight;
+use owner::Owner;
+use throttled::{Cause, Throttled};
 
-/// The configured overload protection.
-pub enum Overload {
+/// The response header that names the [`Cause`] of a 429.
+pub const CAUSE_HEADER: http::HeaderName = http::HeaderName::from_static("x-kuorum-throttled");
+
+/// The queues of one front-end.
+pub struct Overload {
+    seats: Seats,
+    pub cpu: Arc<CpuQueues>,
+    pub bodies: BodyMemory,
+    pub large_responses: FairQueue,
+    pub throttled: Throttled,
+}
+
+enum Seats {
     InFlight(InFlight),
     Fairness(Fairness),
 }
 
-/// A request that is waiting to be admitted by overload protection.
+/// A request that asks for seats.
 #[derive(Clone, Copy)]
 pub struct SeatRequest<'a> {
     pub parts: &'a http::request::Parts,
     pub info: &'a RequestInfo<'a>,
     pub user: &'a Arc<User>,
+    pub classification: Option<&'a Classification>,
     pub deadline: Instant,
     /// Estimates the work, given the priority level's maximum seats per request (0 means unlimited).
     pub work: &'a (dyn Fn(u32, &FlowMetrics) -> Work + Sync),
 }
 
 /// The request was rejected for lack of capacity.
+#[derive(Clone, Copy)]
 pub struct Overloaded {
+    pub cause: Cause,
     pub retry_after_seconds: u32,
 }
 
-/// The result of [`Overload::acquire`].
-pub struct SeatResult<'a> {
-    /// The request's classification, for the response headers.
-    pub classification: Option<Classification>,
-    /// The permit, which is released on drop, or the rejection.
-    pub result: Result<Permit<'a>, Overloaded>,
+impl From<Cause> for Overloaded {
+    fn from(cause: Cause) -> Self {
+        Overloaded { cause, retry_after_seconds: 1 }
+    }
 }
 
+/// Seats, which are released on drop.
 pub enum Permit<'a> {
     /// The request is not subject to a limit.
     NoSeats,
@@ -62,43 +82,73 @@ pub enum Permit<'a> {
 }
 
 impl Overload {
-    pub fn from_config(config: &Config) -> Self {
+    pub fn new(config: &Config, cores: usize) -> Self {
         let (read_only, mutating) = (config.max_requests_inflight, config.max_mutating_requests_inflight);
-        if config.enable_priority_and_fairness {
-            Overload::Fairness(Fairness::new(read_only.saturating_add(mutating)))
-        } else {
-            Overload::InFlight(InFlight::new(read_only, mutating))
+        let seats = match config.enable_priority_and_fairness {
+            true => Seats::Fairness(Fairness::new(read_only.saturating_add(mutating))),
+            false => Seats::InFlight(InFlight::new(read_only, mutating)),
+        };
+        Overload {
+            seats,
+            cpu: Arc::new(CpuQueues::new(cores)),
+            bodies: BodyMemory::default(),
+            large_responses: transfer::large_responses(cores),
+            throttled: Throttled::default(),
         }
     }
 
-    pub async fn acquire(&self, request: &SeatRequest<'_>) -> SeatResult<'_> {
-        match self {
-            Overload::InFlight(limits) => {
-                let permit = limits.try_acquire(request.user, request.info);
-                let result = permit.map(Permit::InFlight).ok_or(Overloaded { retry_after_seconds: 1 });
-                SeatResult { classification: None, result }
+    pub async fn acquire_seats(&self, request: &SeatRequest<'_>) -> Result<Permit<'_>, Overloaded> {
+        match (&self.seats, request.classification) {
+            (Seats::InFlight(limits), _) => {
+                limits.try_acquire(request.user, request.info).map(Permit::InFlight).ok_or(Cause::Seats.into())
             }
-            Overload::Fairness(fairness) => fairness.acquire(request).await,
+            (Seats::Fairness(fairness), Some(flow)) => fairness.acquire(flow, request).await.map(Permit::Fairness),
+            (Seats::Fairness(_), None) => Ok(Permit::NoSeats),
         }
+    }
+
+    /// Runs the wait of a request for `cause`, and records it if it is long or ends in a rejection.
+    pub async fn wait<T>(
+        &self,
+        owner: impl FnOnce() -> Owner,
+        cause: Cause,
+        wait: impl Future<Output = Result<T, Overloaded>>,
+    ) -> Result<T, Overloaded> {
+        let mut wait = pin!(wait);
+        let (result, is_long) = match poll!(wait.as_mut()) {
+            std::task::Poll::Ready(result) => (result, false),
+            std::task::Poll::Pending => {
+                let since = Instant::now();
+                (wait.await, since.elapsed() > cpu::DELAY_MAX)
+            }
+        };
+        if is_long || result.is_err() {
+            self.throttled.record(&owner(), cause, result.is_err());
+        }
+        result
     }
 
     pub fn fairness(&self) -> Option<&Fairness> {
-        match self {
-            Overload::Fairness(fairness) => Some(fairness),
-            Overload::InFlight(_) => None,
+        match &self.seats {
+            Seats::Fairness(fairness) => Some(fairness),
+            Seats::InFlight(_) => None,
         }
     }
 
-    /// Sets the gauges of executing and queued requests in the current recorder.
+    /// Sets the gauges of all queues in the current recorder.
     pub fn record_metrics(&self) {
-        let counts = match self {
-            Overload::InFlight(limits) => limits.counts(),
-            Overload::Fairness(fairness) => {
+        let counts = match &self.seats {
+            Seats::InFlight(limits) => limits.counts(),
+            Seats::Fairness(fairness) => {
                 fairness.record_metrics();
                 fairness.executing.counts()
             }
         };
         record_by_request_kind("apiserver_current_inflight_requests", counts);
+        self.cpu.record_metrics();
+        self.bodies.record_metrics();
+        metrics::gauge!("kuorum_large_responses", "state" => "sending").set(self.large_responses.held() as f64);
+        metrics::gauge!("kuorum_large_responses", "state" => "waiting").set(self.large_responses.waiting() as f64);
     }
 
     /// The recorders that hold the counters and histograms of each flow.

@@ -9,6 +9,7 @@ pub mod expiry;
 mod handshakes;
 pub mod sni;
 
+use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -115,6 +116,8 @@ fn read_pair(cert: &Path, key: &Path) -> Result<Identity, TlsError> {
 struct Keys {
     default: Identity,
     by_name: sni::SniCertificates,
+    /// The DNS names of all certificates.
+    names: HashSet<String>,
     /// Of the SNI certificate that expires first.
     sni_expiry: Option<Expiry>,
 }
@@ -127,7 +130,9 @@ impl Keys {
         }
         let expiries = pairs.iter().filter_map(|(spec, identity)| Expiry::of(&spec.cert, &identity.cert));
         let sni_expiry = expiries.min_by_key(Expiry::not_after);
-        Ok(Keys { default: read_pair(cert, key)?, by_name: sni::SniCertificates::new(&pairs), sni_expiry })
+        let (default, by_name) = (read_pair(cert, key)?, sni::SniCertificates::new(&pairs));
+        let names = by_name.names().cloned().chain(sni::certificate_names(&default)).collect();
+        Ok(Keys { default, by_name, names, sni_expiry })
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
-use futures_util::future::join_all;
+use futures_util::future::{BoxFuture, join_all};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -26,8 +26,8 @@ pub struct Encryption {
     reload: bool,
     key_tags: Arc<KeyTags>,
     current: ArcSwap<Transformers>,
-    /// Incremented when values that failed to decrypt may have become decryptable.
-    changed: watch::Sender<u64>,
+    /// Notified when values that failed to decrypt may have become decryptable.
+    changed: watch::Sender<()>,
     /// The hash of the file content that was last loaded, or rejected as invalid.
     last_digest: parking_lot::Mutex<[u8; 32]>,
 }
@@ -37,7 +37,8 @@ impl Encryption {
     pub async fn load(path: &Path, reload: bool) -> Result<Self, ConfigError> {
         let key_tags = Arc::new(KeyTags::default());
         let text = read(path)?;
-        let transformers = Transformers::new(Config::parse(&text)?, &key_tags);
+        let changed = watch::Sender::new(());
+        let transformers = Transformers::new(Config::parse(&text)?, &key_tags, &changed);
         // An unreachable plugin fails the health check but does not prevent startup.
         join_all(transformers.kms.iter().map(|kms| kms.poll())).await;
         Ok(Encryption {
@@ -45,7 +46,7 @@ impl Encryption {
             reload,
             key_tags,
             current: ArcSwap::from_pointee(transformers),
-            changed: watch::Sender::new(0),
+            changed,
             last_digest: parking_lot::Mutex::new(digest(&text)),
         })
     }
@@ -66,8 +67,8 @@ impl Encryption {
     fn watch_plugins(self: &Arc<Self>) -> JoinSet<()> {
         let mut tasks = JoinSet::new();
         for kms in &self.current.load().kms {
-            let (kms, changed) = (kms.clone(), self.changed.clone());
-            tasks.spawn(async move { kms.watch(|| changed.send_modify(|count| *count += 1)).await });
+            let kms = kms.clone();
+            tasks.spawn(async move { kms.watch().await });
         }
         tasks
     }
@@ -102,7 +103,7 @@ impl Encryption {
         match result {
             Ok(transformers) => {
                 self.current.store(Arc::new(transformers));
-                self.changed.send_modify(|count| *count += 1);
+                self.changed.send_replace(());
                 tracing::info!(path = %self.path.display(), "encryption configuration reloaded");
                 true
             }
@@ -114,7 +115,7 @@ impl Encryption {
     }
 
     async fn build_transformers(&self, config: Config) -> Result<Transformers, TransformError> {
-        let transformers = Transformers::new(config, &self.key_tags);
+        let transformers = Transformers::new(config, &self.key_tags, &self.changed);
         for result in join_all(transformers.kms.iter().map(|kms| kms.poll())).await {
             result?;
         }
@@ -122,7 +123,7 @@ impl Encryption {
     }
 
     /// Returns a receiver that is notified when values that failed to decrypt may have become decryptable.
-    pub fn changes(&self) -> watch::Receiver<u64> {
+    pub fn changes(&self) -> watch::Receiver<()> {
         self.changed.subscribe()
     }
 
@@ -166,10 +167,10 @@ impl Encryption {
         self.current.load().is_stale(prefix, key_tag)
     }
 
-    /// Has the KMS plugin decrypt the DEK source that [`Encryption::decrypt`] needs for this value.
-    pub async fn prepare(&self, prefix: &str, stored: &Bytes) {
-        let current = self.current.load_full();
-        current.prepare(prefix, stored).await;
+    /// Has the KMS plugin decrypt the DEK source that [`Encryption::decrypt`] needs for this value. The future ends with
+    /// the first call for that DEK source, or when that has lasted for `patience`.
+    pub fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>> {
+        self.current.load().prepare(prefix, stored, patience)
     }
 }
 

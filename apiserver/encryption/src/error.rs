@@ -36,8 +36,8 @@ pub enum TransformError {
     SeedExpired(String),
     #[error("failed to decrypt DEK, error: {0}")]
     Dek(#[source] CallError),
-    #[error("failed to decrypt DEK, error: the plugin has not been called")]
-    DekNotRequested,
+    #[error("failed to decrypt DEK, error: the plugin has not responded yet")]
+    DekPending,
 }
 
 /// A failed call of a KMS plugin.

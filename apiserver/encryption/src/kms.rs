@@ -5,24 +5,27 @@
 //! unavailable, the current seed stays valid for [`SEED_TTL`]. After that writes fail, but reads continue.
 
 mod client;
+mod dek_source;
 mod envelope;
+mod seeds;
 
-use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
-use crate::cipher::{CipherError, GcmKey};
 use crate::config::KmsConfig;
 use crate::error::{CallError, TransformError};
 use crate::key_tag::{KeyTag, KeyTags};
-use crate::nonce::{Nonce, NonceKey};
-use crate::seed::{SEED_LEN, Seed};
+use crate::nonce::Nonce;
+use crate::seed::SEED_LEN;
 use client::Client;
+use dek_source::DekSource;
 pub(crate) use envelope::Envelope;
+use seeds::Seeds;
 
 /// The generated plugin API and envelope messages.
 pub mod proto {
@@ -37,10 +40,6 @@ const POLL_FIRST_RETRY: Duration = Duration::from_millis(250);
 const POLL_UNHEALTHY: Duration = Duration::from_secs(10);
 /// How long writes continue without a healthy status.
 const SEED_TTL: Duration = Duration::from_secs(180);
-/// How long a failure to decrypt a seed is cached before the plugin is called again.
-const FAILURE_TTL: Duration = Duration::from_secs(3);
-/// Maximum number of cached seeds. There is one per plugin key and front-end start.
-const CACHE_ENTRIES_MAX: usize = 10_000;
 
 /// A KMS plugin, its current seed, and the cache of decrypted seeds.
 pub struct Kms {
@@ -48,8 +47,7 @@ pub struct Kms {
     client: Client,
     key_tags: Arc<KeyTags>,
     current: ArcSwapOption<CurrentSeed>,
-    /// Keyed by [`Envelope::id`].
-    cache: Mutex<HashMap<[u8; 32], CacheEntry>>,
+    seeds: Seeds,
     health: Mutex<Result<(), TransformError>>,
 }
 
@@ -60,47 +58,6 @@ struct CurrentSeed {
     envelope: Envelope,
     key_tag: KeyTag,
     expires: Instant,
-}
-
-/// A decrypted DEK source.
-struct DekSource {
-    material: KeyMaterial,
-    nonce_key: NonceKey,
-}
-
-/// A seed, or the AES key of values from before seeds were introduced.
-enum KeyMaterial {
-    Seed(Seed),
-    Key(GcmKey),
-}
-
-enum CacheEntry {
-    Decrypted(Arc<DekSource>),
-    Failed { error: CallError, until: Instant },
-}
-
-impl DekSource {
-    fn new(plaintext: &[u8], is_seed: bool) -> Result<Self, CipherError> {
-        let material =
-            if is_seed { KeyMaterial::Seed(Seed::new(plaintext)?) } else { KeyMaterial::Key(GcmKey::new(plaintext)?) };
-        Ok(DekSource { material, nonce_key: NonceKey::new(plaintext) })
-    }
-
-    fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], aad: &[u8]) -> Result<Bytes, CipherError> {
-        let mut data = Vec::new();
-        let encrypted = match &self.material {
-            KeyMaterial::Seed(seed) => seed.encrypt(nonce, plaintext, aad, &mut data),
-            KeyMaterial::Key(key) => key.encrypt(nonce, plaintext, aad, &mut data),
-        };
-        encrypted.map(|()| data.into())
-    }
-
-    fn decrypt(&self, ciphertext: &[u8], aad: &[u8]) -> Result<Vec<u8>, CipherError> {
-        match &self.material {
-            KeyMaterial::Seed(seed) => seed.decrypt(ciphertext, aad),
-            KeyMaterial::Key(key) => key.decrypt(ciphertext, aad),
-        }
-    }
 }
 
 /// A DEK source in both forms, which encrypts and decrypts without the plugin or the cache.
@@ -125,14 +82,16 @@ impl DataKey {
 }
 
 impl Kms {
-    /// Creates the provider. The plugin is not contacted before [`Kms::poll`].
-    pub fn new(config: &KmsConfig, key_tags: Arc<KeyTags>) -> Self {
+    /// Creates the provider. The plugin is not contacted before [`Kms::poll`]. `arrivals` is notified when values that
+    /// could not be decrypted are worth another attempt.
+    pub fn new(config: &KmsConfig, key_tags: Arc<KeyTags>, arrivals: watch::Sender<()>) -> Self {
+        let client = Client::new(config);
         Kms {
             name: config.name.clone(),
-            client: Client::new(config),
+            seeds: Seeds::new(&config.name, client.clone(), arrivals),
+            client,
             key_tags,
             current: ArcSwapOption::empty(),
-            cache: Mutex::default(),
             health: Mutex::new(Err(TransformError::NotPolled)),
         }
     }
@@ -152,34 +111,17 @@ impl Kms {
         self.current.load().as_ref().map(|current| current.key_tag)
     }
 
-    /// Polls the plugin's status until the future is dropped. Calls `recovered` when undecryptable values are worth
-    /// retrying: after the plugin becomes healthy again, or after it failed to decrypt seeds while healthy. The latter
-    /// backs off exponentially, because the key may be permanently lost.
-    pub async fn watch(&self, recovered: impl Fn()) {
-        let mut rounds_with_failures = 0u64;
+    /// Polls the plugin's status until the future is dropped.
+    pub async fn watch(&self) {
         // Retry quickly at first, since the plugin may start just after the front-end.
         let mut retry = POLL_FIRST_RETRY;
         loop {
             let was_healthy = self.health().is_ok();
             tokio::time::sleep(if was_healthy { POLL_HEALTHY } else { retry }).await;
             retry = if was_healthy { POLL_FIRST_RETRY } else { (retry * 2).min(POLL_UNHEALTHY) };
-            if self.poll().await.is_err() {
-                continue;
-            }
-            rounds_with_failures = if self.has_failures() { rounds_with_failures + 1 } else { 0 };
-            if !was_healthy || rounds_with_failures.is_power_of_two() {
-                self.clear_failures();
-                recovered();
-            }
+            // `health` has the result.
+            let _ = self.poll().await;
         }
-    }
-
-    fn has_failures(&self) -> bool {
-        self.cache.lock().values().any(|entry| matches!(entry, CacheEntry::Failed { .. }))
-    }
-
-    fn clear_failures(&self) {
-        self.cache.lock().retain(|_, entry| matches!(entry, CacheEntry::Decrypted(_)));
     }
 
     /// Polls the status once, and generates a new seed if the plugin's key has changed.
@@ -219,7 +161,7 @@ impl Kms {
         }
         let envelope = Envelope::new(response)?;
         let dek_source = Arc::new(DekSource::new(&seed, true)?);
-        self.cache_insert(envelope.id(), CacheEntry::Decrypted(dek_source.clone()));
+        self.seeds.insert(&envelope, dek_source.clone());
         let key_tag = self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()));
         tracing::info!(provider = self.name, "KMS seed renewed under the plugin's current key");
         self.current.store(Some(Arc::new(CurrentSeed { dek_source, envelope, key_tag, expires })));
@@ -242,25 +184,15 @@ impl Kms {
     /// Decrypts a value from [`Kms::encrypt`] of any front-end. This never calls the plugin; see [`Kms::prepare`].
     pub fn decrypt(&self, ciphertext: &Bytes, aad: &[u8]) -> Result<(Vec<u8>, KeyTag), TransformError> {
         let (envelope, data) = Envelope::decode(ciphertext)?;
-        let dek_source = match self.cache.lock().get(&envelope.id()) {
-            Some(CacheEntry::Decrypted(dek_source)) => dek_source.clone(),
-            Some(CacheEntry::Failed { error, .. }) => return Err(TransformError::Dek(error.clone())),
-            None => return Err(TransformError::DekNotRequested),
-        };
+        let dek_source = self.seeds.get(&envelope).ok_or(TransformError::DekPending)?.map_err(TransformError::Dek)?;
         let plaintext = dek_source.decrypt(&data, aad)?;
         Ok((plaintext, self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()))))
     }
 
-    /// Has the plugin decrypt a value's seed, unless it is cached.
-    pub async fn prepare(&self, ciphertext: &Bytes) {
-        let Ok((envelope, _)) = Envelope::decode(ciphertext) else { return };
-        match self.cache.lock().get(&envelope.id()) {
-            Some(CacheEntry::Decrypted(_)) => return,
-            Some(CacheEntry::Failed { until, .. }) if Instant::now() < *until => return,
-            _ => {}
-        }
-        // `decrypt` reports the failure.
-        let _ = self.data_key(envelope).await;
+    /// Has the plugin decrypt a value's seed, unless it is cached. The future ends with the first call for that seed, or
+    /// when that has lasted for `patience`.
+    pub fn prepare(&self, ciphertext: &Bytes, patience: Duration) -> Option<impl Future<Output = ()> + use<>> {
+        self.seeds.request(&Envelope::decode(ciphertext).ok()?.0, patience)
     }
 
     /// Returns the DEK source that writes use, if a poll has succeeded.
@@ -271,34 +203,12 @@ impl Kms {
 
     /// Returns a value's DEK source, from the cache or else from the plugin, even if it has just failed.
     pub(crate) async fn data_key(&self, envelope: Envelope) -> Result<DataKey, CallError> {
-        let id = envelope.id();
-        if let Some(CacheEntry::Decrypted(dek_source)) = self.cache.lock().get(&id) {
-            return Ok(DataKey { dek_source: dek_source.clone(), envelope });
-        }
-        let decrypted = self.client.decrypt(envelope.clone().into_request()).await.and_then(|plaintext| {
-            let invalid = |error: CipherError| CallError { message: error.to_string(), is_transient: false };
-            DekSource::new(&plaintext, envelope.is_seed()).map(Arc::new).map_err(invalid)
-        });
-        let entry = match &decrypted {
-            Ok(dek_source) => CacheEntry::Decrypted(dek_source.clone()),
-            Err(error) => {
-                tracing::warn!(provider = self.name, %error, "KMS plugin failed to decrypt a seed; values under it stay unreadable until it does");
-                CacheEntry::Failed { error: error.clone(), until: Instant::now() + FAILURE_TTL }
-            }
+        let dek_source = match self.seeds.get(&envelope) {
+            Some(Ok(cached)) => cached,
+            _ => self.client.decrypt_seed(&envelope).await?,
         };
-        self.cache_insert(id, entry);
-        decrypted.map(|dek_source| DataKey { dek_source, envelope })
-    }
-
-    fn cache_insert(&self, id: [u8; 32], entry: CacheEntry) {
-        let mut cache = self.cache.lock();
-        if cache.len() >= CACHE_ENTRIES_MAX {
-            cache.clear();
-            if let Some(current) = self.current.load().as_ref() {
-                cache.insert(current.envelope.id(), CacheEntry::Decrypted(current.dek_source.clone()));
-            }
-        }
-        cache.insert(id, entry);
+        self.seeds.insert(&envelope, dek_source.clone());
+        Ok(DataKey { dek_source, envelope })
     }
 }
 

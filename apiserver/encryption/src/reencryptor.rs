@@ -55,7 +55,7 @@ impl Reencryptor {
     /// Loads a configuration. Its KMS plugins are called on the current runtime, and only when a value needs them.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
         let config = Config::parse(&crate::encryption::read(path)?)?;
-        let configured = Some((Transformers::new(config, &Arc::default()), Handle::current()));
+        let configured = Some((Transformers::new(config, &Arc::default(), &Default::default()), Handle::current()));
         Ok(Reencryptor { configured, ..Self::without_keys() })
     }
 

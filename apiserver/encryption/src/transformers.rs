@@ -2,9 +2,13 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
+use futures_util::future::{BoxFuture, join_all};
 use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use crate::cipher::Cipher;
 use crate::config::{Algorithm, Config, ProviderConfig, ResourcePattern};
@@ -45,7 +49,8 @@ pub(crate) struct Key {
 pub type Decrypted = (Option<Vec<u8>>, KeyTag);
 
 impl Transformers {
-    pub fn new(config: Config, key_tags: &Arc<KeyTags>) -> Self {
+    /// For `arrivals`, see [`Kms::new`].
+    pub fn new(config: Config, key_tags: &Arc<KeyTags>, arrivals: &watch::Sender<()>) -> Self {
         let mut kms = Vec::new();
         let mut rules = Vec::new();
         for rule in config.rules {
@@ -61,7 +66,7 @@ impl Transformers {
                     Provider::Keys { algorithm, keys: keys.collect() }
                 }
                 ProviderConfig::Kms(config) => {
-                    let provider = Arc::new(Kms::new(&config, key_tags.clone()));
+                    let provider = Arc::new(Kms::new(&config, key_tags.clone(), arrivals.clone()));
                     kms.push(provider.clone());
                     Provider::Kms { prefix: provider.prefix(), kms: provider }
                 }
@@ -150,19 +155,19 @@ impl Transformers {
         key_tag == KeyTag::OTHER || now.is_some_and(|now| now != key_tag)
     }
 
-    /// Has the KMS plugin decrypt the DEK source that [`Transformers::decrypt`] needs.
-    pub async fn prepare(&self, prefix: &str, stored: &Bytes) {
-        if self.kms.is_empty() || !stored.starts_with(crate::kms::PREFIX.as_bytes()) {
-            return;
+    /// Has the KMS plugin decrypt the DEK source that [`Transformers::decrypt`] needs. See [`Kms::prepare`].
+    pub fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>> {
+        if self.kms.is_empty() {
+            return None;
         }
-        let Some(providers) = self.providers(prefix) else { return };
-        for provider in providers.iter() {
-            if let Provider::Kms { prefix, kms } = provider
-                && stored.starts_with(prefix.as_bytes())
-            {
-                kms.prepare(&stored.slice(prefix.len()..)).await;
+        let call = |provider: &Provider| match provider {
+            Provider::Kms { prefix, kms } if stored.starts_with(prefix.as_bytes()) => {
+                kms.prepare(&stored.slice(prefix.len()..), patience)
             }
-        }
+            _ => None,
+        };
+        let calls: Vec<_> = self.providers(prefix)?.iter().filter_map(call).collect();
+        (!calls.is_empty()).then(|| join_all(calls).map(drop).boxed())
     }
 }
 

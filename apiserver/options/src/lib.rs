@@ -8,6 +8,7 @@ pub mod authentication;
 pub mod authorization;
 pub mod backends;
 pub mod features;
+pub mod memory;
 pub mod observability;
 pub mod ranges;
 pub mod reported_version;
@@ -26,6 +27,7 @@ use kuorum_schema::messages::with_causes;
 
 use backends::BackendOptions;
 use features::FeatureGates;
+use memory::MemoryOptions;
 use observability::ObservabilityOptions;
 use ranges::ServiceRanges;
 use runtime_config::RuntimeConfig;
@@ -234,6 +236,8 @@ pub struct Config {
     /// Prefix of this cluster's keys in the store. Clusters with different prefixes can share a store.
     #[arg(long, value_name = "PREFIX", default_value_t, help_heading = "Storage")]
     pub etcd_prefix: kuorum_cache::Prefix,
+    #[command(flatten)]
+    pub memory: MemoryOptions,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]

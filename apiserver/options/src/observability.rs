@@ -30,6 +30,10 @@ pub struct Process {
     pub given_flags: BTreeSet<String>,
     /// Sets the log level from a verbosity of klog.
     pub set_verbosity: Option<fn(u32)>,
+    /// Whether a member runs in the same process, and so within the same memory limit.
+    pub has_member: bool,
+    /// Whether it replaces another front-end, which goes on serving if this one exits.
+    pub is_replacement: bool,
 }
 
 impl Default for Process {
@@ -39,6 +43,8 @@ impl Default for Process {
             flags: BTreeMap::new(),
             given_flags: BTreeSet::new(),
             set_verbosity: None,
+            has_member: false,
+            is_replacement: false,
         }
     }
 }

@@ -14,7 +14,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kuorum_apiserver_core::overload::shedding::Shedding;
+use kuorum_apiserver_core::overload::cpu::{CpuQueues, DELAY_MAX};
 use kuorum_apiserver_core::tls::TlsAcceptors;
 use parking_lot::Mutex;
 use socket2::SockRef;
@@ -24,18 +24,18 @@ use tokio_rustls::server::TlsStream;
 use tokio_rustls::{Accept, LazyConfigAcceptor, StartHandshake};
 
 use super::unauthenticated::UNAUTHENTICATED;
-use queue::{FlowId, Queue, Ticket};
+use queue::{Origin, Queue, Ticket};
 
 /// Half of client-go's timeout, which leaves time to complete a handshake that is served.
 const WAIT_MAX: Duration = Duration::from_secs(5);
-/// The pause after each handshake while requests are shed. A new connection brings the workers a certificate to verify,
+/// The pause after each handshake while the CPU is short. A new connection brings the workers a certificate to verify,
 /// and a kubelet's watches.
-const SHEDDING_PAUSE: Duration = Duration::from_millis(8);
+const PAUSE: Duration = Duration::from_millis(8);
 
 /// The handshakes of one front-end.
 pub struct Handshakes {
     tls: TlsAcceptors,
-    shedding: Arc<Shedding>,
+    cpu: Arc<CpuQueues>,
     hasher: RandomState,
     state: Mutex<State>,
 }
@@ -55,18 +55,18 @@ struct Job {
 struct Queued<'a>(&'a Handshakes, Ticket);
 
 impl Handshakes {
-    pub fn new(tls: TlsAcceptors, shedding: Arc<Shedding>) -> Arc<Self> {
+    pub fn new(tls: TlsAcceptors, cpu: Arc<CpuQueues>) -> Arc<Self> {
         let cores = kuorum_platform::cores::count();
         // Waiting handshakes must not evict the connections that have completed theirs.
         let queue = Queue::new(UNAUTHENTICATED.capacity() / 4 * 3);
         let state = Mutex::new(State { queue, spare_threads: cores });
-        Arc::new(Handshakes { tls, shedding, hasher: RandomState::new(), state })
+        Arc::new(Handshakes { tls, cpu, hasher: RandomState::new(), state })
     }
 
     pub async fn accept(self: &Arc<Self>, socket: TcpStream, client: IpAddr) -> io::Result<TlsStream<TcpStream>> {
         let start = LazyConfigAcceptor::new(Default::default(), socket).await?;
         let (done, accept) = oneshot::channel();
-        let _queued = self.enqueue(self.flow(client, &start), Box::new(Job { start, done }));
+        let _queued = self.enqueue(self.origin(client, &start), Box::new(Job { start, done }));
         let Ok(Ok(accept)) = tokio::time::timeout(WAIT_MAX, accept).await else {
             metrics::counter!("kuorum_tls_handshakes_total", "result" => "dropped").increment(1);
             return Err(io::Error::other("the handshake was dropped from the queue"));
@@ -76,15 +76,16 @@ impl Handshakes {
     }
 
     /// Behind a load balancer, all clients have one address. Its health checks differ in offering no ALPN, and an
-    /// administrator can choose another server name.
-    fn flow(&self, client: IpAddr, start: &StartHandshake<TcpStream>) -> FlowId {
+    /// administrator can choose another of the server's names. All invented names count as one.
+    fn origin(&self, address: IpAddr, start: &StartHandshake<TcpStream>) -> Origin {
         let hello = start.client_hello();
-        self.hasher.hash_one((client, hello.server_name(), hello.alpn().is_some()))
+        let name = hello.server_name().filter(|name| self.tls.serves_name(name));
+        Origin { address, class: self.hasher.hash_one((name, hello.alpn().is_some())) }
     }
 
-    fn enqueue(self: &Arc<Self>, flow: FlowId, job: Box<Job>) -> Queued<'_> {
+    fn enqueue(self: &Arc<Self>, origin: Origin, job: Box<Job>) -> Queued<'_> {
         let mut state = self.state.lock();
-        let ticket = state.queue.push(flow, job, Instant::now());
+        let ticket = state.queue.push(origin, job, Instant::now());
         if state.spare_threads > 0 {
             state.spare_threads -= 1;
             drop(state);
@@ -99,8 +100,8 @@ impl Handshakes {
             if !is_closed(&job.start.io) {
                 // A panic must cost one connection, and not the thread that all of them need.
                 let _ = catch_unwind(AssertUnwindSafe(|| drop(job.done.send(self.tls.acceptor().accept(job.start)))));
-                if self.shedding.is_active() {
-                    std::thread::sleep(SHEDDING_PAUSE);
+                if self.cpu.delay() > DELAY_MAX {
+                    std::thread::sleep(PAUSE);
                 }
             }
         }

@@ -14,7 +14,6 @@ use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::body::delivery::{AbortHandles, Delivery, QueuedPartGuard, SendLimits};
 use kuorum_apiserver_core::body::part::BodyPart;
 use kuorum_apiserver_core::context::Response;
-use kuorum_apiserver_core::overload::throttle::Throttle;
 use tokio::time::Instant;
 
 /// A body up to this size fits the smallest usual window, and its last frame ends its HTTP/2 stream.
@@ -55,25 +54,20 @@ pub fn track(app: &App, mut response: Response) -> http::Response<TrackedBody> {
     let abort = current_abort();
     let is_small = http_body::Body::size_hint(response.body()).upper().is_some_and(|bytes| bytes <= SMALL_BYTES_MAX);
     let ends_when_drained = abort.stream.is_some() && !is_small;
-    let throttle = limits.deadline.filter(|_| !is_small).map(|deadline| Throttle::new(app.shedding.clone(), deadline));
     let delivery = app.deliveries.begin(limits, abort);
-    response.map(|body| TrackedBody { body, delivery, throttle, ends_when_drained })
+    response.map(|body| TrackedBody { body, delivery, ends_when_drained })
 }
 
 /// A response body whose parts are tracked until they are written.
 pub struct TrackedBody {
     body: Body,
     delivery: Arc<Delivery>,
-    throttle: Option<Throttle>,
     /// hyper ends a stream's task with the body, and only that task can reset the stream.
     ends_when_drained: bool,
 }
 
 impl TrackedBody {
-    fn enqueue(&mut self, part: BodyPart) -> TrackedPart {
-        if let Some(throttle) = &mut self.throttle {
-            throttle.record_sent(part.remaining());
-        }
+    fn enqueue(&self, part: BodyPart) -> TrackedPart {
         TrackedPart { guard: self.delivery.enqueue(&part), part }
     }
 }
@@ -83,9 +77,6 @@ impl http_body::Body for TrackedBody {
     type Error = io::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<TrackedPart>>>> {
-        if let Some(throttle) = &mut self.throttle {
-            ready!(throttle.poll_ready(cx));
-        }
         let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)) else {
             self.body = Body::empty();
             return if self.ends_when_drained {

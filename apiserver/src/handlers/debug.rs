@@ -25,7 +25,7 @@ pub async fn set_verbosity(request: Request, payload: Payload) -> Result<Handler
     if request.parts().method != Method::PUT {
         return reply(StatusCode::NOT_ACCEPTABLE, "unsupported http method".to_owned());
     }
-    let body = payload.read().await?;
+    let body = request.read_body(payload).await?;
     let text = String::from_utf8_lossy(body.trim_ascii());
     let Ok(verbosity) = text.parse::<u32>() else {
         let text = kuorum_schema::messages::abbreviate(&text);

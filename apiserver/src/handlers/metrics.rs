@@ -1,5 +1,7 @@
 //! `/metrics` and `/metrics/slis`: the recorded metrics, plus gauges that are computed at each scrape.
 
+use std::sync::Arc;
+
 use http::StatusCode;
 use kuorum_apiserver_core::app::{App, health};
 use kuorum_apiserver_core::clock::unix_seconds;
@@ -7,6 +9,8 @@ use kuorum_apiserver_core::context::Request;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
 use kuorum_apiserver_core::response::{HandlerResponse, respond};
+use kuorum_cache::{CachePolicy, Resource};
+use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::{Features, Gate, Stage};
 use metrics::{counter, gauge};
 
@@ -17,15 +21,14 @@ pub async fn scrape(request: Request) -> HandlerResponse {
     let app = &request.app;
     // This runs outside `sample`, because a resource cache that is opened here must register its series in the global
     // recorder.
-    let objects = count_objects(app);
+    let resources = resources(app);
     let mut texts = vec![monitoring::sample(|| {
         app.overload.record_metrics();
-        app.large_responses.record_metrics();
         app.deliveries.record_metrics();
         app.expiries.record_metrics();
         health::record_metrics(app);
-        record_pinned(app);
-        objects.into_iter().for_each(record_objects);
+        record_memory(app);
+        resources.into_iter().for_each(record_objects);
         record_release(app.features());
         if app.features().enabled(Gate::StructuredAuthenticationConfigurationJWKSMetrics) {
             app.authenticator.tokens.oidc.load().iter().for_each(|issuer| issuer.record_metrics());
@@ -62,26 +65,35 @@ fn record_release(features: Features) {
     }
 }
 
-/// Records the memory that lists and watches pin beyond the current objects.
-fn record_pinned(app: &App) {
+/// Records what the caches hold, and what lists and watches pin beyond that.
+fn record_memory(app: &App) {
+    let (usage, shares) = (app.store.memory_usage(), app.store.memory_shares());
+    for (part, bytes, budget) in
+        [("objects", usage.objects, shares.objects()), ("history", usage.history, shares.history())]
+    {
+        gauge!("kuorum_cache_bytes", "part" => part).set(bytes as f64);
+        gauge!("kuorum_cache_budget_bytes", "part" => part).set(budget as f64);
+    }
     let pinned = app.store.pinned();
     gauge!("kuorum_pinned_bytes").set(pinned.bytes as f64);
     gauge!("kuorum_pinned_budget_bytes").set(pinned.budget_bytes as f64);
     counter!("kuorum_pinned_evictions_total").absolute(pinned.evictions);
 }
 
-/// The group, name and number of objects of each stored resource.
-fn count_objects(app: &App) -> Vec<(String, String, usize)> {
+/// Returns the cache of each stored kind.
+fn resources(app: &App) -> Vec<(Arc<Kind>, Resource)> {
     let served = app.kinds.load();
-    let counts = served.registry.stored().filter_map(|kind| {
-        let count = app.resource(kind).ok()?.snapshot().len();
-        Some((kind.descriptor.group.to_owned(), kind.descriptor.plural.to_owned(), count))
-    });
-    counts.collect()
+    served.registry.stored().filter_map(|kind| Some((kind.clone(), app.resource(kind).ok()?))).collect()
 }
 
-fn record_objects((group, resource, count): (String, String, usize)) {
-    let qualified = if group.is_empty() { resource.clone() } else { format!("{resource}.{group}") };
-    gauge!("apiserver_storage_objects", "resource" => qualified).set(count as f64);
-    gauge!("apiserver_resource_objects", "group" => group, "resource" => resource).set(count as f64);
+fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
+    let (group, plural) = (kind.descriptor.group.to_owned(), kind.descriptor.plural.to_owned());
+    if resource.is_uncached() {
+        let reason = if resource.policy() == CachePolicy::Never { "flag" } else { "memory" };
+        return gauge!("kuorum_uncached_resource", "resource" => kind.qualified_resource(), "reason" => reason)
+            .set(1.0);
+    }
+    let count = resource.snapshot().len() as f64;
+    gauge!("apiserver_storage_objects", "resource" => kind.qualified_resource()).set(count);
+    gauge!("apiserver_resource_objects", "group" => group, "resource" => plural).set(count);
 }

@@ -53,7 +53,7 @@ async fn write_custom_resource(
     mut resolved: custom::ResolvedKind,
     payload: Payload,
 ) -> Result<Response, ApiError> {
-    let body = payload.read().await?;
+    let body = request.read_body(payload).await?;
     let mut attempts = 1;
     loop {
         let error = match dispatch(request, admission, &resolved, body.clone().into()).await {

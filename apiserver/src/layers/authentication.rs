@@ -7,7 +7,7 @@ use kuorum_apiserver_core::context::{ReceivedRequest, Request};
 use kuorum_apiserver_core::status::ApiError;
 use tokio::time::timeout_at;
 
-use super::{Stage, StageResult, audit, deadline, traces};
+use super::{Stage, StageResult, audit, deadline, overload, traces};
 
 pub struct Authentication<N>(pub N);
 
@@ -17,6 +17,7 @@ impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
             Ok(request) => self.0.run(&request, payload).await,
             Err(error) => {
                 traces::start(request, None);
+                Box::pin(overload::pace_rejection(request)).await;
                 Box::pin(audit::record_early_rejection(request, &error)).await;
                 Err(error)
             }

@@ -5,12 +5,10 @@ use http_body::Body as _;
 use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Request;
-use kuorum_apiserver_core::overload::cpu_isolation;
+use kuorum_apiserver_core::overload::cpu_isolation::{self, LARGE_INPUT_BYTES};
 
 use super::{Stage, StageResult};
 
-/// A body or stored object of this size takes about a millisecond to decode, validate and encode.
-const OBJECT_BYTES_MAX: usize = 32 << 10;
 /// A query beyond this size holds selectors with hundreds of terms.
 const QUERY_BYTES_MAX: usize = 2 << 10;
 
@@ -20,7 +18,7 @@ impl<N: Stage<Request>> Stage<Request> for CpuIsolation<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
         // A probe must not queue behind other requests of the same user.
         let is_probe = health::is_probe(request.info().path);
-        let _permit = if is_probe { None } else { request.app.executor.charge_to(&request.user.name).await };
+        let _permit = if is_probe { None } else { request.app.executor.charge_to(request.owner()).await };
         if !is_probe && has_large_input(request, &payload) {
             cpu_isolation::offload().await;
         }
@@ -29,9 +27,9 @@ impl<N: Stage<Request>> Stage<Request> for CpuIsolation<N> {
 }
 
 fn has_large_input(request: &Request, payload: &Payload) -> bool {
-    payload.0.size_hint().upper().is_none_or(|bytes| bytes > OBJECT_BYTES_MAX as u64)
+    payload.0.size_hint().upper().is_none_or(|bytes| bytes > LARGE_INPUT_BYTES as u64)
         || request.parts().uri.query().is_some_and(|query| query.len() > QUERY_BYTES_MAX)
-        || written_object_bytes(request).is_some_and(|bytes| bytes > OBJECT_BYTES_MAX)
+        || written_object_bytes(request).is_some_and(|bytes| bytes > LARGE_INPUT_BYTES)
 }
 
 /// The size of the stored object that a request changes or deletes.

@@ -1,53 +1,65 @@
-//! Overload stage: a request waits for its seats, for the CPU, and for its turn to send a large response, or gets 429.
+//! Overload stage: a request waits for the CPU, for its seats, and for its turn to send a large response, or gets 429.
 
 pub(super) mod work;
 
 use bytes::Bytes;
 use http::header::RETRY_AFTER;
 use http::{HeaderValue, StatusCode};
-use kuorum_apiserver_core::app::health;
 use kuorum_apiserver_core::body::Payload;
-use kuorum_apiserver_core::context::{Request, Response};
+use kuorum_apiserver_core::context::{ReceivedRequest, Request, Response};
 use kuorum_apiserver_core::overload::fairness::{Classification, queue_deadline};
-use kuorum_apiserver_core::overload::pacing::PacingPermit;
+use kuorum_apiserver_core::overload::owner::Owner;
 use kuorum_apiserver_core::overload::priority::Priority;
+use kuorum_apiserver_core::overload::throttled::Cause;
 use kuorum_apiserver_core::overload::transfer::{Postponed, Transfer, TransferGuard};
-use kuorum_apiserver_core::overload::{Overloaded, Permit, SeatRequest};
+use kuorum_apiserver_core::overload::{CAUSE_HEADER, Overloaded, Permit, SeatRequest};
 use kuorum_apiserver_core::response::respond;
-use kuorum_auth::authz::node::NODES;
 use kuorum_fairness::Reason;
 use kuorum_fairness::flow_metrics::FlowMetrics;
 use kuorum_schema::Verb;
+use tokio::time::{Instant, timeout_at};
 
 use super::{Stage, StageResult};
 
 pub struct Overload<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Overload<N> {
-    async fn run(&self, request: &Request, mut payload: Payload) -> StageResult {
-        let mut transfer = None;
-        // A request whose response is postponed runs a second time.
-        let overloaded = loop {
-            let (mut permit, classification) = match admit(request).await {
-                Ok(admitted) => admitted,
-                Err(overloaded) => break overloaded,
-            };
-            transfer = transfer.or_else(|| begin_transfer(request, classification.as_ref()?));
-            let result = self.execute(request, payload, &mut permit).await;
-            let Some(postponed) = request.transfer.get().and_then(Transfer::take_postponed) else {
-                return result.map(|response| hold_while_sending(request, response, permit, transfer));
-            };
-            drop(permit);
-            if let Err(overloaded) = Box::pin(wait_for_turn(request, postponed, classification)).await {
-                break overloaded;
-            }
-            payload = Bytes::new().into();
-        };
-        Ok(too_many_requests(request, overloaded))
+    async fn run(&self, request: &Request, payload: Payload) -> StageResult {
+        let flow =
+            request.app.overload.fairness().and_then(|fairness| fairness.classify(&request.user, request.info()));
+        flow.iter().for_each(|flow| flow.emit_headers(|name, value| request.add_response_header(name, value)));
+        let result = self.admit_and_execute(request, payload, flow.as_ref()).await;
+        request.release_body_memory();
+        result.unwrap_or_else(|overloaded| Ok(too_many_requests(request, overloaded, flow.as_ref())))
     }
 }
 
 impl<N: Stage<Request>> Overload<N> {
+    async fn admit_and_execute(
+        &self,
+        request: &Request,
+        mut payload: Payload,
+        flow: Option<&Classification>,
+    ) -> Result<StageResult, Overloaded> {
+        // Thousands of watches can arrive before the delay has been measured once.
+        if request.app.overload.cpu.is_short() || request.info().verb == Verb::Watch || needs_node_graph(request) {
+            Box::pin(wait_for_cpu(request, flow)).await?;
+        }
+        let transfer = begin_transfer(request, flow);
+        // A request whose response is postponed runs a second time.
+        loop {
+            let mut permit = wait_for_seats(request, flow).await?;
+            let result = self.execute(request, payload, &mut permit).await;
+            let Some(postponed) = request.transfer.get().and_then(Transfer::take_postponed) else {
+                return Ok(result.map(|response| hold_while_sending(request, response, permit, transfer)));
+            };
+            drop(permit);
+            let turn = Box::pin(wait_for_turn(request, postponed, flow));
+            request.app.overload.wait(|| request.owner(), Cause::LargeResponses, turn).await?;
+            payload = Bytes::new().into();
+        }
+    }
+
     /// Runs the later stages. A request that waits for a backend gives up its `permit`.
     async fn execute(&self, request: &Request, payload: Payload, permit: &mut Permit<'_>) -> StageResult {
         let mut serving = std::pin::pin!(self.0.run(request, payload));
@@ -62,65 +74,71 @@ impl<N: Stage<Request>> Overload<N> {
     }
 }
 
-/// Waits for seats, and then for as long as requests of this priority are being shed.
-async fn admit(request: &Request) -> Result<(Permit<'_>, Option<Classification>), Overloaded> {
-    let (app, parts, info, user, deadline) =
-        (&request.app, request.parts(), request.info(), &request.user, request.deadline);
-    let _paced = if user.is_in(NODES) { pace_node(request).await? } else { None };
+fn priority(request: &Request, flow: Option<&Classification>) -> Priority {
+    Priority::of(&request.user, request.info(), flow.map(Classification::level))
+}
+
+/// After a restart, a node's request would mostly get 429 until the Pods are loaded. Its retries would slow that load.
+fn needs_node_graph(request: &Request) -> bool {
+    request.app.lacks_node_graph(&request.user) && request.priority() != Priority::Critical
+}
+
+async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Result<(), Overloaded> {
+    let (overload, owner) = (&request.app.overload, request.owner());
+    let mut until = queue_deadline(request.deadline);
+    if needs_node_graph(request) {
+        let _ = timeout_at(until, request.app.wait_for_node_graph()).await;
+        until = queue_deadline(request.deadline);
+    }
+    if request.info().verb == Verb::Watch {
+        // A watch needs little of its time to start, and a rejection and its retry cost nearly as much as that.
+        until = request.deadline - (until - Instant::now());
+    }
+    let turn = async {
+        overload.cpu.take_turn(&owner, priority(request, flow), until).await.then_some(()).ok_or(Cause::Cpu.into())
+    };
+    overload.wait(|| owner.clone(), Cause::Cpu, turn).await
+}
+
+/// Slows a client down whose request has failed before it could be classified, as if it were anonymous.
+pub async fn pace_rejection(request: &ReceivedRequest) {
+    let cpu = &request.app.overload.cpu;
+    if cpu.is_short() {
+        let until = queue_deadline(Instant::now() + request.app.config.request_timeout);
+        cpu.take_turn(&Owner::Address(request.peer.address.ip()), Priority::Workload, until).await;
+    }
+}
+
+async fn wait_for_seats<'a>(request: &'a Request, flow: Option<&Classification>) -> Result<Permit<'a>, Overloaded> {
+    let (overload, parts, info, user, deadline) =
+        (&request.app.overload, request.parts(), request.info(), &request.user, request.deadline);
     let work = |seats_max, metrics: &FlowMetrics| work::estimate(request, seats_max, metrics);
-    let acquired = app.overload.acquire(&SeatRequest { parts, info, user, deadline, work: &work }).await;
-    if let Some(classified) = &acquired.classification {
-        classified.emit_headers(|name, value| request.add_response_header(name, value));
-    }
-    let permit = acquired.result?;
-    let is_exempt =
-        || health::is_probe(info.path) || acquired.classification.as_ref().is_some_and(Classification::is_exempt);
-    if app.shedding.is_active()
-        && !is_exempt()
-        && !app.shedding.admit(request.priority(), queue_deadline(deadline)).await
-    {
-        return Err(Overloaded { retry_after_seconds: 1 });
-    }
-    Ok((permit, acquired.classification))
+    let asking = SeatRequest { parts, info, user, classification: flow, deadline, work: &work };
+    overload.wait(|| request.owner(), Cause::Seats, overload.acquire_seats(&asking)).await
 }
 
-/// Paces what all nodes send at once after a restart: watches, and while the front-end loads, all but heartbeats.
-async fn pace_node(request: &Request) -> Result<Option<PacingPermit<'_>>, Overloaded> {
-    let is_loading = || !request.app.can_authorize(&request.user);
-    if request.info().verb != Verb::Watch && (request.priority() == Priority::Critical || !is_loading()) {
-        return Ok(None);
-    }
-    let permit = request.app.shedding.pacer.wait(&request.user.name, request.deadline, is_loading).await;
-    permit.map(Some).ok_or(Overloaded { retry_after_seconds: 1 })
-}
-
-/// Subjects a list or watch to the limits on large responses.
-fn begin_transfer(request: &Request, classification: &Classification) -> Option<TransferGuard> {
-    let info = request.info();
-    if !matches!(info.verb, Verb::List | Verb::Watch) {
-        return None;
-    }
-    let flow = classification.flow_id(&request.user, info.namespace)?;
-    Some(TransferGuard(request.transfer.get_or_init(|| Transfer::new(Some(flow))).clone()))
+/// Subjects a list or watch to the limit on large responses.
+fn begin_transfer(request: &Request, flow: Option<&Classification>) -> Option<TransferGuard> {
+    let is_limited = matches!(request.info().verb, Verb::List | Verb::Watch) && !flow?.is_exempt();
+    is_limited.then(|| TransferGuard(request.transfer.get_or_init(Transfer::default).clone()))
 }
 
 async fn wait_for_turn(
     request: &Request,
     postponed: Postponed,
-    classification: Option<Classification>,
+    flow: Option<&Classification>,
 ) -> Result<(), Overloaded> {
     let reason = match (postponed, request.transfer.get()) {
-        (Postponed::Queued(reservation), Some(transfer)) => {
-            match tokio::time::timeout_at(queue_deadline(request.deadline), transfer.wait(reservation)).await {
+        (Postponed::Queued(turn), Some(transfer)) => {
+            match timeout_at(queue_deadline(request.deadline), transfer.wait(turn)).await {
                 Ok(()) => return Ok(()),
                 Err(_) => Reason::TimeOut,
             }
         }
         _ => Reason::QueueFull,
     };
-    let rejection =
-        request.app.overload.fairness().zip(classification).map(|(fairness, flow)| fairness.reject(&flow, reason));
-    Err(rejection.unwrap_or(Overloaded { retry_after_seconds: 1 }))
+    let backoff = request.app.overload.fairness().zip(flow).map(|(fairness, flow)| fairness.reject(flow, reason));
+    Err(Overloaded { cause: Cause::LargeResponses, retry_after_seconds: backoff.unwrap_or(1) })
 }
 
 /// Keeps the seats until a long body is sent, as kube-apiserver does, or a watch's many initial events.
@@ -133,20 +151,19 @@ fn hold_while_sending(
     if let Permit::Fairness(seats) = permit
         && (response.body().is_lazy() || request.transfer.get().is_some_and(Transfer::is_large))
     {
-        let transfer = transfer.unwrap_or_else(|| TransferGuard(Transfer::new(None)));
+        let transfer = transfer.unwrap_or_else(|| TransferGuard(Transfer::default()));
         transfer.hold(seats, response.body_mut(), request.deadline);
     }
     response
 }
 
 /// Builds a 429 in plain text, as kube-apiserver does.
-fn too_many_requests(request: &Request, overloaded: Overloaded) -> Response {
+fn too_many_requests(request: &Request, overloaded: Overloaded, flow: Option<&Classification>) -> Response {
     request.mark_terminated();
-    let priority = request.priority();
-    let turn = request.app.shedding.retry_after_seconds(priority);
     // A level's backoff reaches 32 s, which is longer than a kubelet or a leader waits.
-    let seconds = if priority == Priority::Workload { turn.max(overloaded.retry_after_seconds) } else { turn };
+    let seconds = if priority(request, flow) > Priority::Workload { 1 } else { overloaded.retry_after_seconds };
     let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, "Too many requests, please try again later.\n");
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
+    response.headers_mut().insert(CAUSE_HEADER, HeaderValue::from_static(overloaded.cause.name()));
     response
 }

@@ -8,27 +8,30 @@ use kuorum_apiserver_core::auth::setup::run_reload_loop;
 use kuorum_apiserver_core::encryption;
 use kuorum_apiserver_core::tls::Certificates;
 use kuorum_auth::authn::service_account::Issuer;
+use kuorum_encryption::Encryption;
 
 /// Reloads certificates, keys and configuration files when they change.
 pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
     let (app, authenticator) = (&tasks.app, &tasks.app.authenticator);
-    tasks.spawn_supervised("serving-certificates", &certificates, |files| async move { files.watch_files().await });
-    tasks.spawn_supervised("certificate-expiry", app, move |app| {
+    tasks.spawn_blocking("serving-certificates", &certificates, |files| async move { files.watch_files().await });
+    tasks.spawn_blocking("certificate-expiry", app, move |app| {
         let certificates = certificates.clone();
         async move { app.expiries.monitor(&app.config, &certificates).await }
     });
-    tasks.spawn_supervised("client-ca", app, |app| async move { client_cas::watch_files(&app.authenticator).await });
+    tasks.spawn_blocking("client-ca", app, |app| async move { client_cas::watch_files(&app.authenticator).await });
     if let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) {
         tasks.spawn_supervised("signer-keys", signer, |signer| async move { signer.run_key_refresh().await });
     }
     if let Some(keys) = app.encryption.get() {
         let store = app.store.clone();
-        tasks.spawn_supervised("encryption-keys", keys, move |keys| encryption::run(keys, store.clone()));
+        tasks.spawn_blocking("encryption-keys", keys, Encryption::run);
+        tasks
+            .spawn_supervised("unreadable-values", keys, move |keys| encryption::retry_unreadable(keys, store.clone()));
     }
-    tasks.spawn_supervised("authentication-config", app, |app| async move {
+    tasks.spawn_blocking("authentication-config", app, |app| async move {
         run_reload_loop(&app.config, &app.authenticator).await
     });
-    tasks.spawn_supervised("authorization-config", app, |app| async move {
+    tasks.spawn_blocking("authorization-config", app, |app| async move {
         app.authorization.watch_file(&app.config.authorization).await
     });
 }

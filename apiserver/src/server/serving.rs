@@ -11,7 +11,7 @@ use kuorum_apiserver_controllers::bootstrap;
 use kuorum_apiserver_core::app::{App, health};
 use kuorum_platform::listener::{Listener, Port};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::connection::{self, Connections, Drain, Handshakes};
@@ -26,13 +26,31 @@ const TAKEOVER_DELAY_MIN: Duration = Duration::from_millis(250);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// How often the health checks are evaluated until they first pass.
 pub const READY_POLL: Duration = Duration::from_millis(50);
+/// A replacement gives up when its start has made no progress for this long, so that the reload fails.
+const STALL_MAX: Duration = Duration::from_secs(30);
+
+/// A replacement has not become ready.
+#[derive(Debug, thiserror::Error)]
+#[error("no progress for {STALL_MAX:?}, so the running front-end stays; these checks fail: {}", .0.join(", "))]
+pub struct Stalled(Vec<&'static str>);
 
 /// Waits for as long as clients are better off with a predecessor: it listens, and this front-end is not ready.
-pub async fn wait_for_takeover(app: &App, port: &Port) {
+pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
     tracing::info!("another process serves the port; taking it over once this one is ready");
+    let (mut loaded_bytes, mut progressed) = (0, Instant::now());
     while port.has_other_listener() && !health::is_ready(app) {
+        // Once the objects are loaded, their size only follows the writes.
+        let bytes = app.store.memory_usage().objects;
+        let is_loading = !app.store.ready() || app.store.next_deferred().is_some();
+        if std::mem::replace(&mut loaded_bytes, bytes) != bytes && is_loading {
+            progressed = Instant::now();
+        }
+        if app.config.observability.process.is_replacement && progressed.elapsed() > STALL_MAX {
+            return Err(Stalled(health::failing_checks(app)));
+        }
         sleep(READY_POLL).await;
     }
+    Ok(())
 }
 
 /// Accepts connections until `shutdown` and the shutdown delay have passed, and then drains them.

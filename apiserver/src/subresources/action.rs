@@ -16,7 +16,7 @@ pub async fn decode_body(
     set_defaults: fn(&mut Value),
 ) -> Result<(Value, WriteOptions), ApiError> {
     let format = decode::body_format(request)?;
-    let body = payload.read().await?;
+    let body = request.base.read_body(payload).await?;
     let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
     let schema = kuorum_schema::catalog()
         .kind(group, version, kind)

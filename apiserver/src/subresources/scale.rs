@@ -71,7 +71,7 @@ pub async fn handle(
         let (patch, options) = patch::read_patch(request, payload).await?;
         (ScaleBody::Patch(patch), options)
     } else {
-        let body = payload.read().await?;
+        let body = request.base.read_body(payload).await?;
         let format = decode::body_format(request)?;
         let options = WriteOptions::parse(request.query, WriteOperation::Update)?;
         let expected = decode::ExpectedKind::from_kind(&kind);

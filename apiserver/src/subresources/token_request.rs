@@ -8,6 +8,7 @@ use kuorum_apiserver_core::auth::setup::audiences;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::objects::store_error;
 use kuorum_apiserver_core::request::options::WriteOptions;
 use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
@@ -50,14 +51,14 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         return Err(ApiError::invalid(GROUP, KIND, name, &[error]));
     }
 
-    let account = get_cached(request, "serviceaccounts", request.info.namespace, name)?;
+    let account = get(request, "serviceaccounts", request.info.namespace, name).await?;
     let uid = object_meta(&account).uid().to_owned();
     check_uid(request, token_request.metadata().uid(), name, &uid)?;
     let now = unix_now();
     set_audiences_and_metadata(request, token_request, &uid, now);
     validate_expiration(token_request)?;
     run_validating_admission(request, admission, token_request, &options).await?;
-    let bound_to = resolve_bound_object(request, token_request)?;
+    let bound_to = resolve_bound_object(request, token_request).await?;
     let mut seconds = token_request.spec().expiration_seconds().unwrap_or(EXPIRATION_SECONDS);
     let configured_max = request.app.config.authentication.service_account_max_token_expiration.as_secs();
     let signer_max = match issuer.external_signer() {
@@ -170,17 +171,20 @@ async fn run_validating_admission(
 }
 
 /// Returns the decoded object, or 404. The caller has already fenced.
-fn get_cached(request: &ResourceRequest<'_>, plural: &str, namespace: &str, name: &str) -> Result<Value, ApiError> {
+async fn get(request: &ResourceRequest<'_>, plural: &str, namespace: &str, name: &str) -> Result<Value, ApiError> {
     if name.is_empty() {
         return Err(ApiError::bad_request("Name parameter required."));
     }
     let (_, resource) = request.app.resource_named("", "v1", plural)?;
-    let object = resource.get(namespace, name).ok_or_else(|| ApiError::not_found("", plural, name))?;
-    Ok(object.value())
+    let object = resource.read(namespace, name, request.deadline).await.map_err(store_error)?;
+    Ok(object.ok_or_else(|| ApiError::not_found("", plural, name))?.value())
 }
 
 /// Resolves `boundObjectRef`, whose object must exist.
-fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &TokenRequest) -> Result<BoundTo, ApiError> {
+async fn resolve_bound_object(
+    request: &ResourceRequest<'_>,
+    token_request: &TokenRequest,
+) -> Result<BoundTo, ApiError> {
     let requested = token_request.spec().bound_object_ref();
     if requested.is_null() {
         return Ok(BoundTo::Nothing);
@@ -194,7 +198,7 @@ fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &TokenRequ
     let namespace = request.info.namespace;
     let bound_to = match (group, kind) {
         ("", "Pod") => {
-            let pod = get_cached(request, "pods", namespace, name)?;
+            let pod = get(request, "pods", namespace, name).await?;
             if Pod::of(&pod).spec().service_account_name() != request.info.name() {
                 let text = format!(
                     "cannot bind token for serviceaccount {:?} to pod running with different serviceaccount name.",
@@ -206,15 +210,15 @@ fn resolve_bound_object(request: &ResourceRequest<'_>, token_request: &TokenRequ
                 "" => None,
                 node => {
                     // The node's name is included even if the node does not exist.
-                    let uid = get_cached(request, "nodes", "", node).ok();
+                    let uid = get(request, "nodes", "", node).await.ok();
                     let uid = uid.map(|n| object_meta(&n).uid().to_owned()).unwrap_or_default();
                     Some(Reference { name: node.to_owned(), uid })
                 }
             };
             BoundTo::Pod(reference(&pod), node)
         }
-        ("", "Node") => BoundTo::Node(reference(&get_cached(request, "nodes", "", name)?)),
-        ("", "Secret") => BoundTo::Secret(reference(&get_cached(request, "secrets", namespace, name)?)),
+        ("", "Node") => BoundTo::Node(reference(&get(request, "nodes", "", name).await?)),
+        ("", "Secret") => BoundTo::Secret(reference(&get(request, "secrets", namespace, name).await?)),
         _ => {
             let text = format!("cannot bind token to object of type {group}/{version}, Kind={kind}");
             return Err(ApiError::bad_request(text));

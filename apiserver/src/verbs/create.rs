@@ -14,7 +14,7 @@ use crate::write::{Write, WriteIntent};
 
 pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     decode::body_format(request)?;
-    let body = payload.read().await?;
+    let body = request.base.read_body(payload).await?;
     let options = WriteOptions::parse(request.query, WriteOperation::Create)?;
     let manager = managed_fields::manager_name(request.headers, &options);
     let decode = |_: Option<&CurrentObject>| {

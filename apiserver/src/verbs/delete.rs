@@ -25,7 +25,7 @@ use options::DeleteOptions;
 
 /// Deletes an object.
 pub async fn delete(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
-    let body = payload.read().await?;
+    let body = request.base.read_body(payload).await?;
     let options = DeleteOptions::from_request(request, &body)?;
     if options.ignore_read_errors {
         return unreadable::delete(request, options.dry_run).await;

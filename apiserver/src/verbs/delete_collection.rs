@@ -23,7 +23,7 @@ pub async fn delete_collection(
     let objects = ObjectStorage::new(request)?;
     let resource = request.app.resource(request.kind)?;
     let selection = Selection::parse(request, &resource, &list_options)?;
-    let body = payload.read().await?;
+    let body = request.base.read_body(payload).await?;
     let options = DeleteOptions::from_request(request, &body)?;
     if options.ignore_read_errors {
         let detail = "is not allowed with DELETECOLLECTION, try again after removing the option";
@@ -35,18 +35,36 @@ pub async fn delete_collection(
         // kube-apiserver paginates this list, which makes it read exactly this version.
         list_options.resource_version_match = "Exact".to_owned();
     }
-    let page = list::read_page(request, &resource, &selection, &list_options).await?;
-    let meta = page.meta();
-    let selected: Vec<_> = page.into_items().collect();
-    for object in &selected {
+    let first = list::read_page(request, &resource, &selection, &list_options).await?;
+    delete_page(&objects, admission, &first, &options).await?;
+    if !first.is_cut(&list_options) {
+        return list::respond_with(request, first.items().collect(), first.meta());
+    }
+    let mut next = first.next.clone();
+    while let Some(token) = next {
+        let page = list::read_page(request, &resource, &selection, &list::continuing(&token)).await?;
+        delete_page(&objects, admission, &page, &options).await?;
+        next = page.next;
+    }
+    // The deleted objects do not fit into memory, so the response reads them again.
+    list::respond_in_pages(request, selection, first)
+}
+
+async fn delete_page(
+    objects: &ObjectStorage<'_>,
+    admission: &Chain,
+    page: &list::Page,
+    options: &DeleteOptions,
+) -> Result<(), ApiError> {
+    for object in page.items() {
         // A dry run, or an object that is being deleted already, does not wait for the store.
         cpu_isolation::checkpoint().await;
-        match delete::delete_one(&objects, admission, object.namespace(), object.name(), &options).await {
+        match delete::delete_one(objects, admission, object.namespace(), object.name(), options).await {
             Ok(_) => {}
             // The object was deleted concurrently.
             Err(error) if error.code() == http::StatusCode::NOT_FOUND => {}
             Err(error) => return Err(error),
         }
     }
-    list::respond_with(request, selected, meta)
+    Ok(())
 }

@@ -5,27 +5,28 @@ mod items;
 mod parts;
 pub mod protobuf_body;
 mod scan;
+mod streamed;
 pub mod token;
 
 use std::sync::Arc;
 
 use http::StatusCode;
 use kuorum_apiserver_core::body::delivery::SendLimits;
-use kuorum_apiserver_core::context::{ResourceRequest, Response};
-use kuorum_apiserver_core::objects::{fence, store_error, version};
+use kuorum_apiserver_core::context::{OwnedRequest, ResourceRequest, Response};
+use kuorum_apiserver_core::objects::{fence, version};
 use kuorum_apiserver_core::overload::cpu_isolation;
-use kuorum_apiserver_core::overload::large_responses::{Demand, LARGE_BYTES_MIN};
-use kuorum_apiserver_core::request::negotiate::{Format, View};
+use kuorum_apiserver_core::overload::transfer::LARGE_BYTES_MIN;
+use kuorum_apiserver_core::request::negotiate::{Accept, Format, View};
 use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_core::response::{compression, respond};
 use kuorum_apiserver_core::status::{ApiError, go_package};
 use kuorum_apiserver_core::{audit, conversion};
-use kuorum_cache::{Object, Pinned, Resource};
+use kuorum_cache::{Object, Pinned, Resource, Variant};
 
 use self::body::ListEncoder;
 use self::items::{Items, ListMeta};
-use self::scan::{Scan, Scanned};
+use self::scan::{PAGE_BYTES, Scan, Scanned};
 use self::token::ContinueToken;
 use super::selection::Selection;
 
@@ -40,6 +41,9 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let renderer = Renderer::for_request(request)?;
     let page = read_page(request, &resource, &selection, &options).await?;
     page.admit(request, &options)?;
+    if page.is_cut(&options) {
+        return respond_in_pages(request, selection, page);
+    }
     let meta = page.meta();
     if !is_compact_json(request)
         && page.is_larger_than(ENCODED_ON_WORKER_BYTES_MAX, |object| renderer.encoding_work(object))
@@ -47,6 +51,42 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
         cpu_isolation::offload().await;
     }
     Ok(with_pinned(request, page.pinned, list_response(request, ListEncoder::new(renderer, page.items, meta))))
+}
+
+/// Responds with all pages from `first` on, as one list. Only one is in memory at a time.
+pub fn respond_in_pages(
+    request: &ResourceRequest<'_>,
+    selection: Selection,
+    first: Page,
+) -> Result<Response, ApiError> {
+    let accept = streamed_format(request).ok_or_else(|| ApiError::internal("the list cannot be streamed"))?;
+    let request = &ResourceRequest { accept, ..*request };
+    let meta = ListMeta { resource_version: first.revision.to_string(), ..ListMeta::default() };
+    let list = ListEncoder::new(Renderer::for_request(request)?, first.items, meta);
+    let later = Arc::new((OwnedRequest::from(request), selection));
+    let pages = futures_util::stream::try_unfold(first.next, move |token| read_later_page(later.clone(), token));
+    let response = respond::with_body(StatusCode::OK, streamed::body(list, pages), accept.format.content_type());
+    Ok(with_pinned(request, Some(request.app.store.pin_bytes(PAGE_BYTES)), response))
+}
+
+/// Returns the objects from `token` on, their conversions, and the next token.
+async fn read_later_page(
+    list: Arc<(OwnedRequest, Selection)>,
+    token: Option<ContinueToken>,
+) -> Result<Option<((Items, Vec<Variant>), Option<ContinueToken>)>, ApiError> {
+    let (Some(token), request) = (token, &list.0.as_request()) else { return Ok(None) };
+    let page = read_page(request, &request.app.resource(request.kind)?, &list.1, &continuing(&token)).await?;
+    Ok(Some(((page.items, conversion::take_held(request)), page.next)))
+}
+
+/// Returns the options that read the page after one that [`Page::is_cut`].
+pub fn continuing(token: &ContinueToken) -> ListOptions {
+    ListOptions { continue_token: token.encode(), ..ListOptions::default() }
+}
+
+/// Returns the format of a list whose length is unknown, if the client accepts one. Protobuf and CBOR begin with it.
+fn streamed_format(request: &ResourceRequest<'_>) -> Option<Accept> {
+    request.accept.as_compact_json(request.headers, request.offer)
 }
 
 /// Responds with a list of the given objects, as deletecollection does.
@@ -125,24 +165,25 @@ pub struct Page {
     pub next: Option<ContinueToken>,
     /// The number of remaining objects; only set without a selector.
     pub remaining: Option<usize>,
-    /// The number of remaining objects, whether they match the selectors or not.
-    unscanned: usize,
 }
 
 impl Page {
-    pub fn into_items(self) -> Items {
-        self.items
+    pub fn items(&self) -> Items {
+        self.items.clone()
+    }
+
+    /// Whether the client has asked for all objects, but the resource is not cached and more of them follow.
+    pub fn is_cut(&self, options: &ListOptions) -> bool {
+        self.next.is_some() && options.limit <= 0
     }
 
     /// Asks to send the page.
     fn admit(&self, request: &ResourceRequest<'_>, options: &ListOptions) -> Result<(), ApiError> {
-        let (objects, bytes) = match &self.items {
-            Items::Range(cursor) => (cursor.remaining(), cursor.json_bytes(LARGE_BYTES_MIN)),
-            Items::Selected(objects) => (objects.len(), self.items.total(Object::json_len)),
+        let bytes = match &self.items {
+            Items::Range(cursor) => cursor.json_bytes(LARGE_BYTES_MIN),
+            Items::Selected(_) => self.items.total(Object::json_len),
         };
-        let later_bytes = bytes.checked_div(objects).unwrap_or(0) * self.unscanned;
-        let demand = Demand { bytes: bytes + later_bytes, continues: !options.continue_token.is_empty() };
-        request.base.admit_response(bytes, demand)
+        request.base.admit_response(bytes, !options.continue_token.is_empty())
     }
 
     fn is_larger_than(&self, limit: usize, size: impl Fn(&Object) -> usize) -> bool {
@@ -192,36 +233,26 @@ pub async fn read_page(
     let is_exact = token.is_some()
         || options.resource_version_match == "Exact"
         || (options.resource_version_match.is_empty() && paginates && options.limit > 0);
-    check_readable(resource, selection)?;
     let start = token.as_ref().map(|token| format!("{prefix}{}", token.start)).unwrap_or_default();
-    let scan = Scan { request, resource, selection, start, limit: page_limit(resource, options) };
+    let may_cut = options.limit > 0 || (!resource.is_cached() && streamed_format(request).is_some());
+    let scan = Scan { request, resource, selection, start, limit: page_limit(resource, options), may_cut };
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
     let Scanned { revision, items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
-    let unscanned = rest.as_ref().map_or(0, |(_, unscanned)| *unscanned);
-    let remaining = (rest.is_some() && selection.everything).then_some(unscanned);
+    let remaining = rest.as_ref().and_then(|(_, unscanned)| *unscanned).filter(|_| selection.everything);
     let next = rest
         .map(|(last, _)| ContinueToken::after(last.key().strip_prefix(&prefix).unwrap_or(last.key()), Some(revision)));
     if selection.needs_conversion(request) {
         conversion::ensure_converted(request, &items.clone().collect::<Vec<_>>()).await?;
     }
-    Ok(Page { revision, pinned, items, next, remaining, unscanned })
+    Ok(Page { revision, pinned, items, next, remaining })
 }
 
 /// kube-apiserver's watch cache ignores the limit if `resourceVersion` is the text `0`, but it does not hold Events.
 /// Upstream: `computeListLimit`.
 fn page_limit(resource: &Resource, options: &ListOptions) -> usize {
-    let is_ignored = options.resource_version == "0" && resource.spec().prefix != "/registry/core/events/";
+    let is_ignored =
+        options.resource_version == "0" && resource.is_cached() && resource.spec().prefix != "/registry/core/events/";
     usize::try_from(options.limit).ok().filter(|limit| *limit > 0 && !is_ignored).unwrap_or(usize::MAX)
-}
-
-/// Fails if any object is unreadable, since omitting it would suggest that it does not exist.
-fn check_readable(resource: &Resource, selection: &Selection) -> Result<(), ApiError> {
-    let namespace = selection.scope.namespace.as_deref().unwrap_or("");
-    let readable = match &selection.scope.name {
-        Some(name) if !namespace.is_empty() || !resource.spec().namespaced => resource.check_readable(namespace, name),
-        _ => resource.check_all_readable(namespace),
-    };
-    readable.map_err(store_error)
 }
 
 /// Adds a token for an inconsistent continuation to the 410 for a token whose revision has been compacted.

@@ -117,7 +117,7 @@ pub async fn read_patch(
     payload: Payload,
 ) -> Result<(PatchBody, WriteOptions), ApiError> {
     let kind = patch_type(request)?;
-    let body = payload.read().await?;
+    let body = request.base.read_body(payload).await?;
     audit::record_request_body(&body);
     let operation = if matches!(kind, PatchType::Apply(_)) { WriteOperation::Apply } else { WriteOperation::Patch };
     let options = WriteOptions::parse(request.query, operation)?;

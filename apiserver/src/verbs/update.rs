@@ -15,7 +15,7 @@ use kuorum_schema::Value;
 use crate::write::{Write, WriteIntent};
 
 pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
-    let body = payload.read().await?;
+    let body = request.base.read_body(payload).await?;
     let options = WriteOptions::parse(request.query, WriteOperation::Update)?;
     let mut object = decode::replacement(request, &body, options.field_validation, &cached_object(request))?;
     managed_fields::preserve_reset_from_body(request.kind, &body, &mut object);

@@ -19,8 +19,7 @@ use kuorum_apiserver_core::body::delivery::SendLimits;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::version;
 use kuorum_apiserver_core::overload::cpu_isolation;
-use kuorum_apiserver_core::overload::large_responses::{Demand, LARGE_BYTES_MIN};
-use kuorum_apiserver_core::overload::transfer::Transfer;
+use kuorum_apiserver_core::overload::transfer::{LARGE_BYTES_MIN, Transfer};
 use kuorum_apiserver_core::request::negotiate;
 use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::response::protobuf;
@@ -125,8 +124,11 @@ fn drained(request: &ResourceRequest<'_>) -> Pin<Box<dyn Future<Output = ()> + S
 
 fn admit_initial_events(request: &ResourceRequest<'_>, watcher: &Watcher) -> Result<Option<Transfer>, ApiError> {
     let Some(objects) = watcher.initial() else { return Ok(None) };
-    let bytes = objects.json_bytes(LARGE_BYTES_MIN);
-    request.base.admit_response(bytes, Demand { bytes, continues: false })?;
+    // The size of what is in the store is unknown. A kubelet watches single objects, each of which has a name.
+    let is_unknown = watcher.reads_initial_from_store() && request.info.name().is_empty();
+    request
+        .base
+        .admit_response(if is_unknown { LARGE_BYTES_MIN } else { objects.json_bytes(LARGE_BYTES_MIN) }, false)?;
     Ok(request.base.transfer.get().cloned())
 }
 

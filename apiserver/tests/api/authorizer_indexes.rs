@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures_util::FutureExt;
 use kuorum_cache::{Object, Observer};
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::request::{Attributes, User};
 use kuorum_schema::{Value, json};
 
-use crate::admission_edge_cases::store_unreadable;
 use crate::authorization::{grant, rule};
 use crate::harness::{MERGE, Server};
 
@@ -43,15 +43,10 @@ async fn no_request_is_denied_during_a_reload() {
         server.post(PODS, &bound_pod(&name)).await.is(201);
     }
     let reloads = Arc::new(Reloads(AtomicUsize::new(0)));
-    for (resource, key) in [
-        ("rbac.authorization.k8s.io/clusterroles", "lost"),
-        ("rbac.authorization.k8s.io/clusterrolebindings", "lost"),
-        ("core/pods", "default/lost"),
-    ] {
-        // `reload_unreadable` reloads the resources that have an unreadable value.
-        store_unreadable(&server, &format!("{resource}/{key}")).await;
-        server.store.resource(&format!("/registry/{resource}/")).unwrap().add_event_handler(reloads.clone());
-    }
+    let resources =
+        ["rbac.authorization.k8s.io/clusterroles", "rbac.authorization.k8s.io/clusterrolebindings", "core/pods"]
+            .map(|resource| server.store.resource(&format!("/registry/{resource}/")).unwrap());
+    resources.iter().for_each(|resource| resource.add_event_handler(reloads.clone()));
     let (app, done) = (server.app.clone(), Arc::new(AtomicBool::new(false)));
     let is_done = done.clone();
     let requests = std::thread::spawn(move || {
@@ -68,8 +63,7 @@ async fn no_request_is_denied_during_a_reload() {
             }
         }
     });
-    // The in-memory store reloads before it returns.
-    (0..10).for_each(|_| server.store.reload_unreadable());
+    (0..10).flat_map(|_| &resources).for_each(|resource| server.store.memory_backend().unwrap().reload(resource));
     done.store(true, Ordering::Relaxed);
     requests.join().unwrap();
     assert_eq!(reloads.0.load(Ordering::Relaxed), 3 * (1 + 10), "each resource was loaded once and reloaded ten times");

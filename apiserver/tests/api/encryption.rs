@@ -63,7 +63,7 @@ impl EncryptedServer {
     pub async fn reload(&self, providers: &str) {
         std::fs::write(self.file.path(), configuration(providers)).unwrap();
         assert!(self.transformer.reload_once().await, "the configuration is reloaded");
-        self.server.store.reload_unreadable();
+        self.server.store.retry_unreadable();
     }
 
     /// Returns all current and past stored values of a resource in the core group.

@@ -4,6 +4,7 @@ use kuorum_schema::{Value, json};
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
+use crate::uncached::without_caches;
 
 const NODES: &str = "/api/v1/nodes";
 
@@ -33,46 +34,49 @@ fn path_of(name: &str) -> String {
 
 #[tokio::test]
 async fn background_deletion_removes_dependents() {
-    let server = Server::start().await;
-    let controllers = server.run_controllers("garbage-collector-controller");
-    create_owner_chain(&server).await;
-    server.delete(&path_of("top")).await.is(200);
-    server.wait_until_gone(&path_of("leaf")).await;
-    server.get(&path_of("middle")).await.is(404);
-    controllers.stop().await;
+    for server in [Server::start().await, without_caches().await] {
+        let controllers = server.run_controllers("garbage-collector-controller");
+        create_owner_chain(&server).await;
+        server.delete(&path_of("top")).await.is(200);
+        server.wait_until_gone(&path_of("leaf")).await;
+        server.get(&path_of("middle")).await.is(404);
+        controllers.stop().await;
+    }
 }
 
 #[tokio::test]
 async fn foreground_deletion_waits_for_dependents() {
-    let server = Server::start().await;
-    create_owner_chain(&server).await;
-    let held = json!({"metadata": {"finalizers": ["example.com/held"]}});
-    server.patch(&path_of("leaf"), MERGE, &held).await.is(200);
-    // A deletion requested before the collector starts is still processed.
-    server.delete(&format!("{}?propagationPolicy=Foreground", path_of("top"))).await.is(200);
-    let controllers = server.run_controllers("garbage-collector-controller");
-    server.wait_until(&path_of("leaf"), |leaf| leaf["metadata"]["deletionTimestamp"].is_string()).await;
-    for name in ["top", "middle"] {
-        let waiting = server.get(&path_of(name)).await.is(200).json();
-        assert_eq!(waiting["metadata"]["finalizers"], json!(["foregroundDeletion"]), "{name}");
+    for server in [Server::start().await, without_caches().await] {
+        create_owner_chain(&server).await;
+        let held = json!({"metadata": {"finalizers": ["example.com/held"]}});
+        server.patch(&path_of("leaf"), MERGE, &held).await.is(200);
+        // A deletion requested before the collector starts is still processed.
+        server.delete(&format!("{}?propagationPolicy=Foreground", path_of("top"))).await.is(200);
+        let controllers = server.run_controllers("garbage-collector-controller");
+        server.wait_until(&path_of("leaf"), |leaf| leaf["metadata"]["deletionTimestamp"].is_string()).await;
+        for name in ["top", "middle"] {
+            let waiting = server.get(&path_of(name)).await.is(200).json();
+            assert_eq!(waiting["metadata"]["finalizers"], json!(["foregroundDeletion"]), "{name}");
+        }
+        server.patch(&path_of("leaf"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+        server.wait_until_gone(&path_of("top")).await;
+        server.get(&path_of("middle")).await.is(404);
+        controllers.stop().await;
     }
-    server.patch(&path_of("leaf"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
-    server.wait_until_gone(&path_of("top")).await;
-    server.get(&path_of("middle")).await.is(404);
-    controllers.stop().await;
 }
 
 #[tokio::test]
 async fn orphan_deletion_keeps_dependents() {
-    let server = Server::start().await;
-    let controllers = server.run_controllers("garbage-collector-controller");
-    create_owner_chain(&server).await;
-    server.delete(&format!("{}?propagationPolicy=Orphan", path_of("top"))).await.is(200);
-    server.wait_until_gone(&path_of("top")).await;
-    let orphan = server.get(&path_of("middle")).await.is(200).json();
-    assert!(orphan["metadata"].get("ownerReferences").is_none());
-    assert!(server.get(&path_of("leaf")).await.is(200).json()["metadata"]["ownerReferences"].is_array());
-    controllers.stop().await;
+    for server in [Server::start().await, without_caches().await] {
+        let controllers = server.run_controllers("garbage-collector-controller");
+        create_owner_chain(&server).await;
+        server.delete(&format!("{}?propagationPolicy=Orphan", path_of("top"))).await.is(200);
+        server.wait_until_gone(&path_of("top")).await;
+        let orphan = server.get(&path_of("middle")).await.is(200).json();
+        assert!(orphan["metadata"].get("ownerReferences").is_none());
+        assert!(server.get(&path_of("leaf")).await.is(200).json()["metadata"]["ownerReferences"].is_array());
+        controllers.stop().await;
+    }
 }
 
 #[tokio::test]

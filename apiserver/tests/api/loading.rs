@@ -50,11 +50,10 @@ async fn a_kubelet_renews_its_lease_at_once_and_resumes_its_watches_later() {
 
     as_node(&server, "POST", NODE_LEASES, Some(json!({"metadata": {"name": "n"}}))).await.is(201);
     server.get("/readyz/informer-sync").await.is(500);
-    for (later, retry_after) in [(0, "1"), (60, "30")] {
+    // Each waits for a quarter of its timeout first.
+    for (watch, later, retry_after) in [(&watches[0], 0, "2"), (&watches[1], 60, "30")] {
         tokio::time::advance(Duration::from_secs(later)).await;
-        for watch in &watches {
-            assert_eq!(as_node(&server, "GET", watch, None).await.is(429).headers["retry-after"], retry_after);
-        }
+        assert_eq!(as_node(&server, "GET", watch, None).await.is(429).headers["retry-after"], retry_after);
     }
 
     finish_loading(&server);

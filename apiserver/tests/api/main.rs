@@ -68,6 +68,7 @@ mod tls;
 mod traces;
 mod trust_bundles;
 mod unauthenticated;
+mod uncached;
 mod undecided;
 mod unverifiable_credentials;
 mod versions;

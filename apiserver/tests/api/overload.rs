@@ -1,10 +1,14 @@
-//! Floods of large lists and a shortage of CPU time, on simulated time.
+//! Floods of large lists, and shortages of CPU time and of memory, on simulated time.
 
 use bytes::Buf;
+use futures_util::StreamExt;
 use futures_util::future::join_all;
 use http_body_util::BodyExt;
 use kuorum_apiserver_core::auth::Peer;
+use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::Response;
+use kuorum_apiserver_core::overload::CAUSE_HEADER;
+use kuorum_cache::MemoryShares;
 use kuorum_schema::json;
 use tokio::sync::Mutex;
 use tokio::time::{Duration, Instant, sleep};
@@ -35,9 +39,9 @@ async fn open(server: &Server, [user, group]: [&str; 2], path: &str) -> Response
     server.app.handle(peer.into(), request.body(bytes::Bytes::new().into()).unwrap()).await
 }
 
-/// How many small lists of this kind a flow sends at once.
+/// How many large lists a user sends at once.
 fn concurrent_lists() -> usize {
-    8 * kuorum_platform::cores::count()
+    2 * kuorum_platform::cores::count()
 }
 
 /// Reads all objects over a link that gives each of [`concurrent_lists`] 2 MB a second.
@@ -81,7 +85,10 @@ async fn clients_that_do_not_read_make_room_for_others() {
     create_large_objects(&server).await;
     let streamed = format!("{CONFIG_MAPS}?{STREAMED}");
     let _stalled = join_all((0..concurrent_lists()).map(|_| open(&server, ALICE, &streamed))).await;
-    assert_eq!(open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s")).await.status(), 429);
+    assert_eq!(
+        open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s")).await.headers()[CAUSE_HEADER],
+        "large-responses"
+    );
     assert_eq!(open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s&limit=1")).await.status(), 200);
     assert_eq!(open(&server, ALICE, CONFIG_MAPS).await.status(), 200);
 }
@@ -110,22 +117,63 @@ async fn kubeadms_administrator_needs_no_seat() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn queueing_delay_sheds_the_lowest_priority_first() {
-    let server = server(600).await;
-    let leases = "/apis/coordination.k8s.io/v1/namespaces/default/leases";
-    server.post(leases, &json!({"metadata": {"name": "leader"}})).await.is(201);
-    let lease = format!("{leases}/leader");
-    let requests = [(ALICE, leases), (NODE, leases), (ALICE, &lease), (ADMINISTRATOR, leases), (ALICE, "/livez")];
-    for (millis, codes) in [(10, [200; 5]), (100, [429, 200, 200, 200, 200]), (5000, [429, 429, 200, 200, 200])] {
-        server.app.shedding.record_delay(Duration::from_millis(millis));
-        let responses = join_all(requests.map(|(user, path)| open(&server, user, path))).await;
-        assert_eq!(responses.iter().map(Response::status).collect::<Vec<_>>(), codes, "{millis} ms");
+async fn slow_downloads_do_not_make_an_idle_server_reject_others() {
+    let server = server(1_000_000).await;
+    create_large_objects(&server).await;
+    let mut downloads = Vec::new();
+    for _ in 0..4 * concurrent_lists() {
+        let mut download = open(&server, ALICE, CONFIG_MAPS).await;
+        assert_eq!(download.status(), 200);
+        downloads.push(tokio::spawn(async move {
+            while download.body_mut().frame().await.is_some() {
+                sleep(Duration::from_secs(3)).await;
+            }
+        }));
     }
-    assert_eq!(open(&server, NODE, "/api/v1/nodes").await.status(), 200, "it would hold a seat of the Leases");
-    // A short burst only delays requests.
-    let recovery = async {
-        sleep(Duration::from_secs(1)).await;
-        server.app.shedding.record_delay(Duration::ZERO);
+    assert_eq!(open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s")).await.status(), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_flood_keeps_the_control_plane_from_the_cpu() {
+    const MANAGER: [&str; 2] = ["system:kube-controller-manager", "system:authenticated"];
+    let server = server(600).await;
+    for flooded in ["/livez", "/apis/coordination.k8s.io/v1/namespaces/default/leases/a", CONFIG_MAPS] {
+        server.app.overload.cpu.record_delay(Duration::from_secs(1));
+        let request = |user, path| {
+            let server = server.clone();
+            tokio::spawn(async move { open(&server, user, path).await.status() })
+        };
+        let flood: Vec<_> = (0..100 * concurrent_lists()).map(|_| request(ALICE, flooded)).collect();
+        tokio::task::yield_now().await;
+        server.app.overload.cpu.record_delay(Duration::ZERO);
+        assert!(server.app.overload.cpu.is_short(), "{flooded} does not take turns");
+        let others = [MANAGER, NODE, ADMINISTRATOR, ["bob", "dev"]].map(|user| request(user, "/api/v1/nodes"));
+        assert!(join_all(others).await.into_iter().all(|status| status.unwrap() == 200));
+        assert!(join_all(flood).await.into_iter().all(|status| status.unwrap() != 429), "the flood only waits");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_fills_only_its_own_share_of_the_memory_for_bodies() {
+    let server = server(600).await;
+    server.app.set_memory(MemoryShares::of(64 << 20));
+    let post = async |token: &str, body: axum::body::Body| {
+        let request = http::Request::post(format!("{CONFIG_MAPS}?dryRun=All")).header("authorization", token);
+        server.send(request.body(Payload(body)).unwrap()).await
     };
-    assert_eq!(tokio::join!(open(&server, ALICE, leases), recovery).0.status(), 200);
+    let large = json!({"metadata": {"name": "a"}, "data": {"k": "x".repeat(OBJECT_BYTES)}}).to_string();
+    let unfinished =
+        futures_util::stream::iter([Ok::<_, std::io::Error>(large.clone())]).chain(futures_util::stream::pending());
+    let others = async {
+        sleep(Duration::from_secs(1)).await;
+        post("Bearer admin-token", large.clone().into()).await.is(201);
+        post("Bearer alice-token", config_map("small").to_string().into()).await.is(201);
+        assert_eq!(post("Bearer alice-token", large.clone().into()).await.is(429).headers[CAUSE_HEADER], "memory");
+    };
+    tokio::join!(post("Bearer alice-token", axum::body::Body::from_stream(unfinished)), others);
+    let throttled = &server.get("/ui/state").await.is(200).json()["throttled"][0];
+    assert_eq!([&throttled["client"], &throttled["cause"]], ["alice", "memory"]);
+
+    let many_items = format!(r#"{{"metadata": {{"name": "a", "finalizers": [{}""]}}}}"#, r#""","#.repeat(500_000));
+    post("Bearer admin-token", many_items.into()).await.is(413);
 }

@@ -103,6 +103,15 @@ async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_cur
         assert!(refused.status() == 429 && refused.headers().contains_key("retry-after"), "{query}: {refused:?}");
     }
 
+    let mut http1 = dial(&pki, running.address, false, None).await;
+    http1.write_all(b"GET /readyz HTTP/1.1\r\nHost: a\r\n\r\n").await.unwrap();
+    let mut response = String::new();
+    let _ = http1.read_to_string(&mut response).await;
+    assert!(
+        response.starts_with("HTTP/1.1 500") && response.to_lowercase().contains("connection: close"),
+        "{response}"
+    );
+
     store.memory_backend().unwrap().set_stale(false);
     assert!(watch(connect(&pki, running.address).await).await.is_some());
     stop(running).await;

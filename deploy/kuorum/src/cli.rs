@@ -117,8 +117,8 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
     let process = Process { flags, given_flags, set_verbosity: Some(logging::set_verbosity), ..Process::default() };
     let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
     match &mut command {
-        Command::Dev(args) => args.config.observability.process = process,
-        Command::Standalone(args) => args.front_end.observability.process = process,
+        Command::Dev(args) => args.config.observability.process = Process { has_member: true, ..process },
+        Command::Standalone(args) => args.front_end.observability.process = Process { has_member: true, ..process },
         Command::Apiserver(args) => args.config.observability.process = process,
         _ => {}
     }

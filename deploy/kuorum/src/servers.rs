@@ -25,7 +25,8 @@ pub struct ApiserverArgs {
     #[arg(long, value_name = "DIR", help_heading = "TLS")]
     cert_dir: Option<PathBuf>,
     /// Process ID of the front-end that this one replaces, with --permit-port-sharing. Once this one is ready, it
-    /// becomes the main process of their systemd service, and sends SIGTERM to the other
+    /// becomes the main process of their systemd service, and sends SIGTERM to the other. It exits if its start makes
+    /// no progress for 30 s
     #[arg(long, value_name = "PID", value_parser = clap::value_parser!(i32).range(1..), help_heading = "Serving")]
     replace_pid: Option<i32>,
     #[command(flatten)]
@@ -50,6 +51,7 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
     if let (Some(dir), None, None) = (&args.cert_dir, &args.config.tls_cert_file, &args.config.tls_private_key_file) {
         self_signed::serve_from(dir, &mut args.config)?;
     }
+    args.config.observability.process.is_replacement = args.replace_pid.is_some();
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("waiting for /readyz to pass");
     let ready = move || match args.replace_pid {

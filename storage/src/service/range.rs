@@ -82,18 +82,19 @@ fn read_range(
     let (mut bytes, mut count, mut total_bytes, mut disconnected) = (0, 0u64, 0u64, false);
     let visit = |revision, kv: KeyValue| {
         count += 1;
-        total_bytes += (kv.key.len() + kv.value.len()) as u64;
+        total_bytes += kv.data_bytes() as u64;
+        let is_last = request.bytes_max > 0 && (total_bytes >= request.bytes_max || count == limit);
         if request.count_only || count > limit {
-            return true;
+            return !is_last;
         }
-        bytes += kv.key.len() + kv.value.len();
+        bytes += kv.data_bytes();
         chunk.push(kv);
         if bytes >= CHUNK_BYTES_MAX || chunk.len() >= CHUNK_KEYS_MAX {
             bytes = 0;
             let kvs = std::mem::take(&mut chunk);
             disconnected = blocking_send(sender, Ok(RangeResponse { revision, kvs, ..Default::default() })).is_err();
         }
-        !disconnected
+        !disconnected && !is_last
     };
     let bounds = Bounds::new(&request.start, &request.end);
     let revision = service.store.range(&bounds, request.revision, visit).map_err(from_mvcc)?;

@@ -228,6 +228,11 @@ async fn pagination(client: &Client) -> CheckResult {
         start.push(0);
         request = RangeRequest { start: start.into(), revision, ..request };
     }
+    for (limit, bytes_max, expected) in [(0, 1, 1), (2, 1000, 2)] {
+        let bounded = RangeRequest { limit, bytes_max, ..prefix_range("/pages/", 0) };
+        let (_, kvs, count, _) = client.range(0, bounded).await.map_err(|s| s.to_string())?;
+        ensure(kvs.len() == expected && count == expected as u64, format!("{count} keys read for {bytes_max} bytes"))?;
+    }
     let counted = RangeRequest { count_only: true, ..prefix_range("/pages/", 0) };
     let (_, kvs, count, _) = client.range(0, counted).await.map_err(|s| s.to_string())?;
     ensure(seen == 25 && kvs.is_empty() && count == 28, format!("{seen} seen, {count} counted"))

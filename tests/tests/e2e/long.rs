@@ -9,6 +9,7 @@ mod cluster;
 mod compose;
 mod corruption;
 mod ctl_faults;
+mod dependencies;
 mod deployments;
 mod differential;
 mod etcdctl;

@@ -14,6 +14,7 @@ use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
+use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::tasks::supervise;
 use kuorum_apiserver_options::ConfigError;
 use kuorum_kinds::kind::Kind;
@@ -78,7 +79,7 @@ impl Manifests {
         self.load(app, Files::read(&self.directory)).context(plugin).map_err(ConfigError::load(FLAG))?;
         let (this, shared) = (self.clone(), app.clone());
         let task = supervise("admission-manifests", move || this.clone().watch(shared.clone()));
-        tokio::spawn(app.drain.clone().run_until_cancelled_owned(app.executor.background("admission-manifests", task)));
+        tokio::spawn(app.drain.clone().run_until_cancelled_owned(cpu_isolation::blocking(task)));
         Ok(())
     }
 

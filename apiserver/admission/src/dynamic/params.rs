@@ -54,11 +54,11 @@ impl ParamRef {
         let loaded = tokio::time::timeout_at(request.deadline, request.app.resource_when_loaded(kind)).await;
         let resource = loaded.map_err(|_| Undecided::Deadline)??;
         let objects = ObjectStorage::new(&request)?;
-        let mut params = self.find_in_cache(review, &resource)?;
+        let mut params = self.find(review, &resource).await?;
         let is_named = || !self.name.is_empty() && request.app.features().has(Change::FRESH_POLICY_PARAMS);
         if params.is_empty() && (self.required || is_named()) {
             objects.fence().await?;
-            params = self.find_in_cache(review, &resource)?;
+            params = self.find(review, &resource).await?;
             if params.is_empty() && self.required {
                 return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned().into());
             }
@@ -75,7 +75,7 @@ impl ParamRef {
         params.iter().map(as_param).collect()
     }
 
-    fn find_in_cache(&self, review: &Review<'_>, resource: &Resource) -> Result<Vec<Arc<Object>>, GuardError> {
+    async fn find(&self, review: &Review<'_>, resource: &Resource) -> Result<Vec<Arc<Object>>, GuardError> {
         let namespace = match (resource.spec().namespaced, self.namespace.as_str()) {
             (true, "") if review.namespace.is_empty() => {
                 return Err("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources"
@@ -93,14 +93,15 @@ impl ParamRef {
         // A parameter that this front-end cannot decrypt is no failure of the policy.
         let unreadable = |error: StoreError| Undecided::Unavailable(error.to_string());
         if !self.name.is_empty() {
-            resource.check_readable(namespace, &self.name).map_err(unreadable)?;
-            return Ok(resource.get(namespace, &self.name).into_iter().collect());
+            let object = resource.read(namespace, &self.name, review.request.deadline).await.map_err(unreadable)?;
+            if object.is_none() {
+                resource.check_readable(namespace, &self.name).map_err(unreadable)?;
+            }
+            return Ok(object.into_iter().collect());
         }
         resource.check_all_readable(namespace).map_err(unreadable)?;
-        let (selector, mut cursor) =
-            (self.selector.as_ref().map_err(String::clone)?, resource.snapshot().cursor(namespace, ""));
-        Ok(std::iter::from_fn(|| cursor.next_object().cloned())
-            .filter(|object| selector.matches(&LabelView(object.labels())))
-            .collect())
+        let selector = self.selector.as_ref().map_err(String::clone)?;
+        let is_selected = |object: &Object| selector.matches(&LabelView(object.labels()));
+        Ok(resource.find((namespace, ""), usize::MAX, is_selected).await.map_err(unreadable)?)
     }
 }

@@ -63,7 +63,7 @@ impl Objects {
         self.resource(kind).filter(|resource| resource.is_loaded())?.get(namespace, name)
     }
 
-    /// Like [`Objects::get`], but also finds an object whose resource is still being loaded.
+    /// Like [`Objects::get`], but also finds an object whose resource is still being loaded, or is not cached.
     pub async fn read(&self, kind: Kind, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, Undecided> {
         self.ready().await?;
         let Some(resource) = self.resource(kind) else { return Ok(None) };

@@ -57,6 +57,11 @@ impl Oidc {
         }
     }
 
+    /// Like [`Oidc::initialize`], with one attempt.
+    pub async fn discover(&self) -> Result<(), String> {
+        self.provider.discover().await.map_err(|error| format!("the issuer {}: {error}", self.spec.issuer_url))
+    }
+
     /// Sets the gauges of the issuer's key fetches in the current recorder.
     pub fn record_metrics(&self) {
         self.provider.fetches.record_metrics(&self.spec.issuer_url);

@@ -5,6 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// A number of bytes for the whole process.
 pub(super) struct Budget {
     limit: AtomicUsize,
+    /// What the memory limit leaves, whatever `limit` is.
+    cap: AtomicUsize,
     used: AtomicUsize,
 }
 
@@ -16,16 +18,21 @@ pub(super) struct Reservation {
 
 impl Budget {
     pub const fn new(limit: usize) -> Self {
-        Budget { limit: AtomicUsize::new(limit), used: AtomicUsize::new(0) }
+        Budget { limit: AtomicUsize::new(limit), cap: AtomicUsize::new(usize::MAX), used: AtomicUsize::new(0) }
     }
 
     pub fn raise_to(&self, limit: usize) {
         self.limit.fetch_max(limit, Ordering::Relaxed);
     }
 
+    pub fn cap(&self, bytes: usize) {
+        self.cap.store(bytes, Ordering::Relaxed);
+    }
+
     /// Returns `None` if fewer bytes are left.
     pub fn reserve(&'static self, bytes: usize) -> Option<Reservation> {
-        let add = |used: usize| Some(used + bytes).filter(|total| *total <= self.limit.load(Ordering::Relaxed));
+        let limit = self.limit.load(Ordering::Relaxed).min(self.cap.load(Ordering::Relaxed));
+        let add = |used: usize| Some(used + bytes).filter(|total| *total <= limit);
         self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Reservation { budget: self, bytes })
     }
@@ -51,10 +58,12 @@ mod tests {
     }
 
     #[test]
-    fn the_limit_only_rises() {
+    fn the_limit_only_rises_up_to_the_cap() {
         static BUDGET: Budget = Budget::new(10);
         BUDGET.raise_to(20);
         BUDGET.raise_to(5);
         assert!(BUDGET.reserve(21).is_none() && BUDGET.reserve(20).is_some());
+        BUDGET.cap(15);
+        assert!(BUDGET.reserve(16).is_none() && BUDGET.reserve(15).is_some());
     }
 }

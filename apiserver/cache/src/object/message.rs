@@ -15,7 +15,7 @@ use super::Object;
 use super::budget::{Budget, Reservation};
 
 /// The memory of all cached messages of the process.
-static BUDGET: Budget = Budget::new(384 << 20);
+pub(super) static BUDGET: Budget = Budget::new(384 << 20);
 
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
     LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));

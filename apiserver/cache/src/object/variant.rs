@@ -10,7 +10,7 @@ use super::budget::{Budget, Reservation};
 /// Beyond this, a variant lasts only as long as the requests that use it.
 const BUDGET_BYTES: usize = 128 << 20;
 
-static BUDGET: Budget = Budget::new(BUDGET_BYTES);
+pub(super) static BUDGET: Budget = Budget::new(BUDGET_BYTES);
 
 /// An object's JSON in another form. While this exists, [`Object::variant`] finds it or a later one.
 pub type Variant = Arc<Bytes>;

@@ -12,7 +12,7 @@ use tonic::Code;
 
 use super::Remote;
 use super::read_client::{ReadClient, read_client};
-use crate::context::PastEvents;
+use crate::context::{PastEvents, PastKeys, RANGE_BYTES_MAX};
 use crate::error::StoreError;
 use crate::snapshot::SnapshotError;
 
@@ -29,18 +29,20 @@ impl Remote {
         keys: Range<Bytes>,
         revision: u64,
         limit: usize,
-    ) -> Result<Vec<v1::KeyValue>, SnapshotError> {
+    ) -> Result<PastKeys, SnapshotError> {
         let request = v1::RangeRequest {
             start: self.keyspace.stored(&keys.start),
             end: self.keyspace.stored(&keys.end),
             revision,
             limit: limit as u64,
+            bytes_max: RANGE_BYTES_MAX as u64,
             position: self.position.history_only(),
             ..v1::RangeRequest::default()
         };
-        let mut kvs = self.read(revision, |client| Box::pin(range(client, request.clone()))).await?;
-        self.keyspace.map_kvs(&mut kvs);
-        Ok(kvs)
+        let kvs = self.read(revision, |client| Box::pin(range(client, request.clone()))).await?;
+        let mut past = PastKeys::new(kvs, limit);
+        self.keyspace.map_kvs(&mut past.kvs);
+        Ok(past)
     }
 
     pub(super) async fn past_events(
@@ -112,8 +114,12 @@ impl Remote {
 
 async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<v1::KeyValue>, tonic::Status> {
     let mut chunks = client.range(request).await?.into_inner();
-    let mut kvs = Vec::new();
-    while let Some(chunk) = chunks.message().await? {
+    let (mut kvs, mut bytes) = (Vec::new(), 0);
+    // A member of an earlier release ignores the size limit. Only its stream is cancelled before the end.
+    while let Some(chunk) = chunks.message().await?
+        && bytes < RANGE_BYTES_MAX
+    {
+        bytes += chunk.kvs.iter().map(v1::KeyValue::data_bytes).sum::<usize>();
         kvs.extend(chunk.kvs);
     }
     Ok(kvs)

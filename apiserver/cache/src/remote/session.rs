@@ -27,6 +27,7 @@ use super::survey::{SEARCH_INTERVAL, SILENCE};
 use super::write::TxnWriter;
 use crate::inner::StoreInner;
 use crate::negotiation::Negotiation;
+use crate::resource::Resource;
 
 /// The pause after all members were tried. It starts short, because an election takes less than a second.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -35,8 +36,10 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 const FENCE_TIMEOUT: Duration = Duration::from_millis(3500);
 /// Minimum interval between moves of a working session to a better member.
 const MOVE_INTERVAL: Duration = Duration::from_secs(2);
-/// Interval for releasing expired snapshots.
+/// Interval for releasing old versions, and for loading the evicted resources that fit again.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(30);
+/// How long all events wait for a KMS plugin to decrypt a new seed. After that, only its values do.
+const KEY_PATIENCE: Duration = Duration::from_millis(250);
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
@@ -179,7 +182,6 @@ impl Session {
         let mut client = read_client(channel.clone(), &self.contact);
         if !self.loaded {
             self.check_resumable(&mut client).await?;
-            super::load_guard::wait_for_permission(&self.store, &self.keyspace, &channel).await?;
             self.reload(&mut client).await?;
         }
         let after_revision = self.revision();
@@ -193,7 +195,8 @@ impl Session {
         let mut member = Current { url, id: 0, opened_at, heard_at: opened_at, leader: (0, opened_at) };
         let mut checks = tokio::time::interval_at(opened_at + SEARCH_INTERVAL, SEARCH_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut housekeeping = tokio::time::interval(HOUSEKEEPING_INTERVAL);
+        let mut housekeeping = tokio::time::interval_at(opened_at + HOUSEKEEPING_INTERVAL, HOUSEKEEPING_INTERVAL);
+        housekeeping.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let registered = self.store.upgrade().ok_or(SessionEnd::Dropped)?.registered.clone();
         let mut probe = tokio::time::interval(PROBE_INTERVAL);
         let reader = self.reader(&client);
@@ -208,13 +211,14 @@ impl Session {
                 message = responses.message(), if has_room || member.id == 0 => message?.ok_or(SessionEnd::Closed)?,
                 _ = checks.tick() => {
                     self.check_member(&member)?;
+                    // A background load takes memory without any event.
+                    self.store.upgrade().ok_or(SessionEnd::Dropped)?.enforce_budget();
                     continue;
                 }
                 () = registered.notified(), if member.id != 0 => {
-                    self.reload_marked(&reader).await?;
                     let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
+                    store.resources().iter().for_each(Resource::retry_unreadable);
                     self.background.start(&store, &reader, self.position.history_only());
-                    member.heard_at = Instant::now();
                     continue;
                 }
                 _ = probe.tick() => {
@@ -225,7 +229,9 @@ impl Session {
                 }
                 _ = housekeeping.tick() => {
                     let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
-                    store.resources().iter().for_each(|resource| resource.release_old_snapshots());
+                    store.release_old_versions();
+                    self.background.reconsider_evicted(&store);
+                    registered.notify_one();
                     continue;
                 }
             };
@@ -238,7 +244,7 @@ impl Session {
                     // Fingerprints are of the store's keys.
                     self.position.advance(&batch.events);
                     self.keyspace.map_events(&mut batch.events);
-                    store.context.prepare_events(&batch.events).await;
+                    store.context.prepare_events(&batch.events, KEY_PATIENCE).await;
                     self.background.record(&batch.events);
                     store.apply(&batch.events);
                 }

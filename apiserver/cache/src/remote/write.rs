@@ -323,7 +323,7 @@ async fn to_commit_outcome(
         Outcome::Committed(revision) => Ok(CommitOutcome::Committed(revision)),
         Outcome::Failed(mut failed) => {
             keyspace.map_kvs(failed.current.as_mut_slice());
-            store.context.prepare_kvs(failed.current.as_slice()).await;
+            store.context.prepare_kvs(failed.current.as_slice(), Duration::MAX).await;
             store.conflict_outcome(failed.index as usize, failed.current, failed.revision)
         }
         Outcome::Rejected(rejected) => {

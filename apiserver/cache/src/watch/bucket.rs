@@ -181,6 +181,14 @@ impl Bucket {
         }
     }
 
+    /// Counts an event that only the store has, which every watcher then takes for evicted.
+    pub fn skip(&self) {
+        let mut state = self.state.lock();
+        state.first = state.end() + 1;
+        state.events.clear();
+        state.shared.clear();
+    }
+
     /// Drops all events and ends every watch.
     pub fn close(&self, reason: WatchError) {
         let mut state = self.state.lock();

@@ -12,6 +12,7 @@ use super::event::Event;
 use super::index::indexed_text;
 use super::recent::RecentEvents;
 use super::{Scope, WatchError};
+use crate::memory::Charge;
 use crate::node_index::node_field;
 use crate::object::Field;
 use crate::observer::Change;
@@ -24,6 +25,8 @@ const WAKEUPS_PER_STEP: usize = 32;
 pub(crate) struct Hub {
     node_field: Option<usize>,
     state: Mutex<HubState>,
+    /// The memory of the ring.
+    charge: Charge,
 }
 
 struct HubState {
@@ -51,10 +54,10 @@ pub(crate) struct Subscription {
 }
 
 impl Hub {
-    pub fn new(fields: &[Field]) -> Self {
+    pub fn new(fields: &[Field], charge: Charge) -> Self {
         let node_field = node_field(fields);
         let state = HubState { recent: RecentEvents::new(node_field, 0), buckets: Buckets::default() };
-        Hub { node_field, state: Mutex::new(state) }
+        Hub { node_field, state: Mutex::new(state), charge }
     }
 
     /// Publishes changes. `publish` swaps the resource's state under the lock that new watchers also take, so that a
@@ -82,9 +85,43 @@ impl Hub {
                     Delivery::Scheduled => {}
                 }
             }
-            recent.evict(|event| buckets.for_each_matching(event, |bucket| bucket.evict_through(event.revision())));
+            recent.evict(|event| buckets.evict(event));
+            self.charge.set(recent.ring_bytes());
         }
         wake(woken);
+    }
+
+    /// Sends the watchers that `events` may concern to the store. Only the keys and revisions of the events are known.
+    pub fn announce(&self, events: &[Event]) {
+        let mut woken = Vec::new();
+        {
+            let HubState { recent, buckets } = &mut *self.state.lock();
+            recent.shrink(0, u64::MAX, |event| buckets.evict(event));
+            self.charge.set(0);
+            let (newest, now) = (recent.newest(), Instant::now());
+            let mut send_to_store = |bucket: &Arc<Bucket>| {
+                bucket.skip();
+                bucket.take_waiting(now, &mut woken);
+            };
+            // Events are resent after a reconnect.
+            for event in events.iter().filter(|event| event.revision() > newest) {
+                recent.push_key(event);
+                buckets.for_each_matching(event, &mut send_to_store);
+            }
+            buckets.by_field.iter().flat_map(HashMap::values).for_each(send_to_store);
+        }
+        wake(woken);
+    }
+
+    pub fn ring_bytes(&self) -> usize {
+        self.charge.bytes()
+    }
+
+    /// Drops the oldest events until the ring has at most `bytes`, but none after the revision `up_to`.
+    pub fn shrink_ring(&self, bytes: usize, up_to: u64) {
+        let HubState { recent, buckets } = &mut *self.state.lock();
+        recent.shrink(bytes, up_to, |event| buckets.evict(event));
+        self.charge.set(recent.ring_bytes());
     }
 
     /// Restarts at `revision`, discarding all events. Every watch ends with `reason`.
@@ -94,6 +131,7 @@ impl Hub {
             let mut state = self.state.lock();
             publish();
             state.recent = RecentEvents::new(self.node_field, revision);
+            self.charge.set(0);
             std::mem::take(&mut state.buckets).for_each(|bucket| {
                 bucket.close(reason.clone());
                 bucket.take_waiting(Instant::now(), &mut woken);
@@ -119,7 +157,10 @@ impl Hub {
 
     /// Reads or extends the recent events. The resource's state does not change meanwhile.
     pub fn recent<T>(&self, access: impl FnOnce(&mut RecentEvents) -> T) -> T {
-        access(&mut self.state.lock().recent)
+        let recent = &mut self.state.lock().recent;
+        let result = access(recent);
+        self.charge.set(recent.ring_bytes());
+        result
     }
 
     /// Returns whether the index can tell the events of a bucket from others.
@@ -204,6 +245,11 @@ impl Buckets {
             let earlier = event.before().map(|before| before.field(index)).filter(|earlier| *earlier != value);
             earlier.and_then(|earlier| buckets.get(earlier)).into_iter().for_each(&mut visit);
         }
+    }
+
+    /// Drops an event that has left the ring.
+    fn evict(&self, event: &Event) {
+        self.for_each_matching(event, |bucket| bucket.evict_through(event.revision()));
     }
 
     fn for_each(&self, mut visit: impl FnMut(&Arc<Bucket>)) {

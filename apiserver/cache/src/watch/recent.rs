@@ -10,7 +10,7 @@ use super::index::EventIndex;
 /// Maximum events in a resource's ring: enough for a client to reconnect, and for a slow watcher to catch up after a
 /// burst. Older events are read from the store.
 const RING_EVENTS_MAX: usize = 16_384;
-/// Maximum bytes held only by the ring (old object versions).
+/// Maximum bytes held only by the ring (old object versions). All rings together have a budget as well.
 const RING_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) struct RecentEvents {
@@ -54,18 +54,37 @@ impl RecentEvents {
         }
     }
 
+    /// Records an event of which only the key is known. The ring must be empty.
+    pub fn push_key(&mut self, event: &Event) {
+        self.index.push(event);
+        self.horizon = event.revision();
+    }
+
+    pub fn ring_bytes(&self) -> usize {
+        self.ring_bytes
+    }
+
     /// Records an event that could not be decoded. Only watchers that pass its revision will fail.
     pub fn push_unreadable(&mut self, revision: u64) {
         self.index.push_unreadable(revision);
         (self.ring, self.ring_bytes, self.horizon) = (VecDeque::new(), 0, revision);
     }
 
-    /// Drops the oldest events beyond the ring's limits; those of one revision go together.
-    pub fn evict(&mut self, mut evicted: impl FnMut(&Event)) {
-        while let Some(event) = self.ring.front()
-            && (self.ring.len() > RING_EVENTS_MAX
-                || self.ring_bytes > RING_BYTES_MAX
-                || event.revision() == self.horizon)
+    /// Drops the oldest events beyond the ring's limits.
+    pub fn evict(&mut self, evicted: impl FnMut(&Event)) {
+        self.evict_beyond(RING_BYTES_MAX, u64::MAX, evicted);
+    }
+
+    /// Drops the oldest events until the ring has at most `bytes`, but none after the revision `up_to`.
+    pub fn shrink(&mut self, bytes: usize, up_to: u64, evicted: impl FnMut(&Event)) {
+        self.evict_beyond(bytes, up_to, evicted);
+        self.ring.shrink_to(2 * self.ring.len());
+    }
+
+    /// The events of one revision go together.
+    fn evict_beyond(&mut self, bytes: usize, up_to: u64, mut evicted: impl FnMut(&Event)) {
+        while let Some(event) = self.ring.front().filter(|event| event.revision() <= up_to)
+            && (self.ring.len() > RING_EVENTS_MAX || self.ring_bytes > bytes || event.revision() == self.horizon)
         {
             self.ring_bytes -= event.memory_bytes();
             self.horizon = event.revision();

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
 use tokio::sync::OwnedSemaphorePermit;
 
 use super::cursor::{EventCursor, Next, WatchSource};
@@ -14,7 +16,7 @@ use super::hub::Subscription;
 use super::{Filter, Scope, WatchError};
 use crate::object::Object;
 use crate::pinned::{Eviction, Pinned};
-use crate::snapshot::SnapshotCursor;
+use crate::snapshot::{Snapshot, SnapshotCursor};
 
 /// A chunk ends after about this many objects or events, even if none was selected: a filter may be slow, and the caller
 /// must get a chance to yield.
@@ -67,6 +69,8 @@ pub struct Watcher {
     staging: bool,
     selection: Selection,
     initial: Option<SnapshotCursor>,
+    /// The batches that follow `initial`, if the resource is not cached.
+    later_batches: Option<Batches>,
     /// Charges `initial` until it has been delivered.
     pinned: Option<Pinned>,
     /// What remains of a batch that did not fit into one chunk.
@@ -76,6 +80,9 @@ pub struct Watcher {
     /// Events up to this revision are not for this watcher.
     after: u64,
 }
+
+/// The objects of one revision, in parts.
+pub(crate) type Batches = BoxStream<'static, Result<Snapshot, WatchError>>;
 
 pub(crate) struct Selection {
     scope: Scope,
@@ -107,7 +114,7 @@ impl Watcher {
         resource: Box<dyn WatchSource>,
         subscription: Subscription,
         selection: Selection,
-        mut initial: Option<SnapshotCursor>,
+        (mut initial, later_batches): (Option<SnapshotCursor>, Option<Batches>),
         after: u64,
     ) -> Self {
         let pinned = initial.as_mut().and_then(|cursor| resource.pin(cursor));
@@ -116,6 +123,7 @@ impl Watcher {
             staging: false,
             selection,
             initial,
+            later_batches,
             pinned,
             backlog: VecDeque::new(),
             read_ahead: None,
@@ -127,6 +135,11 @@ impl Watcher {
     /// Returns the objects that are still to be filtered and sent as initial events.
     pub fn initial(&self) -> Option<&SnapshotCursor> {
         self.initial.as_ref()
+    }
+
+    /// Returns whether the initial objects are read from the store, in which case their number is unknown.
+    pub fn reads_initial_from_store(&self) -> bool {
+        self.later_batches.is_some()
     }
 
     /// Returns a handle that reports when the watch must end because its initial events pin too much memory.
@@ -142,6 +155,10 @@ impl Watcher {
         limits: ChunkLimits,
     ) -> Poll<Result<Chunk, WatchError>> {
         if self.initial.is_some() {
+            if self.staging && self.needs_batch() {
+                return Poll::Pending;
+            }
+            ready!(self.poll_batch(cx))?;
             return Poll::Ready(Ok(self.initial_chunk(format, limits)));
         }
         let mut examined = 0;
@@ -151,6 +168,23 @@ impl Watcher {
                 return Poll::Ready(Ok(Chunk { bytes, revision, initial_end: None }));
             }
         }
+    }
+
+    fn needs_batch(&self) -> bool {
+        self.later_batches.is_some() && self.initial.as_ref().is_some_and(|cursor| cursor.remaining() == 0)
+    }
+
+    /// Ready when `initial` has an object, or has had the last one.
+    fn poll_batch(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), WatchError>> {
+        while self.needs_batch()
+            && let Some(batches) = &mut self.later_batches
+        {
+            match ready!(batches.poll_next_unpin(cx)) {
+                Some(batch) => self.initial = Some(batch?.cursor("", "")),
+                None => self.later_batches = None,
+            }
+        }
+        Poll::Ready(Ok(()))
     }
 
     /// Encodes the next events, and returns them with the last one's revision.
@@ -202,7 +236,9 @@ impl Watcher {
     /// encoded. Call it first, and again whenever [`Watcher::poll_chunk`] is pending.
     pub fn poll_stage(&mut self, cx: &mut Context<'_>) -> Poll<Result<Vec<Arc<Object>>, WatchError>> {
         let is_first = !std::mem::replace(&mut self.staging, true);
+        ready!(self.poll_batch(cx))?;
         if !is_first
+            && self.initial.is_none()
             && let Next::Live(batch) | Next::Missed(batch) =
                 ready!(self.cursor.poll_next(cx, None, ChunkLimits::default()))?
         {
@@ -236,7 +272,7 @@ impl Watcher {
             while remaining > 0 && out.len() < limits.bytes && examinable > 0 {
                 examinable -= 1;
                 let Some(object) = cursor.next_object() else {
-                    initial_end = Some(cursor.snapshot().revision());
+                    initial_end = self.later_batches.is_none().then(|| cursor.snapshot().revision());
                     break;
                 };
                 if self.selection.selects(object) {

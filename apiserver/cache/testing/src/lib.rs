@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kuorum_cache::backend::{Backend, Caches, MemberState, PastEvents, PastRead, PastReader};
+use kuorum_cache::backend::{
+    Backend, Caches, MemberState, PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX,
+};
 use kuorum_cache::{CommitOutcome, Expect, Resource, SnapshotError, Store, StoreError, Txn};
 use kuorum_proto::release::{REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
 use kuorum_proto::v1;
@@ -85,7 +87,7 @@ impl MemoryBackend {
         self.caches.compact(data.compacted).expect(STORE_IS_ALIVE);
     }
 
-    /// Replaces the budget for pinned versions, so that a test need not write megabytes to exceed it.
+    /// Lowers the budget for pinned versions, so that a test need not write megabytes to exceed it.
     pub fn set_pinned_budget(&self, bytes: usize) {
         self.caches.set_pinned_budget(bytes).expect(STORE_IS_ALIVE);
     }
@@ -119,6 +121,12 @@ impl MemoryBackend {
     pub fn finish_load(&self, resource: &Resource) {
         self.data.lock().held_loads.retain(|held| *held != resource.spec().prefix);
         self.load(resource);
+    }
+
+    /// Loads a resource again, as a front-end does that has missed events.
+    pub fn reload(&self, resource: &Resource) {
+        let data = self.data.lock();
+        Caches::reload(resource, data.under(&resource.spec().prefix), data.revision);
     }
 
     /// How many transactions were submitted, including those that lost a race.
@@ -191,12 +199,7 @@ impl MemoryBackend {
         Ok(CommitOutcome::Committed(revision))
     }
 
-    async fn past_range(
-        &self,
-        keys: Range<Bytes>,
-        revision: u64,
-        limit: usize,
-    ) -> Result<Vec<v1::KeyValue>, SnapshotError> {
+    async fn past_range(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> Result<PastKeys, SnapshotError> {
         self.round_trip().await?;
         let mut data = self.data.lock();
         data.check_not_compacted(revision)?;
@@ -210,8 +213,14 @@ impl MemoryBackend {
                 v1::event::Kind::Delete => kvs.remove(&event.key),
             };
         }
+        let mut bytes = 0;
+        let has_room = |kv: &v1::KeyValue| {
+            bytes += kv.data_bytes();
+            bytes - kv.data_bytes() < RANGE_BYTES_MAX
+        };
+        let kvs: Vec<_> = kvs.into_values().take(limit).take_while(has_room).collect();
         data.past_reads.rows += kvs.len();
-        Ok(kvs.into_values().take(limit).collect())
+        Ok(PastKeys::new(kvs, limit))
     }
 
     async fn past_events(
@@ -270,7 +279,7 @@ impl Backend for MemoryBackend {
     }
 
     fn available(&self) -> bool {
-        true
+        !self.is_stale()
     }
 
     fn is_stale(&self) -> bool {
@@ -314,7 +323,7 @@ impl Backend for MemoryBackend {
 }
 
 impl PastReader for MemoryBackend {
-    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, Vec<v1::KeyValue>> {
+    fn range_at(&self, keys: Range<Bytes>, revision: u64, limit: usize) -> PastRead<'_, PastKeys> {
         Box::pin(self.past_range(keys, revision, limit))
     }
 

@@ -54,7 +54,7 @@ impl ValueTransformer for CaesarCipher {
         key_tag != self.key.load(Ordering::SeqCst)
     }
 
-    fn prepare<'a>(&'a self, _prefix: &'a str, _stored: &'a Bytes) -> Option<BoxFuture<'a, ()>> {
+    fn prepare(&self, _prefix: &str, _stored: &Bytes, _patience: Duration) -> Option<BoxFuture<'static, ()>> {
         None
     }
 }
@@ -162,7 +162,7 @@ async fn another_key_makes_objects_stale_and_a_missing_one_unreadable() {
 
     // Restore the encryption key.
     f.cipher.key.store(7, Ordering::SeqCst);
-    f.store.reload_unreadable();
+    f.store.retry_unreadable();
     fresh.check_all_readable("").unwrap();
     assert_eq!(fresh.get("default", "a").unwrap().revision(), first);
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use kuorum_cache::{Object, Observer, Resource};
 use parking_lot::Mutex;
 use serde::Deserialize;
+use tokio::sync::Notify;
 
 use crate::queue::Queue;
 
@@ -15,6 +16,8 @@ use crate::queue::Queue;
 pub const ALL: &str = "*";
 /// The queue key that requests a resync of all objects that have owners.
 pub const DEPENDENTS: &str = "+";
+/// kube-controller-manager collects no Events, so those that are not cached are not worth reading.
+pub const EVENTS: &str = "/registry/core/events/";
 
 /// The `metadata` fields that garbage collection needs.
 #[derive(Debug, Default, Deserialize)]
@@ -62,6 +65,8 @@ impl GcMetadata {
 pub struct OwnerGraph {
     links: Mutex<Links>,
     queue: Arc<Queue>,
+    /// Notified when an object may have disappeared.
+    pub deletions: Notify,
 }
 
 #[derive(Default)]
@@ -84,7 +89,7 @@ struct Link {
 
 impl OwnerGraph {
     pub fn new(queue: Arc<Queue>) -> Self {
-        OwnerGraph { links: Mutex::default(), queue }
+        OwnerGraph { links: Mutex::default(), queue, deletions: Notify::new() }
     }
 
     /// Returns an observer that indexes one resource.
@@ -112,6 +117,7 @@ impl OwnerGraph {
     /// Queues the dependents of an object that is gone.
     pub fn owner_deleted(&self, uid: &str) {
         self.links.lock().waiting.remove(uid);
+        self.deletions.notify_one();
         self.dependents(uid).iter().for_each(|(key, _)| self.queue.add(key));
     }
 
@@ -123,6 +129,11 @@ impl OwnerGraph {
     /// Queues every object that has owners.
     pub fn enqueue_all(&self) {
         self.links.lock().owners.keys().for_each(|key| self.queue.add(key));
+    }
+
+    /// Returns the store keys of the objects that have owners.
+    pub fn owned(&self) -> Vec<Arc<str>> {
+        self.links.lock().owners.keys().cloned().collect()
     }
 
     /// Returns the store keys of an owner's dependents, and whether each blocks its deletion.
@@ -222,6 +233,7 @@ impl Observer for GraphObserver {
         // Owner deletions may have been missed. A newly defined kind has no objects, so none of them can need
         // finalizing.
         self.owners.queue.add(if objects.is_empty() { DEPENDENTS } else { ALL });
+        self.owners.deletions.notify_one();
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -230,13 +242,17 @@ impl Observer for GraphObserver {
             self.link(&self.key(object), after.map(AsRef::as_ref));
         }
         match (before, after) {
+            _ if object.is_placeholder() && self.prefix == EVENTS => {}
             // A terminating object may have gained a finalizer that the collector handles.
-            (_, Some(object)) if object.deleting() => self.owners.queue.add(&self.key(object)),
+            (_, Some(object)) if object.deleting() || object.is_placeholder() => {
+                self.owners.queue.add(&self.key(object))
+            }
             (Some(gone), None) if !self.owners.links.lock().dependents.is_empty() => {
                 let uid = GcMetadata::from_object(gone).uid;
                 self.owners.links.lock().record_deletion(&uid, gone.namespace());
                 self.owners.owner_deleted(&uid);
             }
+            (_, None) => self.owners.deletions.notify_one(),
             _ => {}
         }
     }

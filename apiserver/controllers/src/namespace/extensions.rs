@@ -36,7 +36,10 @@ pub async fn delete_content(app: &App, namespace: &str, remaining_content: &mut 
         }
         for resource in deletable {
             match delete_all(app, extension, resource, namespace).await {
-                Ok(remaining) => remaining_content.add(resource.resource(), group, remaining),
+                Ok(remaining) => {
+                    remaining.iter().for_each(|object| remaining_content.add_finalizers(object));
+                    remaining_content.add_count(resource.resource(), group, remaining.len());
+                }
                 Err(error) => remaining_content.failures.push(error.to_string()),
             }
         }

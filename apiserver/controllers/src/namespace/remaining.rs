@@ -23,15 +23,15 @@ impl RemainingContent {
         self.resources.is_empty() && self.failures.is_empty() && self.discovery_errors.is_empty()
     }
 
-    /// Records the objects of one resource that remain after their deletion was requested.
-    pub fn add(&mut self, plural: &str, group: &str, objects: impl IntoIterator<Item = Value>) {
-        let mut count = 0;
-        for object in objects {
-            count += 1;
-            for finalizer in object_meta(&object).finalizers().iter() {
-                *self.finalizers.entry(finalizer.to_owned()).or_default() += 1;
-            }
+    /// Records the finalizers of an object that remains after its deletion was requested.
+    pub fn add_finalizers(&mut self, object: &Value) {
+        for finalizer in object_meta(object).finalizers().iter() {
+            *self.finalizers.entry(finalizer.to_owned()).or_default() += 1;
         }
+    }
+
+    /// Records how many objects of one resource remain.
+    pub fn add_count(&mut self, plural: &str, group: &str, count: usize) {
         if count > 0 {
             self.resources.push(format!("{plural}.{group} has {count} resource instances"));
         }

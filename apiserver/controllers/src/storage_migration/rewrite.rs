@@ -1,12 +1,13 @@
 //! Rewrites the objects of one resource in key order, a batch at a time.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_encryption::IDENTITY;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::json;
@@ -25,6 +26,15 @@ pub enum RewriteError {
     Permanent(String),
     /// The resource cannot be migrated at all.
     Unsupported(String),
+}
+
+impl From<StoreError> for RewriteError {
+    fn from(error: StoreError) -> Self {
+        match error {
+            StoreError::Unreadable { .. } => RewriteError::Permanent(error.to_string()),
+            _ => RewriteError::Transient(error.to_string()),
+        }
+    }
 }
 
 /// How far a migration has come. It holds no snapshot, which would keep the replaced objects in memory.
@@ -52,8 +62,7 @@ impl Progress {
         pause_at: Instant,
     ) -> Result<bool, RewriteError> {
         let resource = app.resource(kind).map_err(|error| RewriteError::Transient(error.to_string()))?;
-        let loaded = resource.wait_loaded(Instant::now() + CATCH_UP_TIMEOUT).await;
-        loaded.map_err(|error| RewriteError::Transient(error.to_string()))?;
+        resource.wait_loaded(Instant::now() + CATCH_UP_TIMEOUT).await?;
         // A newer object has an old key if its front-end had not reloaded the encryption configuration yet.
         let is_due = |object: &Object| object.revision() <= checkpoint || resource.is_stale(object);
         loop {
@@ -65,18 +74,16 @@ impl Progress {
                     let refreshed = encryption.refresh_key(&kind.storage_prefix).await;
                     refreshed.map_err(|error| RewriteError::Transient(error.to_string()))?;
                 }
-                let snapshot = resource.snapshot();
-                let remaining = snapshot.iter().filter(|object| is_due(object)).count();
-                *self = Progress { provider, remaining, total: snapshot.len(), ..Progress::default() };
+                *self = Progress::count(provider, &resource, is_due).await?;
             }
-            let batch = if self.is_second_pass {
-                self.next_batch(&resource, |object| resource.is_stale(object))
-            } else {
-                self.next_batch(&resource, is_due)
+            let is_next = |object: &Object| {
+                object.key() != self.done_until
+                    && if self.is_second_pass { resource.is_stale(object) } else { is_due(object) }
             };
+            let batch = resource.find(("", &self.done_until), BATCH_SIZE, is_next).await?;
             let Some(last) = batch.last() else {
                 // Snapshots omit the objects that cannot be decrypted.
-                resource.check_all_readable("").map_err(|error| RewriteError::Permanent(error.to_string()))?;
+                resource.check_all_readable("")?;
                 if self.is_second_pass {
                     return Ok(true);
                 }
@@ -94,10 +101,19 @@ impl Progress {
         }
     }
 
-    fn next_batch(&self, resource: &Resource, is_due: impl Fn(&Object) -> bool) -> Vec<Arc<Object>> {
-        let mut cursor = resource.snapshot().cursor("", &self.done_until);
-        let objects = std::iter::from_fn(|| cursor.next_object().cloned());
-        objects.filter(|object| object.key() != self.done_until && is_due(object)).take(BATCH_SIZE).collect()
+    async fn count(
+        provider: String,
+        resource: &Resource,
+        is_due: impl Fn(&Object) -> bool,
+    ) -> Result<Self, StoreError> {
+        let mut progress = Progress { provider, ..Progress::default() };
+        let count = |object: &Arc<Object>| {
+            progress.total += 1;
+            progress.remaining += usize::from(is_due(object));
+            ControlFlow::Continue(())
+        };
+        resource.for_each("", "", count).await?;
+        Ok(progress)
     }
 }
 
@@ -110,7 +126,9 @@ async fn rewrite(client: &Client, kind: &Kind, resource: &Resource, object: &Obj
     let message = format!("{}: {}", object.key(), error.message);
     match error.code {
         // A 404 can also mean that the version is no longer served.
-        404 if resource.get_key(object.key()).is_none() => Ok(()),
+        404 if resource.read(object.namespace(), object.name(), Instant::now() + CATCH_UP_TIMEOUT).await?.is_none() => {
+            Ok(())
+        }
         // Retrying would not bring back a namespace whose finalizer was removed by force.
         404 if error.message == format!("namespaces {:?} not found", object.namespace()) => {
             Err(RewriteError::Permanent(format!("{message}; create that namespace again, or delete the object")))

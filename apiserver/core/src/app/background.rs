@@ -6,6 +6,7 @@ use futures_util::future::BoxFuture;
 use tokio_util::task::TaskTracker;
 
 use super::App;
+use crate::overload::cpu_isolation;
 use crate::tasks::supervise;
 
 /// The set of running tasks. They are boxed, so that what wraps them is compiled only once.
@@ -42,6 +43,16 @@ impl Background {
     {
         let state = state.clone();
         self.supervise(name, Box::new(move || Box::pin(task(state.clone()))));
+    }
+
+    /// Like [`Background::spawn_supervised`], for a task that may block on a file.
+    pub fn spawn_blocking<T, F>(&self, name: &'static str, state: &Arc<T>, task: impl Fn(Arc<T>) -> F + Send + 'static)
+    where
+        T: Send + Sync + 'static,
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let state = state.clone();
+        self.spawn_until_drain(Box::pin(cpu_isolation::blocking(supervise(name, move || task(state.clone())))));
     }
 
     fn supervise(&self, name: &'static str, task: Box<dyn Fn() -> BoxFuture<'static, ()> + Send>) {

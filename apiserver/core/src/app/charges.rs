@@ -117,13 +117,12 @@ impl ChargeQueues {
 pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
     let reached = store.revision();
     compares.iter().any(|compare| {
-        let Some(resource) = store.resource_for_key(&compare.key).filter(|resource| resource.is_loaded()) else {
-            return false;
-        };
+        let Some(resource) = store.resource_for_key(&compare.key) else { return false };
         let key = str::from_utf8(&compare.key).ok().and_then(|key| key.strip_prefix(&resource.spec().prefix));
-        match key.and_then(|key| resource.get_key(key)) {
-            Some(object) => object.revision() > compare.mod_revision,
-            None => (1..=reached).contains(&compare.mod_revision),
+        match resource.if_cached(|resource| resource.get_key(key?)) {
+            Some(Some(object)) => object.revision() > compare.mod_revision,
+            Some(None) => (1..=reached).contains(&compare.mod_revision),
+            None => false,
         }
     })
 }

@@ -7,6 +7,7 @@ use kuorum_auth::authn::service_account::external::ExternalSigner;
 
 use super::App;
 use crate::monitoring;
+pub use crate::overload::priority::{PROBE_PATHS as PATHS, is_probe};
 
 /// A health check and the endpoints that include it.
 pub struct Check {
@@ -15,7 +16,6 @@ pub struct Check {
     passes: fn(&App) -> bool,
 }
 
-pub const PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 const ALL_ENDPOINTS: &[&str] = &["healthz", "livez", "readyz"];
 /// Exists only if a KMS provider is configured, or may be after a reload.
 const KMS_PROVIDERS: &str = "kms-providers";
@@ -113,14 +113,14 @@ pub fn is_known(name: &str) -> bool {
     CHECKS.iter().any(|check| check.name == name)
 }
 
-/// Whether a path is that of a health endpoint, or starts like one.
-pub fn is_probe(path: &str) -> bool {
-    PATHS.iter().any(|endpoint| path.starts_with(endpoint))
-}
-
 /// Whether `/readyz` would pass.
 pub fn is_ready(app: &App) -> bool {
-    checks_of(app, "readyz").iter().all(|check| (check.passes)(app))
+    failing_checks(app).is_empty()
+}
+
+/// Returns the names of the checks that `/readyz` would fail.
+pub fn failing_checks(app: &App) -> Vec<&'static str> {
+    checks_of(app, "readyz").iter().filter(|check| !(check.passes)(app)).map(|check| check.name).collect()
 }
 
 /// Sets the gauge of every health check in the current recorder.

@@ -7,7 +7,6 @@ use tokio::time::{Duration, Instant};
 use super::App;
 use crate::auth::User;
 use crate::overload::priority::Priority;
-use crate::overload::shedding::RETRY_AFTER_SECONDS_MAX;
 
 const PODS: &str = "/registry/core/pods/";
 /// The resources that hold most of a large cluster's data, in the order of loading. Heartbeats and leader election need
@@ -26,6 +25,7 @@ pub(super) const DEFERRED: &[&str] = &[
 const STARTUP_GRACE: Duration = Duration::from_secs(1);
 /// `Retry-After` grows exponentially at this rate per second. Upstream: `calculateRetryAfterForUnreadyCache`.
 const RETRY_AFTER_GROWTH: f64 = 0.06;
+const RETRY_AFTER_SECONDS_MAX: u32 = 30;
 const NOT_LOADED: &str = "the store's objects are not loaded yet";
 
 impl App {
@@ -57,7 +57,18 @@ impl App {
 
     /// Whether the authorizers have all objects that could grant `user` a permission. Until then, a denial is unreliable.
     pub fn can_authorize(&self, user: &User) -> bool {
-        self.is_loaded() && (!user.is_in(NODES) || self.store.resource(PODS).is_none_or(|pods| pods.is_loaded()))
+        self.is_loaded() && !self.lacks_node_graph(user)
+    }
+
+    /// Whether `user` is a node, and the Pods that grant most of its permissions are not loaded yet.
+    pub fn lacks_node_graph(&self, user: &User) -> bool {
+        user.is_in(NODES) && self.store.resource(PODS).is_some_and(|pods| !pods.is_loaded())
+    }
+
+    pub async fn wait_for_node_graph(&self) {
+        if let Some(pods) = self.store.resource(PODS) {
+            pods.loaded().await;
+        }
     }
 
     /// Returns the error for a request that needs objects which are not loaded. It is a 429, because client-go resumes a
@@ -71,7 +82,7 @@ impl App {
             Priority::Critical => 1,
             _ => (RETRY_AFTER_GROWTH * self.started.elapsed().as_secs_f64()).exp() as u32,
         };
-        let seconds = self.shedding.retry_after_seconds(priority).max(backoff.min(RETRY_AFTER_SECONDS_MAX));
+        let seconds = backoff.clamp(1, RETRY_AFTER_SECONDS_MAX);
         Undecided::Busy { reason: format!("storage is (re)initializing: {NOT_LOADED}"), retry_after_seconds: seconds }
     }
 }

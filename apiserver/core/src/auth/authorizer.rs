@@ -76,7 +76,7 @@ impl Authorization {
     /// Reloads the configuration file whenever it changes. An invalid file leaves the current configuration in place.
     pub async fn watch_file(&self, options: &AuthorizationOptions) {
         if let Some(file) = &self.file {
-            file.watch(|text| self.reload(options, text)).await;
+            file.watch(|text| std::future::ready(self.reload(options, &text))).await;
         }
     }
 

@@ -3,7 +3,9 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use super::watched_file::Unavailable;
 use arc_swap::ArcSwap;
+use futures_util::future::{join_all, try_join_all};
 use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::bootstrap::BootstrapAuthenticator;
 use kuorum_auth::authn::objects::Objects;
@@ -19,6 +21,7 @@ use kuorum_cache::Store;
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
 use tokio::sync::mpsc;
+use tokio_util::sync::CancellationToken;
 
 use super::configuration::AuthenticationFile;
 use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames, client_cas};
@@ -233,26 +236,22 @@ fn issuer_of_flags(config: &Config) -> Result<Option<Arc<Oidc>>, SetupError> {
     Ok(Some(Arc::new(issuer)))
 }
 
-/// Fetches the issuers' keys and reloads the configuration file whenever it changes. An invalid file is logged and the
-/// previous configuration stays in effect.
+/// Fetches the issuers' keys and reloads the configuration file whenever it changes. As in kube-apiserver, the previous
+/// configuration stays in effect until all issuers of the new one have their keys.
 pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
-    let mut fetching = initialize_issuers(authenticator);
-    let Some(file) = &authenticator.file else {
-        while fetching.join_next().await.is_some() {}
-        return;
+    let (first, replaced) = (authenticator.tokens.oidc.load_full(), &CancellationToken::new());
+    let initialize = replaced.run_until_cancelled(join_all(first.iter().map(|issuer| issuer.initialize())));
+    let reload = async {
+        let Some(file) = &authenticator.file else { return };
+        let apply = |text: Vec<u8>| async move {
+            let issuers = file.reload(config, &text)?;
+            try_join_all(issuers.iter().map(|issuer| issuer.discover())).await.map_err(Unavailable)?;
+            authenticator.tokens.oidc.store(Arc::new(issuers));
+            authenticator.tokens.cache.clear();
+            replaced.cancel();
+            Ok(())
+        };
+        file.watched.watch(apply).await;
     };
-    let apply = |text: &[u8]| {
-        let issuers = file.reload(config, text)?;
-        authenticator.tokens.oidc.store(Arc::new(issuers));
-        authenticator.tokens.cache.clear();
-        // Dropping the previous tasks cancels the retries for the previous issuers.
-        drop(std::mem::replace(&mut fetching, initialize_issuers(authenticator)));
-        Ok(())
-    };
-    file.watched.watch(apply).await;
-}
-
-fn initialize_issuers(authenticator: &Authenticator) -> tokio::task::JoinSet<()> {
-    let issuers = authenticator.tokens.oidc.load_full();
-    issuers.iter().cloned().map(|issuer| async move { issuer.initialize().await }).collect()
+    tokio::join!(initialize, reload);
 }

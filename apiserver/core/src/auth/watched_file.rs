@@ -3,12 +3,19 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures_util::future::{Either, select};
 use kuorum_schema::messages::with_causes;
 use parking_lot::Mutex;
 
 use super::auth_metrics::record_reload;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// A valid configuration names a server that cannot be used now.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct Unavailable(pub String);
 
 /// The content of a file, or the reason why it cannot be read.
 type Content = Result<Vec<u8>, String>;
@@ -28,18 +35,34 @@ impl WatchedFile {
         WatchedFile { subject, path: path.to_owned(), handled }
     }
 
-    /// Calls `apply` with each new content. If it fails, it must leave the previous configuration in effect.
-    pub async fn watch(&self, mut apply: impl FnMut(&[u8]) -> anyhow::Result<()>) {
+    /// Calls `apply` with each new content, and cancels it for a newer one. If it fails, it must leave the previous
+    /// configuration in effect. After an [`Unavailable`] error, it is called again.
+    pub async fn watch<F: Future<Output = anyhow::Result<()>>>(&self, apply: impl Fn(Vec<u8>) -> F) {
+        let mut content = self.changed().await;
+        loop {
+            let applying = Box::pin(self.apply_until_decided(content, &apply));
+            content = match select(applying, Box::pin(self.changed())).await {
+                Either::Left(((), next)) => next.await,
+                Either::Right((newer, _)) => newer,
+            };
+        }
+    }
+
+    async fn apply_until_decided<F>(&self, content: Content, apply: &impl Fn(Vec<u8>) -> F)
+    where
+        F: Future<Output = anyhow::Result<()>>,
+    {
         let (subject, path) = (self.subject, self.path.display());
         loop {
-            let result = self.changed().await.map_err(anyhow::Error::msg).and_then(|text| apply(&text));
+            let result = async { apply(content.clone().map_err(anyhow::Error::msg)?).await }.await;
             record_reload(subject, result.is_ok());
-            match result.map_err(|error| with_causes(&error)) {
-                Ok(()) => tracing::info!(%path, "{subject} configuration reloaded"),
-                Err(error) => {
-                    tracing::error!(%path, %error, "{subject} configuration failed to reload; keeping the old one")
-                }
+            let Err(error) = result else { return tracing::info!(%path, "{subject} configuration reloaded") };
+            let (is_transient, error) = (error.is::<Unavailable>(), with_causes(&error));
+            tracing::error!(%path, %error, "{subject} configuration failed to reload; keeping the old one");
+            if !is_transient {
+                return;
             }
+            tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
 

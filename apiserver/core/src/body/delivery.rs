@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Buf;
 use futures_util::future::AbortHandle;
 use futures_util::task::AtomicWaker;
-use kuorum_cache::Eviction;
+use kuorum_cache::{Eviction, MemoryShares};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -81,6 +81,8 @@ struct Queue {
     parts: BTreeMap<u64, QueuedPart>,
     next_id: u64,
     has_sweeper: bool,
+    /// What the memory limit leaves for stalled parts.
+    cap_bytes: Option<usize>,
     stats: Stats,
 }
 
@@ -124,6 +126,10 @@ impl Deliveries {
         })
     }
 
+    pub fn set_memory(&self, shares: MemoryShares) {
+        self.0.lock().cap_bytes = Some(shares.transient() / 2);
+    }
+
     /// Records the current totals of stalled and aborted responses in the current recorder.
     pub fn record_metrics(&self) {
         let Stats { stalled_bytes, aborted } = self.0.lock().stats;
@@ -137,7 +143,8 @@ impl Deliveries {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
             let mut queue = self.0.lock();
-            queue.sweep(Instant::now(), STALLED_BYTES_MAX);
+            let budget_bytes = STALLED_BYTES_MAX.min(queue.cap_bytes.unwrap_or(usize::MAX));
+            queue.sweep(Instant::now(), budget_bytes);
             if queue.parts.is_empty() {
                 queue.has_sweeper = false;
                 return;

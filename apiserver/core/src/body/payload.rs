@@ -113,8 +113,13 @@ impl Payload {
         Payload(axum::body::Body::new(DrainOnDrop { incoming: Some(incoming), polled: false, unread }))
     }
 
-    /// Reads the whole body. Fails with 413 as soon as it is known to be too large.
-    pub async fn read(self) -> Result<Bytes, ApiError> {
+    /// Reads the whole body. Fails with 413 as soon as it is known to be too large. Beyond `free_bytes`, it waits for
+    /// `reserve`, which gets the most that the body can have, and returns the result too.
+    pub async fn read<T, F: Future<Output = Result<T, ApiError>>>(
+        self,
+        free_bytes: usize,
+        reserve: impl Fn(usize) -> F,
+    ) -> Result<(Bytes, Option<T>), ApiError> {
         let too_large = || ApiError::too_large(format!("Request entity too large: limit is {REQUEST_BYTES_MAX}"));
         let mut incoming = self.0;
         let announced = http_body::Body::size_hint(&incoming);
@@ -123,7 +128,7 @@ impl Payload {
             return Err(too_large());
         }
         let mut first: Option<Bytes> = None;
-        let mut all = Vec::new();
+        let (mut all, mut reserved) = (Vec::new(), None);
         while let Some(frame) = incoming.frame().await {
             let frame = frame.map_err(|e| ApiError::bad_request(format!("cannot read the request body: {e}")))?;
             let Ok(data) = frame.into_data() else { continue };
@@ -137,12 +142,23 @@ impl Payload {
                     all.extend_from_slice(&data);
                 }
             }
-            if all.len().max(first.as_ref().map_or(0, |b| b.len())) > REQUEST_BYTES_MAX {
+            let bytes = all.len().max(first.as_ref().map_or(0, |b| b.len()));
+            if bytes > REQUEST_BYTES_MAX {
                 discard(&mut incoming, REQUEST_BYTES_MAX).await;
                 return Err(too_large());
             }
+            if bytes > free_bytes && reserved.is_none() {
+                let expected = announced.upper().map_or(REQUEST_BYTES_MAX, |bytes| bytes as usize);
+                match Box::pin(reserve(expected)).await {
+                    Ok(reservation) => reserved = Some(reservation),
+                    Err(error) => {
+                        discard(&mut incoming, REQUEST_BYTES_MAX).await;
+                        return Err(error);
+                    }
+                }
+            }
         }
-        Ok(first.unwrap_or_else(|| Bytes::from(all)))
+        Ok((first.unwrap_or_else(|| Bytes::from(all)), reserved))
     }
 }
 

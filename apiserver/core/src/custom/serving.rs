@@ -16,7 +16,7 @@ use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
 use tokio::time::Instant;
 
 use crate::app::crds::ChangedCrds;
-use crate::app::{App, ServedKinds, resource_spec};
+use crate::app::{App, ServedKinds, caching, resource_spec};
 use crate::documents::Documents;
 use crate::monitoring;
 
@@ -165,7 +165,7 @@ impl CrdReconciler<'_> {
             if store.resource(&spec.prefix).is_some_and(|existing| !is_same_spec(existing.spec(), &spec)) {
                 store.unregister(&spec.prefix);
             }
-            resources.push(store.register(spec));
+            resources.push(caching::register(store, &self.app.config, kind));
         }
         for resource in resources {
             resource.wait_loaded(deadline).await?;
@@ -185,7 +185,8 @@ impl CrdReconciler<'_> {
             .map(|custom| custom.version)
             .collect();
         let mut resources = served.kinds.iter().filter_map(|kind| self.app.store.resource(&kind.storage_prefix));
-        if hidden.is_empty() || resources.any(|resource| !resource.snapshot().is_empty()) {
+        if hidden.is_empty() || resources.any(|resource| resource.if_cached(|r| r.snapshot().is_empty()) != Some(true))
+        {
             return;
         }
         let mut crd = object.value();

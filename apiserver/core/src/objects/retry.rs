@@ -34,6 +34,8 @@ pub struct Observed<'a> {
     pub object: Option<Arc<Object>>,
     /// Whether `object` is known to have been current at some point during this request.
     confirmed: bool,
+    /// Whether the cache lacks the resource, so that `object` says nothing until it has been read from the store.
+    is_unknown: bool,
     /// Set when an attempt begins.
     epoch: AdmissionEpoch,
     lock: Option<KeyLockGuard>,
@@ -42,10 +44,12 @@ pub struct Observed<'a> {
 impl<'a> Observed<'a> {
     /// Starts from the cached object.
     pub fn cached(objects: &'a ObjectStorage<'a>, namespace: &'a str, name: &'a str) -> Self {
+        let cached = objects.resource.look_up(namespace, name);
         Observed {
             objects,
             namespaced_name: Some((namespace, name)),
-            object: objects.resource.get(namespace, name),
+            is_unknown: cached.is_none(),
+            object: cached.flatten(),
             confirmed: objects.request.fenced,
             epoch: AdmissionEpoch::default(),
             lock: None,
@@ -58,6 +62,7 @@ impl<'a> Observed<'a> {
             objects,
             namespaced_name: None,
             object: None,
+            is_unknown: !objects.resource.is_loaded(),
             confirmed: true,
             epoch: AdmissionEpoch::default(),
             lock: None,
@@ -71,7 +76,7 @@ impl<'a> Observed<'a> {
             Some((namespace, name)) => self.objects.get_in(namespace, name).await?,
             None => None,
         };
-        Ok(Observed { object, confirmed: true, ..self.clone() })
+        Ok(Observed { object, confirmed: true, is_unknown: false, ..self.clone() })
     }
 
     /// Confirms a result that was reached without a commit, such as a rejection or a dry run. Fails with a conflict
@@ -196,7 +201,7 @@ where
 {
     let mut contended = PreconditionReason::Object;
     let mut attempts = 0;
-    if !observed.objects.resource.is_loaded() {
+    if observed.is_unknown {
         observed = observed.refreshed().await?;
     }
     observed.await_own_write().await;

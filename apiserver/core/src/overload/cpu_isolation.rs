@@ -14,7 +14,7 @@ pub mod watchdog;
 
 use std::cell::Cell;
 use std::future::poll_fn;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hash, RandomState};
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::{Duration, Instant};
@@ -25,6 +25,8 @@ use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use account::Account;
 use pool::Pool;
 
+/// A body or stored object of this size takes about a millisecond to decode, validate and encode.
+pub const LARGE_INPUT_BYTES: usize = 32 << 10;
 /// How long a poll may last on a worker before a [`checkpoint`] ends it.
 const WORKER_SLICE: Duration = Duration::from_millis(1);
 /// The time slice on a thread of the pool, where a long poll only delays other expensive work.
@@ -81,7 +83,7 @@ impl Executor {
         }
     }
 
-    fn account_for(&self, name: &str) -> AccountId {
+    fn account_for(&self, name: impl Hash) -> AccountId {
         AccountId(self.hasher.hash_one(name) as usize % ACCOUNTS)
     }
 
@@ -120,7 +122,7 @@ impl Executor {
 
     /// Charges the current task to `user`. If the user's recent polls were long, the task either gets a permit to stay
     /// on its worker, which it must hold until it ends, or moves to the pool.
-    pub async fn charge_to(&self, user: &str) -> Option<SemaphorePermit<'_>> {
+    pub async fn charge_to(&self, user: impl Hash) -> Option<SemaphorePermit<'_>> {
         let id = self.account_for(user);
         let account = &self.accounts[id.0];
         let is_heavy = account.is_heavy();
@@ -197,6 +199,18 @@ impl Executor {
             self.accounts[account.0].record_poll(started.elapsed());
         }
         (task, progress)
+    }
+}
+
+/// Runs a task that reads files. Each poll has a blocking thread of its own, so a disk that hangs stops only this task.
+pub async fn blocking(work: impl Future<Output = ()> + Send + 'static) {
+    let (mut work, wakeup) = (work.boxed(), Arc::new(Wakeup::default()));
+    loop {
+        let waker = Waker::from(wakeup.clone());
+        let poll = move || work.poll_unpin(&mut Context::from_waker(&waker)).is_pending().then_some(work);
+        let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else { return };
+        work = unfinished;
+        wakeup.0.notified().await;
     }
 }
 

@@ -7,7 +7,6 @@
 mod dump;
 
 use std::future::poll_fn;
-use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::task::{Poll, Waker};
@@ -20,9 +19,9 @@ use kuorum_schema::Verb;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::in_flight::RequestCounts;
-use super::large_responses::FlowId;
 use super::priority::is_administrator;
-use super::{Overloaded, SeatRequest, SeatResult, record_by_request_kind};
+use super::throttled::Cause;
+use super::{Overloaded, SeatRequest, record_by_request_kind};
 use crate::auth::User;
 use crate::request::info::RequestInfo;
 
@@ -76,13 +75,9 @@ impl Classification {
         self.0.level.is_exempt()
     }
 
-    /// Identifies the flow of a request, unless it is exempt.
-    pub fn flow_id(&self, user: &User, namespace: &str) -> Option<FlowId> {
-        let (flow, hasher) = (&self.0, BuildHasherDefault::<DefaultHasher>::new());
-        (!self.is_exempt()).then(|| FlowId {
-            level: hasher.hash_one(&flow.level.name),
-            flow: hasher.hash_one((&flow.schema, flow.distinguisher(&user.name, namespace))),
-        })
+    /// Returns the name of the priority level.
+    pub fn level(&self) -> &str {
+        &self.0.level.name
     }
 
     /// Emits the UID headers. The names are not sent, since not every user may see them.
@@ -110,17 +105,10 @@ impl Fairness {
         self.clock.now()
     }
 
-    /// Waits for seats. Long-running requests other than watches are exempt.
-    pub async fn acquire(&self, request: &SeatRequest<'_>) -> SeatResult<'_> {
-        let info = request.info;
+    /// Waits for seats.
+    pub async fn acquire(&self, flow: &Classification, request: &SeatRequest<'_>) -> Result<Permit, Overloaded> {
+        let (flow, info) = (&flow.0, request.info);
         let watch = info.verb == Verb::Watch;
-        let classified = match info.is_long_running() && !watch {
-            true => None,
-            false => self.classify(request.user, info),
-        };
-        let Some(flow) = classified else {
-            return SeatResult { classification: None, result: Ok(super::Permit::NoSeats) };
-        };
         let work = (request.work)(flow.level.request_seats_max(), &flow.metrics);
         let distinguisher = flow.distinguisher(&request.user.name, info.namespace);
         let detail = RequestDetail {
@@ -138,21 +126,25 @@ impl Fairness {
                 if executing { Ok(permit) } else { self.wait(permit, info, request.deadline).await }
             }
         };
-        let result =
-            result.map(super::Permit::Fairness).map_err(|r| Overloaded { retry_after_seconds: r.retry_after_seconds });
-        SeatResult { classification: Some(Classification(flow)), result }
+        result
+            .map_err(|rejection| Overloaded { cause: Cause::Seats, retry_after_seconds: rejection.retry_after_seconds })
     }
 
-    /// Administrators are exempt, unless a FlowSchema other than the two for everybody matches them.
-    fn classify(&self, user: &User, info: &RequestInfo<'_>) -> Option<Arc<Flow<RequestDetail>>> {
+    /// Returns `None` for a long-running request other than a watch, which takes no seats. Administrators are exempt,
+    /// unless a FlowSchema other than the two for everybody matches them.
+    pub fn classify(&self, user: &User, info: &RequestInfo<'_>) -> Option<Classification> {
+        if info.is_long_running() && info.verb != Verb::Watch {
+            return None;
+        }
         let flow = self.engine.classify(&info.attributes(user))?;
         let is_default = matches!(flow.schema.as_str(), "global-default" | CATCH_ALL);
-        if is_default && is_administrator(user) { self.engine.flow(EXEMPT) } else { Some(flow) }
+        if is_default && is_administrator(user) { self.engine.flow(EXEMPT) } else { Some(flow) }.map(Classification)
     }
 
-    /// Records the rejection of a request that has waited in another queue than those for seats.
-    pub fn reject(&self, classification: &Classification, reason: Reason) -> Overloaded {
-        Overloaded { retry_after_seconds: classification.0.reject(self.now(), reason).retry_after_seconds }
+    /// Records the rejection of a request that has waited in another queue than those for seats. Returns its
+    /// `Retry-After`.
+    pub fn reject(&self, classification: &Classification, reason: Reason) -> u32 {
+        classification.0.reject(self.now(), reason).retry_after_seconds
     }
 
     async fn wait(&self, mut permit: Permit, info: &RequestInfo<'_>, deadline: Instant) -> Result<Permit, Throttled> {

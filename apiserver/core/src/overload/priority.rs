@@ -1,44 +1,95 @@
-//! The order in which requests give way when the CPU is short. Priority levels have shares, but no order.
+//! A request's share of the CPU while that is short. It follows from the user and from the FlowSchema.
 
 use kuorum_auth::authz::node::NODES;
-use kuorum_schema::Verb;
+use kuorum_fairness::spec::EXEMPT;
 
-use crate::auth::{AUTHENTICATED, MASTERS, User};
+use crate::auth::{MASTERS, User};
 use crate::request::info::RequestInfo;
 
 /// The group of kubeadm's `admin.conf`.
 const KUBEADM_ADMINS: &str = "kubeadm:cluster-admins";
 const CONTROL_PLANE_USERS: [&str; 2] = ["system:kube-controller-manager", "system:kube-scheduler"];
+pub const PROBE_PATHS: [&str; 3] = ["/healthz", "/livez", "/readyz"];
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Priority {
-    #[default]
+    /// Health checks of users without a higher priority. Anybody can choose the path, so it earns the smallest share,
+    /// but one for which no other request competes.
+    Probe,
     Workload,
     /// Nodes and the control plane.
     System,
-    /// Heartbeats, leader election and administrators, which are never shed.
+    /// Their heartbeats and leader elections, and administrators.
     Critical,
 }
 
 impl Priority {
-    pub fn of(user: &User, info: &RequestInfo<'_>) -> Self {
-        let renews_lease = (info.group, info.resource) == ("coordination.k8s.io", "leases")
-            && matches!(info.verb, Verb::Get | Verb::Create | Verb::Update | Verb::Patch);
-        // These share the level `node-high` with the Leases, whose seats they would hold during a pause.
-        let concerns_node = (info.group, info.resource) == ("", "nodes") && user.is_in(NODES);
-        if is_administrator(user) || concerns_node || (renews_lease && user.is_in(AUTHENTICATED)) {
-            Priority::Critical
-        } else if user.is_in(NODES)
+    pub const ALL: [Priority; 4] = [Priority::Probe, Priority::Workload, Priority::System, Priority::Critical];
+
+    /// `level` is the name of the request's priority level, if it has one.
+    pub fn of(user: &User, info: &RequestInfo<'_>, level: Option<&str>) -> Self {
+        let by_user = Self::of_user(user, info);
+        if by_user == Priority::Workload && is_probe(info.path) {
+            return Priority::Probe;
+        }
+        by_user.max(match level {
+            Some(EXEMPT | "leader-election" | "node-high") if !is_probe(info.path) => Priority::Critical,
+            Some("system" | "workload-high") => Priority::System,
+            _ => Priority::Workload,
+        })
+    }
+
+    /// Follows the default FlowSchemas, for a front-end that has not loaded them or runs without them.
+    fn of_user(user: &User, info: &RequestInfo<'_>) -> Self {
+        let is_node = user.is_in(NODES);
+        let is_system = is_node
             || user.is_in("system:serviceaccounts:kube-system")
-            || CONTROL_PLANE_USERS.contains(&user.name.as_str())
-        {
-            Priority::System
-        } else {
-            Priority::Workload
+            || CONTROL_PLANE_USERS.contains(&user.name.as_str());
+        match (info.group, info.resource) {
+            _ if is_administrator(user) => Priority::Critical,
+            ("coordination.k8s.io", "leases") if is_system => Priority::Critical,
+            ("", "nodes") if is_node => Priority::Critical,
+            _ if is_system => Priority::System,
+            _ => Priority::Workload,
         }
     }
+
+    pub fn name(self) -> &'static str {
+        ["probe", "workload", "system", "critical"][self as usize]
+    }
+}
+
+/// Whether a path is that of a health endpoint, or starts like one.
+pub fn is_probe(path: &str) -> bool {
+    PROBE_PATHS.iter().any(|endpoint| path.starts_with(endpoint))
 }
 
 pub(super) fn is_administrator(user: &User) -> bool {
     user.is_in(MASTERS) || user.is_in(KUBEADM_ADMINS)
+}
+
+#[cfg(test)]
+mod tests {
+    use http::Method;
+
+    use super::*;
+    use crate::request::info::request_info;
+    use crate::request::query::Query;
+
+    #[test]
+    fn no_path_raises_a_strangers_priority() {
+        let lease = "/apis/coordination.k8s.io/v1/namespaces/default/leases/a";
+        let [nobody, manager] = ["nobody", "system:kube-controller-manager"].map(|name| User::new(name, &[]));
+        for (user, path, level, expected) in [
+            (&nobody, "/livez", Some(EXEMPT), Priority::Probe),
+            (&nobody, lease, Some("global-default"), Priority::Workload),
+            (&nobody, lease, Some("leader-election"), Priority::Critical),
+            (&manager, lease, None, Priority::Critical),
+            (&manager, "/livez", Some(EXEMPT), Priority::System),
+            (&manager, "/api/v1/pods", Some("custom"), Priority::System),
+        ] {
+            let query = Query::parse("");
+            assert_eq!(Priority::of(user, &request_info(&Method::GET, path, &query), level), expected, "{path}");
+        }
+    }
 }

@@ -1,4 +1,7 @@
-//! What a response holds until it is sent: its seats, and for a large one its share of the [`LargeResponses`].
+//! What a response holds until it is sent: its seats, and for a large one its turn.
+//!
+//! Responses that share the CPU and the network all finish late, and beyond some number none finishes before its timeout.
+//! So an owner's further large responses wait while earlier ones are in danger of that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,33 +11,37 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
+use super::fair_queue::{self, FairQueue, Limits};
 use super::fairness::Permit;
-use super::large_responses::{Demand, FlowId, LargeResponses, Reservation};
+use super::owner::Owner;
 use crate::body::Body;
 
-/// A response that advances by less than this in one interval waits for its client, and makes room for another one.
-const PROGRESS_BYTES_MIN: usize = 1 << 20;
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Lists with less JSON than this are limited only by seats. A response that advances by less in a second waits for its
+/// client, and would gain nothing from the others' waiting.
+pub const LARGE_BYTES_MIN: usize = 1 << 20;
+/// The large responses that an owner may have in danger.
+const TURNS_PER_CORE: usize = 2;
+
+pub fn large_responses(cores: usize) -> FairQueue {
+    FairQueue::new(Limits { total: usize::MAX, per_owner: TURNS_PER_CORE * cores })
+}
 
 /// The state of one response. Cheap to clone.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub struct Transfer(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
-    /// `None` if only seats limit the response.
-    flow: Option<FlowId>,
-    admitted: Option<Reservation>,
+    turn: Option<fair_queue::Permit>,
     postponed: Option<Postponed>,
     seats: Option<Permit>,
-    /// The bytes of the current [`PROGRESS_INTERVAL`].
-    recent_bytes: usize,
+    unsent_bytes: usize,
     monitor: Option<AbortOnDropHandle<()>>,
 }
 
 /// Why a large response was not admitted.
 pub enum Postponed {
-    Queued(Reservation),
+    Queued(fair_queue::Permit),
     QueueFull,
 }
 
@@ -42,19 +49,20 @@ pub enum Postponed {
 pub struct TransferGuard(pub Transfer);
 
 impl Transfer {
-    pub fn new(flow: Option<FlowId>) -> Self {
-        Transfer(Arc::new(Mutex::new(State { flow, ..State::default() })))
-    }
-
-    /// Returns whether a large response may be sent now. Otherwise [`Transfer::take_postponed`] tells why not.
-    pub fn admit(&self, responses: &Arc<LargeResponses>, demand: Demand) -> bool {
+    /// Returns whether a large response of `bytes` may be sent now. Otherwise [`Transfer::take_postponed`] tells why not.
+    /// One that `continues` a list goes first, because the earlier pages are wasted unless the list completes.
+    pub fn admit(&self, queue: &FairQueue, owner: &Owner, bytes: usize, continues: bool) -> bool {
         let mut state = self.0.lock();
-        let Some(flow) = state.flow.filter(|_| state.admitted.is_none()) else { return true };
-        match responses.reserve(flow, demand) {
-            Some(reservation) if reservation.admitted().now_or_never().is_some() => state.admitted = Some(reservation),
-            reservation => state.postponed = Some(reservation.map_or(Postponed::QueueFull, Postponed::Queued)),
+        state.unsent_bytes = bytes;
+        if state.turn.is_none() {
+            match queue.enqueue(owner, 1, continues).map(|mut turn| (turn.granted().now_or_never(), turn)) {
+                Some((Some(()), turn)) => state.turn = Some(turn),
+                queued => {
+                    state.postponed = Some(queued.map_or(Postponed::QueueFull, |(_, turn)| Postponed::Queued(turn)))
+                }
+            }
         }
-        state.admitted.is_some()
+        state.turn.is_some()
     }
 
     pub fn take_postponed(&self) -> Option<Postponed> {
@@ -62,13 +70,13 @@ impl Transfer {
     }
 
     /// Waits for the turn of a queued response.
-    pub async fn wait(&self, reservation: Reservation) {
-        reservation.admitted().await;
-        self.0.lock().admitted = Some(reservation);
+    pub async fn wait(&self, mut turn: fair_queue::Permit) {
+        turn.granted().await;
+        self.0.lock().turn = Some(turn);
     }
 
     pub fn is_large(&self) -> bool {
-        self.0.lock().admitted.is_some()
+        self.0.lock().turn.is_some()
     }
 
     pub fn release(&self) {
@@ -76,12 +84,15 @@ impl Transfer {
         drop(state);
     }
 
+    /// Ends the turn of a response that could finish at half its speed, or that waits for its client.
     async fn monitor(self, deadline: Instant) {
         while Instant::now() < deadline {
-            tokio::time::sleep_until(deadline.min(Instant::now() + PROGRESS_INTERVAL)).await;
+            let before = self.0.lock().unsent_bytes;
+            tokio::time::sleep_until(deadline.min(Instant::now() + Duration::from_secs(1))).await;
             let mut state = self.0.lock();
-            if std::mem::take(&mut state.recent_bytes) < PROGRESS_BYTES_MIN {
-                state.admitted = None;
+            let (speed, seconds) = (before - state.unsent_bytes, (deadline - Instant::now()).as_secs() as usize);
+            if speed < LARGE_BYTES_MIN || state.unsent_bytes <= speed * seconds / 2 {
+                state.turn = None;
             }
         }
         self.release();
@@ -101,7 +112,8 @@ impl TransferGuard {
     }
 
     fn record_sent(&self, bytes: usize) {
-        self.0.0.lock().recent_bytes += bytes;
+        let unsent = &mut self.0.0.lock().unsent_bytes;
+        *unsent = unsent.saturating_sub(bytes);
     }
 }
 

@@ -138,6 +138,13 @@ impl Accept {
         }
     }
 
+    /// Returns the same view as compact JSON, if the client accepts that too.
+    pub fn as_compact_json(&self, headers: &HeaderMap, offer: Offer) -> Option<Accept> {
+        let json = Accept { format: Format::Json, pretty: false, ..*self };
+        let is_offered = |clause: &Clause<'_>| clause.negotiate(offer) == Some(json);
+        (self.format == Format::Json || clauses(accept_text(headers)).iter().any(is_offered)).then_some(json)
+    }
+
     /// Returns the content type of a watch. Fails with 406 for a format that cannot stream.
     pub fn stream(&self, offer: Offer) -> Result<&'static str, ApiError> {
         match self.format {

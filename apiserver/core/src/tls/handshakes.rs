@@ -66,6 +66,11 @@ impl TlsAcceptors {
         Ok(TlsAcceptors { certificates, client_cas, protocols, current })
     }
 
+    /// Whether a serving certificate lists `name`, not counting wildcards.
+    pub fn serves_name(&self, name: &str) -> bool {
+        self.certificates.current.load().names.contains(name)
+    }
+
     /// Returns the acceptor for the next handshake.
     pub fn acceptor(&self) -> TlsAcceptor {
         let current = self.current.load();

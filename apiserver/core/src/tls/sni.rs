@@ -25,6 +25,10 @@ impl SniCertificates {
         SniCertificates(names)
     }
 
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        self.0.keys()
+    }
+
     /// Returns the certificate for an exact name, or else for its wildcard.
     pub fn get(&self, name: &str) -> Option<&Arc<CertifiedKey>> {
         if self.0.is_empty() {
@@ -39,7 +43,7 @@ impl SniCertificates {
 }
 
 /// Returns a certificate's DNS names, or its common name if it has none.
-fn certificate_names(key: &CertifiedKey) -> Vec<String> {
+pub fn certificate_names(key: &CertifiedKey) -> Vec<String> {
     let Some((_, cert)) = key.cert.first().and_then(|der| X509Certificate::from_der(der).ok()) else {
         return Vec::new();
     };

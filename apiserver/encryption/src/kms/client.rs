@@ -1,18 +1,27 @@
 //! The gRPC client for a KMS plugin's Unix socket.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use kuorum_outbound::unix;
+use tokio::time::Instant;
 use tonic::Code;
 use tonic::transport::Channel;
 
+use super::dek_source::DekSource;
+use super::envelope::Envelope;
 use super::proto;
 use super::proto::key_management_service_client::KeyManagementServiceClient;
+use crate::cipher::CipherError;
 use crate::config::KmsConfig;
 use crate::error::CallError;
 
+/// The pause before another attempt to reach a plugin that is restarting.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(100);
+
 /// Connects lazily, and reconnects when the connection breaks.
+#[derive(Clone)]
 pub struct Client {
     client: KeyManagementServiceClient<Channel>,
     timeout: Duration,
@@ -32,10 +41,22 @@ impl Client {
         self.with_timeout(self.client.clone().encrypt(proto::EncryptRequest { plaintext, uid: uid() })).await
     }
 
-    /// Decrypts a DEK source, filling in the request's `uid`.
-    pub async fn decrypt(&self, mut request: proto::DecryptRequest) -> Result<Bytes, CallError> {
-        request.uid = uid();
-        Ok(self.with_timeout(self.client.clone().decrypt(request)).await?.plaintext)
+    /// Decrypts a DEK source. Within the timeout, it waits for a plugin that is not there. Upstream: `WaitForReady`.
+    pub async fn decrypt_seed(&self, envelope: &Envelope) -> Result<Arc<DekSource>, CallError> {
+        let request = proto::DecryptRequest { uid: uid(), ..envelope.clone().into_request() };
+        let last_attempt = Instant::now() + self.timeout.saturating_sub(2 * RECONNECT_PAUSE);
+        let call = async {
+            loop {
+                match self.client.clone().decrypt(request.clone()).await {
+                    Err(status) if is_disconnected(&status) && Instant::now() < last_attempt => {}
+                    result => return result,
+                }
+                tokio::time::sleep(RECONNECT_PAUSE).await;
+            }
+        };
+        let plaintext = self.with_timeout(call).await?.plaintext;
+        let invalid = |error: CipherError| CallError { message: error.to_string(), is_transient: false };
+        DekSource::new(&plaintext, envelope.is_seed()).map(Arc::new).map_err(invalid)
     }
 
     async fn with_timeout<T>(
@@ -46,10 +67,11 @@ impl Client {
             Ok(Ok(response)) => Ok(response.into_inner()),
             Ok(Err(status)) => Err(CallError {
                 message: format!("rpc error: code = {:?} desc = {}", status.code(), status.message()),
-                is_transient: matches!(
-                    status.code(),
-                    Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Cancelled
-                ),
+                is_transient: is_disconnected(&status)
+                    || matches!(
+                        status.code(),
+                        Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted | Code::Cancelled
+                    ),
             }),
             Err(_) => Err(CallError {
                 message: format!("the plugin did not respond within {:?}", self.timeout),
@@ -57,6 +79,11 @@ impl Client {
             }),
         }
     }
+}
+
+/// Only a status that the transport has made up has a source.
+fn is_disconnected(status: &tonic::Status) -> bool {
+    std::error::Error::source(status).is_some()
 }
 
 /// Generates a request ID for the plugin's log.

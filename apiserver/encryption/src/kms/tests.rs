@@ -77,6 +77,12 @@ async fn start() -> Fixture {
     Fixture { plugin, config, _dir: dir }
 }
 
+async fn prepare(kms: &Kms, value: &Bytes) {
+    if let Some(first_call) = kms.prepare(value, Duration::from_secs(60)) {
+        first_call.await;
+    }
+}
+
 fn encrypted_value(kms: &Kms) -> Bytes {
     let mut out = Vec::new();
     kms.encrypt(b"value", b"key", &mut out).unwrap();
@@ -87,7 +93,7 @@ fn encrypted_value(kms: &Kms) -> Bytes {
 async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
     let Fixture { plugin, config, _dir } = start().await;
     let key_tags = Arc::new(KeyTags::default());
-    let kms = Kms::new(&config, key_tags.clone());
+    let kms = Kms::new(&config, key_tags.clone(), Default::default());
     assert!(kms.encrypt(b"value", b"key", &mut Vec::new()).is_err(), "encryption requires a seed");
     kms.poll().await.unwrap();
     let values: Vec<Bytes> = (0..20).map(|_| encrypted_value(&kms)).collect();
@@ -99,11 +105,11 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
     assert!(kms.decrypt(&values[0], b"another key").unwrap_err().to_string().contains("authentication failed"));
     assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 0, "the provider's own seed is cached");
 
-    let other = Kms::new(&config, key_tags);
+    let other = Kms::new(&config, key_tags, Default::default());
     other.poll().await.unwrap();
     assert!(other.decrypt(&values[0], b"key").unwrap_err().to_string().starts_with("failed to decrypt DEK"));
     for value in &values {
-        other.prepare(value).await;
+        prepare(&other, value).await;
         assert_eq!(other.decrypt(value, b"key").unwrap().0, b"value");
     }
     assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 1, "one Decrypt call per seed");
@@ -112,7 +118,7 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
 #[tokio::test]
 async fn a_new_key_of_the_plugin_makes_old_values_stale() {
     let Fixture { plugin, config, _dir } = start().await;
-    let kms = Kms::new(&config, Arc::default());
+    let kms = Kms::new(&config, Arc::default(), Default::default());
     kms.poll().await.unwrap();
     let old = encrypted_value(&kms);
     *plugin.key_id.lock() = "key-2".to_owned();
@@ -127,7 +133,7 @@ async fn a_new_key_of_the_plugin_makes_old_values_stale() {
 #[tokio::test]
 async fn unhealthy_plugin_is_reported_by_health_and_reads() {
     let Fixture { plugin, config, _dir } = start().await;
-    let kms = Kms::new(&config, Arc::default());
+    let kms = Kms::new(&config, Arc::default(), Default::default());
     kms.poll().await.unwrap();
     assert_eq!(kms.health(), Ok(()));
     let value = encrypted_value(&kms);
@@ -141,35 +147,47 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
     // The current seed stays valid for a while.
     assert_eq!(kms.decrypt(&encrypted_value(&kms), b"key").unwrap().0, b"value");
 
-    let other = Kms::new(&config, Arc::default());
-    other.prepare(&value).await;
-    other.prepare(&value).await;
+    let (arrivals, mut arrived) = watch::channel(());
+    let other = Kms::new(&config, Arc::default(), arrivals);
+    prepare(&other, &value).await;
     let error = other.decrypt(&value, b"key").unwrap_err().to_string();
     assert!(error.starts_with("failed to decrypt DEK, error: rpc error") && error.ends_with("sealed"), "{error}");
-    assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 1, "a failure is cached briefly");
+    assert!(other.prepare(&value, Duration::from_secs(60)).is_none(), "no reader waits for a retry");
     plugin.broken.store(false, Ordering::SeqCst);
     kms.poll().await.unwrap();
     assert_eq!(kms.health(), Ok(()));
 
-    // Once the plugin recovers, decryption is retried immediately.
-    let (notify, mut recovered) = tokio::sync::mpsc::unbounded_channel();
-    let other = Arc::new(other);
-    let watching = other.clone();
-    let task = tokio::spawn(async move { watching.watch(|| notify.send(()).unwrap()).await });
-    recovered.recv().await.unwrap();
-    other.prepare(&value).await;
+    // The seed is retried without any reader.
+    arrived.changed().await.unwrap();
     assert_eq!(other.decrypt(&value, b"key").unwrap().0, b"value");
-    task.abort();
+}
+
+#[tokio::test]
+async fn a_call_waits_for_a_plugin_that_restarts_and_a_reader_only_for_its_patience() {
+    let Fixture { plugin, config, _dir } = start().await;
+    let writer = Kms::new(&config, Arc::default(), Default::default());
+    writer.poll().await.unwrap();
+    let (value, away) = (encrypted_value(&writer), format!("{}.away", config.socket));
+    std::fs::rename(&config.socket, &away).unwrap();
+    let config = KmsConfig { timeout: Duration::from_secs(600), ..config };
+    let reader = Kms::new(&config, Arc::default(), Default::default());
+    reader.prepare(&value, Duration::from_millis(200)).unwrap().await;
+    assert_eq!(reader.decrypt(&value, b"key").unwrap_err(), TransformError::DekPending);
+    assert!(reader.prepare(&value, Duration::from_millis(200)).is_none(), "the next value under that seed waits again");
+    std::fs::rename(&away, &config.socket).unwrap();
+    prepare(&reader, &value).await;
+    assert_eq!(reader.decrypt(&value, b"key").unwrap().0, b"value");
+    assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 1);
 }
 
 #[tokio::test]
 async fn a_healthy_plugin_is_polled_every_minute() {
     let Fixture { plugin, config, _dir } = start().await;
-    let kms = Arc::new(Kms::new(&config, Arc::default()));
+    let kms = Arc::new(Kms::new(&config, Arc::default(), Default::default()));
     kms.poll().await.unwrap();
     let old_tag = kms.write_key_tag();
     let watching = kms.clone();
-    let task = tokio::spawn(async move { watching.watch(|| ()).await });
+    let task = tokio::spawn(async move { watching.watch().await });
     // The clock runs during a call of the plugin, whose timeout a paused clock would skip to.
     let skip_to_next_poll = async || {
         tokio::task::yield_now().await;
@@ -196,10 +214,10 @@ async fn a_healthy_plugin_is_polled_every_minute() {
 #[tokio::test]
 async fn invalid_envelopes_are_rejected_without_calling_the_plugin() {
     let Fixture { plugin, config, _dir } = start().await;
-    let kms = Kms::new(&config, Arc::default());
+    let kms = Kms::new(&config, Arc::default(), Default::default());
     for garbage in [&b""[..], b"\xff\xff\xff", b"\x0a\x01x", b"\x0a\x01x\x12\x01k"] {
         let garbage = Bytes::from_static(garbage);
-        kms.prepare(&garbage).await;
+        prepare(&kms, &garbage).await;
         assert!(kms.decrypt(&garbage, b"key").is_err(), "{garbage:?}");
     }
     assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 0);

@@ -10,7 +10,7 @@ const B: &str = "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXphYmNkZWY=";
 
 fn transformers(key_tags: &Arc<KeyTags>, rules: &str) -> Transformers {
     let text = format!("apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n{rules}");
-    Transformers::new(Config::parse(text.as_bytes()).unwrap(), key_tags)
+    Transformers::new(Config::parse(text.as_bytes()).unwrap(), key_tags, &Default::default())
 }
 
 fn secrets(key_tags: &Arc<KeyTags>, providers: &str) -> Transformers {

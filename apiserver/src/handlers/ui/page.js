@@ -9,9 +9,10 @@
  * @typedef {{name: string, lagMs: number, isConnected: boolean, isBehind: boolean}} Backup
  * @typedef {{count: number, failed: number, seconds: number, buckets: Record<string, number>}} Requests
  * @typedef {{name: string, objects: number, bytes: number}} Kind
+ * @typedef {{client: string, cause: string, delayed: number, rejected: number, secondsAgo: number}} Throttled
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
- *   backups: Backup[], at: number}} State
+ *   uncached: string[], throttled: Throttled[], backups: Backup[], at: number}} State
  * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
  * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
@@ -128,6 +129,9 @@ function draw(state) {
   const first = state.certificates.at(0);
   find("#certificates").textContent = first ? `Next expiry · ${expiry(first)}` : "";
   fill("#kinds", state.kinds.map(({ name, objects, bytes }) => ({ cells: [name, number(objects), size(bytes)] })));
+  find("#uncached").textContent = state.uncached.length ? `served from the store: ${state.uncached.join(", ")}` : "";
+  fill("#throttled", state.throttled.map(({ client, cause, delayed, rejected, secondsAgo }) =>
+    ({ cells: [client, cause, number(delayed), number(rejected), `${secondsAgo} s ago`] })));
   drawRequests(state);
 }
 

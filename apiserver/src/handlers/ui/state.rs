@@ -39,6 +39,8 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "requests": kuorum_schema::value::to_value(request_stats(&monitoring::render())).map_err(ApiError::internal)?,
             "backups": backups(&members),
             "kinds": largest_kinds(&app),
+            "uncached": uncached_kinds(&app),
+            "throttled": throttled(&app),
         }))
     });
     gathering.await.map_err(|error| ApiError::internal(error.to_string()))?
@@ -158,6 +160,28 @@ fn largest_kinds(app: &App) -> Value {
     sizes.sort_unstable();
     let largest = sizes.into_iter().take(LARGEST_KINDS);
     largest.map(|(Reverse(bytes), name, objects)| json!({"name": name, "objects": objects, "bytes": bytes})).collect()
+}
+
+/// Lists the kinds that are served from the store.
+fn uncached_kinds(app: &App) -> Value {
+    let served = app.kinds.load();
+    let uncached =
+        served.registry.stored().filter(|kind| app.resource(kind).is_ok_and(|resource| resource.is_uncached()));
+    uncached.map(|kind| Value::from(kind.qualified_resource())).collect()
+}
+
+/// Lists who has last been slowed down, and why.
+fn throttled(app: &App) -> Value {
+    let entries = app.overload.throttled.latest().into_iter().map(|(owner, cause, counts)| {
+        json!({
+            "client": owner.to_string(),
+            "cause": cause.name(),
+            "delayed": counts.delayed,
+            "rejected": counts.rejected,
+            "secondsAgo": counts.age().as_secs(),
+        })
+    });
+    entries.collect()
 }
 
 /// Cumulative request statistics for one verb. The page computes the rates.

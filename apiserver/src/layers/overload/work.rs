@@ -37,7 +37,9 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
         return Work::ONE;
     }
     let Some(resource) = resource(request) else { return Work::ONE };
-    let (objects, bytes) = resource.stats();
+    // A resource that is not cached is taken to be as large as the cache.
+    let cache_bytes = || request.app.store.memory_shares().objects() as u64;
+    let (objects, bytes) = if resource.is_uncached() { (cache_bytes() >> 10, cache_bytes()) } else { resource.stats() };
     let has_selector = !options.label_selector.is_empty() || !options.field_selector.is_empty();
     let stats = ListStats {
         objects,

@@ -1,9 +1,6 @@
-//! Finds the memory limit of this process, from its cgroups and resource limits.
+//! Finds the memory limit of this process.
 
 use nix::sys::resource::{Resource, getrlimit};
-
-/// Values from here up mean that there is no limit: `RLIM_INFINITY`, and cgroup v1's page-aligned `i64::MAX`.
-const UNLIMITED: u64 = 1 << 62;
 
 /// A memory limit.
 #[derive(Clone, Copy, Debug)]
@@ -14,15 +11,17 @@ pub struct Limit {
 }
 
 impl Limit {
-    /// Returns the lowest limit, if there is any.
-    pub fn lowest() -> Option<Self> {
+    /// Returns the lowest limit. One that is not set has a value of exbibytes.
+    pub fn lowest(flag: Option<u64>) -> Self {
         let rlimit = |resource| getrlimit(resource).ok().map(|(soft, _)| soft);
         let limits = [
+            ("--memory-limit", flag),
             ("the cgroup's memory limit", kuorum_platform::cgroup_memory_limit()),
             ("RLIMIT_DATA", rlimit(Resource::RLIMIT_DATA)),
             ("RLIMIT_AS", rlimit(Resource::RLIMIT_AS)),
+            ("the machine's memory", kuorum_platform::physical_memory()),
         ];
-        let limits = limits.into_iter().filter_map(|(source, bytes)| Some(Limit { source, bytes: bytes? }));
-        limits.filter(|limit| limit.bytes < UNLIMITED).min_by_key(|limit| limit.bytes)
+        let limits = limits.map(|(source, bytes)| Limit { source, bytes: bytes.unwrap_or(u64::MAX) });
+        limits.into_iter().fold(limits[0], |lowest, limit| if limit.bytes < lowest.bytes { limit } else { lowest })
     }
 }

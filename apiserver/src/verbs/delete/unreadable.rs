@@ -2,8 +2,8 @@
 //! not receive the object's content.
 
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
-use kuorum_apiserver_core::objects::ObjectStorage;
 use kuorum_apiserver_core::objects::transaction::{AttemptError, PreconditionReason, Transaction};
+use kuorum_apiserver_core::objects::{ObjectStorage, store_error};
 use kuorum_apiserver_core::permission;
 use kuorum_apiserver_core::response::api_response;
 use kuorum_apiserver_core::status::ApiError;
@@ -26,8 +26,10 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
     permission::authorize_verb(request.base, VERB).await.map_err(|error| error.map_final(forbidden))?;
     let objects = ObjectStorage::new(request)?;
     objects.fence().await?;
-    let Some(unreadable) = request.app.resource(request.kind)?.unreadable(objects.namespace(), name) else {
-        return Err(not_corrupt(request, &objects));
+    let resource = request.app.resource(request.kind)?;
+    let unreadable = resource.read_unreadable(objects.namespace(), name, request.deadline).await;
+    let Some(unreadable) = unreadable.map_err(store_error)? else {
+        return Err(not_corrupt(request, &objects, objects.get(name).await?.is_some()));
     };
     if dry_run {
         return Ok(api_response::deleted(request, name, ""));
@@ -42,14 +44,14 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
 }
 
 /// Returns the error for an object that is readable or does not exist.
-fn not_corrupt(request: &ResourceRequest<'_>, objects: &ObjectStorage<'_>) -> ApiError {
+fn not_corrupt(request: &ResourceRequest<'_>, objects: &ObjectStorage<'_>, exists: bool) -> ApiError {
     let (descriptor, name) = (&request.kind.descriptor, request.info.name());
     if !request.app.features().has(Change::UNSAFE_DELETION_DRY_RUN) {
         let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
         let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);
         return ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]);
     }
-    if objects.peek(name).is_none() {
+    if !exists {
         return objects.not_found(name);
     }
     let reason = format!(

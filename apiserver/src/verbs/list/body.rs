@@ -32,6 +32,8 @@ pub struct ListEncoder {
     meta: ListMeta,
     now_unix: i64,
     state: EncoderState,
+    /// Whether further items may follow those in `items`.
+    expects_pages: bool,
     /// How much of the last part was copied.
     copied_bytes: usize,
 }
@@ -57,7 +59,7 @@ impl ListEncoder {
         let verbatim = (renderer.item_prefixes())
             .map(|(stored_prefix, prefix)| VerbatimItems { stored_prefix, head: format!(",{prefix}") });
         let (now_unix, state) = (clock::unix_now(), EncoderState::Begin);
-        ListEncoder { renderer, verbatim, items, meta, now_unix, state, copied_bytes: 0 }
+        ListEncoder { renderer, verbatim, items, meta, now_unix, state, expects_pages: false, copied_bytes: 0 }
     }
 
     /// Converts the list to protobuf.
@@ -78,7 +80,7 @@ impl ListEncoder {
 
     /// Returns a body of indented JSON.
     pub fn into_indented(mut self) -> Body {
-        reencode::indented(std::iter::from_fn(move || self.next_part(CHUNK_BYTES).map(BodyPart::into_bytes)))
+        reencode::indented(std::iter::from_fn(move || self.next_bytes()))
     }
 
     /// Separates the items from the rest of a list that is not empty.
@@ -111,6 +113,24 @@ impl ListEncoder {
         }
         let (mut first, verbatim) = (first, self.verbatim.is_some());
         parts::into_body(move || first.take().or_else(|| self.next_part(CHUNK_BYTES)), verbatim)
+    }
+
+    /// Keeps the list open after its items, for [`ListEncoder::continue_with`].
+    pub fn expect_pages(&mut self) {
+        self.expects_pages = true;
+    }
+
+    /// Adds a page after the previous one has been encoded, or ends the list.
+    pub fn continue_with(&mut self, page: Option<Items>) {
+        match page {
+            Some(items) => self.items = items,
+            None => self.expects_pages = false,
+        }
+    }
+
+    /// Returns the next part, which is empty if the next page is needed, or `None` at the end.
+    pub fn next_bytes(&mut self) -> Option<Bytes> {
+        self.next_part(CHUNK_BYTES).map(BodyPart::into_bytes)
     }
 
     /// The next `limit` bytes or a little more; `None` at the end.
@@ -154,6 +174,7 @@ impl ListEncoder {
             });
             self.state = match (has_item, first) {
                 (true, _) => EncoderState::Later,
+                (false, _) if self.expects_pages => return,
                 (false, first) => {
                     self.write_trailer(first, out.copied());
                     EncoderState::Done

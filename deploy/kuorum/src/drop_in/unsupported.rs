@@ -97,7 +97,9 @@ mod tests {
     fn harmless_flags_are_accepted_with_a_warning() {
         assert_eq!(
             parse("--watch-cache=false").unwrap(),
-            ["flag --watch-cache has no effect: all resources are always cached"]
+            [
+                "flag --watch-cache has no effect: resources are cached if they fit; see --watch-cache-sizes and --memory-limit"
+            ]
         );
         assert_eq!(parse("--contention-profiling --v 2 --v=3 --kubelet-port=10250").unwrap().len(), 3);
     }

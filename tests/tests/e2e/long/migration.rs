@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use futures_util::future::OptionFuture;
 use k8s_pb::api::core::v1 as core;
 use k8s_pb::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_pb::apimachinery::pkg::runtime::{TypeMeta, Unknown};
@@ -96,7 +97,7 @@ impl Workspace {
     fn decrypt(&self, key: &str, value: Vec<u8>) -> Result<Value> {
         tokio::runtime::Runtime::new()?.block_on(async {
             let (encryption, value) = (Encryption::load(&self.path("encryption.yaml"), false).await?, value.into());
-            encryption.prepare(SECRETS, &value).await;
+            OptionFuture::from(encryption.prepare(SECRETS, &value, kuorum_tests::wait::TIMEOUT)).await;
             let (plaintext, _) = encryption.decrypt(SECRETS, key.as_bytes(), &value)?;
             Ok(serde_json::from_slice(&plaintext.context("the Secret is not encrypted")?)?)
         })

@@ -107,17 +107,41 @@ fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
     // JSON escapes each of these characters in six bytes, so that few requests make a lot of data.
-    let text = "<".repeat(OBJECT_BYTES);
+    let template = json!({"spec": {"containers": [{"name": "c", "image": "i", "args": ["<".repeat(OBJECT_BYTES)]}]}});
     for index in 0..25 {
-        ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());
+        let object = json!({"metadata": {"name": format!("large-{index}")}, "template": template});
+        ensure!(cluster.admin(1).send("POST", "/api/v1/namespaces/default/podtemplates", &object)?.code == 201);
     }
     let front_end = cluster.crash("apiserver-1")?;
     let with_mib = |mib: u64| under_ulimit(&format!("-d {}", mib << 10));
-    front_end.spawn_under(&with_mib(128))?;
+    front_end.spawn_under(&["env".to_owned(), "KUORUM_MEMORY_LIMIT=128Mi".to_owned()])?;
     cluster.wait_for_exit("apiserver-1")?;
     let line = cluster.wait_for_log("apiserver-1", "kuorum: not enough memory")?;
-    ensure!(line.contains("need at least 16") && line.ends_with("but RLIMIT_DATA is 128 MiB"), "{line}");
+    ensure!(line.contains("because --memory-limit is 128 MiB"), "{line}");
 
     let recommended = line.split(" MiB are recommended").next().and_then(|head| head.rsplit(' ').next());
     front_end.start_under(&with_mib(recommended.unwrap_or_default().parse()?))
+}
+
+#[test]
+fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_it_fits() -> Result<()> {
+    let _machine = lock_machine();
+    let cluster = Cluster::start_with(1, 1, &["--memory-limit=96Mi".to_owned()])?;
+    let (admin, kubectl) = (cluster.admin(1), Kubectl::newest(&cluster.kubeconfig_of(1))?);
+    let is_uncached =
+        || anyhow::Ok(admin.get("/metrics")?.body.contains("kuorum_uncached_resource{resource=\"configmaps\""));
+    let text = "<".repeat(OBJECT_BYTES / 3);
+    for index in 0..25 {
+        ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());
+    }
+    ensure!(is_uncached()?);
+    cluster.crash("apiserver-1")?.start()?;
+    let watch = kubectl.spawn(&["get", "configmaps", "--watch", "--no-headers"], &cluster.dir().join("watch.out"))?;
+    let lines = |count| Ok((watch.output().matches("large-").count() == count).then_some(()));
+    wait::until("the list", || lines(25))?;
+    ensure!(is_uncached()?);
+    ensure!(admin.send("DELETE", CONFIG_MAPS, &json!({}))?.code == 200);
+    wait::until("the deletions", || lines(50))?;
+    wait::until("the cache", || Ok((!is_uncached()?).then_some(())))?;
+    cluster.check_logs()
 }

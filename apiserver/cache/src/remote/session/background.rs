@@ -13,11 +13,11 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Status;
 
-use super::listing::{Listing, Reader};
+use super::listing::{Listing, LoadError, Reader};
 use crate::inner::StoreInner;
-use crate::resource::Resource;
+use crate::resource::{CachePolicy, DecodedValue, Resource};
 
-/// With this many bytes of events kept for one load, the session waits for that load.
+/// With this many bytes of events kept for one load, the session waits for that load. A memory limit lowers it.
 const BACKLOG_BYTES_MAX: usize = 256 << 20;
 /// More objects take too long to index on a worker.
 const INDEXED_ON_WORKER_MAX: usize = 256;
@@ -25,37 +25,68 @@ const INDEXED_ON_WORKER_MAX: usize = 256;
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// The loads in progress: at most one of a deferred resource, and one of a resource that was registered later.
 #[derive(Default)]
-pub(super) struct BackgroundLoads(Vec<Load>);
+pub(super) struct BackgroundLoads {
+    /// At most one for each cause.
+    running: Vec<Load>,
+    /// The evicted resources that may fit again.
+    evicted: Vec<Resource>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Cause {
+    Registered,
+    Deferred,
+    Evicted,
+}
 
 struct Load {
     resource: Resource,
-    is_deferred: bool,
-    /// Returns whether the objects are installed.
-    task: AbortOnDropHandle<bool>,
+    cause: Cause,
+    task: AbortOnDropHandle<Outcome>,
     backlog: Vec<v1::Event>,
     backlog_bytes: usize,
+    backlog_bytes_max: usize,
+}
+
+enum Outcome {
+    Installed,
+    /// The objects of an evicted resource, and their revision. The session installs them, because it feeds their hub.
+    Listed(Vec<DecodedValue>, u64),
+    TooLarge,
+    Failed,
 }
 
 impl BackgroundLoads {
     /// Starts the loads that are due. `reader` must read from the session's member.
     pub fn start(&mut self, store: &StoreInner, reader: &Reader, position: Option<v1::Position>) {
-        for (resource, is_deferred) in [(store.next_registered(), false), (store.next_deferred(), true)] {
-            let is_busy = self.0.iter().any(|load| load.is_deferred == is_deferred);
-            let Some(resource) = resource.filter(|_| !is_busy) else { continue };
+        for cause in [Cause::Registered, Cause::Deferred, Cause::Evicted] {
+            let resource = match cause {
+                _ if self.running.iter().any(|load| load.cause == cause) => None,
+                Cause::Registered => store.next_registered(),
+                Cause::Deferred => store.next_deferred(),
+                Cause::Evicted => self.evicted.pop().filter(Resource::is_uncached),
+            };
+            let Some(resource) = resource else { continue };
             let range =
                 v1::RangeRequest { position: position.clone(), ..reader.keyspace.range(&resource.spec().prefix) };
             let reader = Reader { idle_timeout: IDLE_TIMEOUT, ..reader.clone() };
             let task = tokio::spawn(load(reader, range, resource.clone(), store.context.progress.revision()));
             let task = AbortOnDropHandle::new(task);
-            self.0.push(Load { resource, is_deferred, task, backlog: Vec::new(), backlog_bytes: 0 });
+            let backlog_bytes_max = BACKLOG_BYTES_MAX.min(store.context.memory.shares().transient());
+            self.running.push(Load { resource, cause, task, backlog: Vec::new(), backlog_bytes: 0, backlog_bytes_max });
         }
+    }
+
+    /// Has the next calls of [`BackgroundLoads::start`] load the evicted resources that fit again.
+    pub fn reconsider_evicted(&mut self, store: &StoreInner) {
+        self.evicted = store.resources();
+        self.evicted.retain(|resource| resource.is_uncached() && resource.policy() == CachePolicy::IfRoom);
     }
 
     /// Keeps the events of the resources that are being loaded.
     pub fn record(&mut self, events: &[v1::Event]) {
-        for load in &mut self.0 {
+        for load in &mut self.running {
             for event in events.iter().filter(|event| event.key.starts_with(load.resource.spec().prefix.as_bytes())) {
                 load.backlog_bytes += size_of_val(event) + event.key.len() + event.value.len();
                 load.backlog.push(event.clone());
@@ -64,44 +95,54 @@ impl BackgroundLoads {
     }
 
     pub fn has_room(&self) -> bool {
-        self.0.iter().all(|load| load.backlog_bytes < BACKLOG_BYTES_MAX)
+        self.running.iter().all(|load| load.backlog_bytes < load.backlog_bytes_max)
     }
 
     /// Waits for a load to end, and makes its resource readable if it has succeeded. Cancel safe.
     pub async fn finish_next(&mut self) {
-        if self.0.is_empty() {
+        if self.running.is_empty() {
             return std::future::pending().await;
         }
-        let (installed, index, _) = select_all(self.0.iter_mut().map(|load| &mut load.task)).await;
-        let Load { resource, backlog, .. } = self.0.swap_remove(index);
-        if matches!(installed, Ok(true)) {
-            resource.apply(&backlog.iter().collect::<Vec<_>>());
-            resource.set_loaded();
+        let (outcome, index, _) = select_all(self.running.iter_mut().map(|load| &mut load.task)).await;
+        let Load { resource, backlog, .. } = self.running.swap_remove(index);
+        match outcome.unwrap_or(Outcome::Failed) {
+            Outcome::Installed => {}
+            Outcome::Listed(values, revision) => {
+                tracing::info!(prefix = resource.spec().prefix, "a resource fits into memory again");
+                resource.install(values, revision);
+            }
+            Outcome::TooLarge if !resource.is_loaded() => return resource.start_uncached(resource.current_revision()),
+            Outcome::TooLarge | Outcome::Failed => return,
         }
+        resource.apply(&backlog.iter().collect::<Vec<_>>());
+        resource.set_cached();
     }
 
     /// Abandons the loads. When this returns, none of them changes its resource any more.
     pub async fn cancel(&mut self) {
-        for load in self.0.drain(..) {
+        for load in self.running.drain(..) {
             load.task.abort();
             let _ = load.task.await;
         }
     }
 }
 
-/// Installs the objects of a revision that is not older than `since`, where the backlog begins.
-async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since: u64) -> bool {
-    let (mut listing, prefix) = (Listing::default(), &resource.spec().prefix);
-    let read = match reader.read(vec![range], std::slice::from_ref(&resource), &mut listing).await {
-        Ok(()) if listing.revision < since => Err(Status::unavailable("the member is behind this front-end")),
-        read => read,
+/// Loads the objects of a revision that is not older than `since`, where the backlog begins.
+async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since: u64) -> Outcome {
+    let prefix = &resource.spec().prefix;
+    let (values, revision) = match list(&reader, range, &resource, since).await {
+        Ok(mut listing) => (listing.take(&resource), listing.revision),
+        Err(LoadError::TooLarge) if resource.policy() == CachePolicy::Always => reader.report_out_of_memory().await,
+        Err(LoadError::TooLarge) => return Outcome::TooLarge,
+        Err(LoadError::Status(status)) => {
+            tracing::warn!(prefix, reason = %failure_reason(&status), "a resource failed to load; retrying");
+            tokio::time::sleep(RETRY_PAUSE).await;
+            return Outcome::Failed;
+        }
     };
-    if let Err(status) = read {
-        tracing::warn!(prefix, reason = %failure_reason(&status), "a resource failed to load; retrying");
-        tokio::time::sleep(RETRY_PAUSE).await;
-        return false;
+    if resource.is_loaded() {
+        return Outcome::Listed(values, revision);
     }
-    let (values, revision) = (listing.take(&resource), listing.revision);
     let objects = values.len();
     let install = || resource.install(values, revision);
     match Handle::current().runtime_flavor() {
@@ -109,5 +150,27 @@ async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since
         _ => install(),
     }
     tracing::debug!(prefix, objects, revision, "loaded a resource");
-    true
+    Outcome::Installed
+}
+
+async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, since: u64) -> Result<Listing, LoadError> {
+    if resource.policy() == CachePolicy::Never || (resource.is_uncached() && !fits_again(reader, resource).await?) {
+        return Err(LoadError::TooLarge);
+    }
+    let mut listing = Listing::default();
+    let fits = |store: &StoreInner, bytes| store.has_room_to_load(resource, bytes);
+    reader.read(vec![range], std::slice::from_ref(resource), &mut listing, fits).await?;
+    if listing.revision < since {
+        return Err(Status::unavailable("the member is behind this front-end").into());
+    }
+    Ok(listing)
+}
+
+/// A quarter of the free memory must remain, or the resource would soon be evicted again.
+async fn fits_again(reader: &Reader, resource: &Resource) -> Result<bool, Status> {
+    let Some(store) = reader.store.upgrade() else { return Ok(false) };
+    let (used, shares) = (store.context.memory.objects.bytes(), store.context.memory.shares());
+    let room = (shares.objects().saturating_sub(used) / 4 * 3).max(shares.significant_resource() / 2);
+    drop(store);
+    Ok(reader.count(&resource.spec().prefix, room + 1).await?.cached_bytes() <= room as u64)
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
 use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use kuorum_proto::prefix::REGISTRY;
 use kuorum_proto::v1;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, interval_at};
@@ -13,6 +14,7 @@ use tonic::Status;
 
 use crate::inner::StoreInner;
 use crate::key::resource_prefix;
+use crate::memory::{Charge, DataSize, OBJECT_OVERHEAD_BYTES};
 use crate::remote::contact::LeaderContact;
 use crate::remote::keyspace::Keyspace;
 use crate::remote::read_client::ReadClient;
@@ -22,6 +24,20 @@ use crate::resource::{DecodedValue, Resource};
 const CONCURRENT_RANGES: usize = 4;
 /// Chunks that are being decoded, for each worker. On a busy runtime, this determines the load's share of the CPU.
 const CHUNKS_PER_WORKER: usize = 6;
+/// How long a load waits for a KMS plugin to decrypt a seed. Values are repaired if it arrives later.
+const KEY_PATIENCE: Duration = Duration::from_secs(1);
+
+/// Why a load has ended early.
+pub(super) enum LoadError {
+    Status(Status),
+    TooLarge,
+}
+
+impl From<Status> for LoadError {
+    fn from(status: Status) -> Self {
+        LoadError::Status(status)
+    }
+}
 
 /// Reads from one member.
 #[derive(Clone)]
@@ -47,18 +63,23 @@ pub(super) struct Listing {
     pub restored_at: u64,
     /// By prefix, in key order.
     values: HashMap<String, Vec<DecodedValue>>,
+    /// The memory of the values.
+    bytes: usize,
+    charge: Option<Charge>,
 }
 
 type Resources = HashMap<String, Resource>;
 
 impl Reader {
-    /// Adds the objects of `resources` in `ranges` to `listing`. Each resource must lie within one range.
+    /// Adds the objects of `resources` in `ranges` to `listing`. Each resource must lie within one range. `fits` gets
+    /// the listing's size, which counts against the memory budget, whenever that has grown.
     pub async fn read(
         &self,
         ranges: Vec<v1::RangeRequest>,
         resources: &[Resource],
         listing: &mut Listing,
-    ) -> Result<(), Status> {
+        fits: impl Fn(&StoreInner, usize) -> bool,
+    ) -> Result<(), LoadError> {
         let resources: Arc<Resources> =
             Arc::new(resources.iter().map(|resource| (resource.spec().prefix.clone(), resource.clone())).collect());
         let mut parts = stream::iter(ranges)
@@ -71,8 +92,30 @@ impl Reader {
             .boxed();
         while let Some(part) = parts.try_next().await? {
             listing.append(part);
+            let store = self.store.upgrade().ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
+            listing.charge.get_or_insert_with(|| store.context.memory.objects.charge()).set(listing.bytes);
+            if !fits(&store, listing.bytes) {
+                return Err(LoadError::TooLarge);
+            }
         }
         Ok(())
+    }
+
+    /// Counts the objects under `prefix`, until they have `bytes_max` if that is not 0.
+    pub async fn count(&self, prefix: &str, bytes_max: usize) -> Result<DataSize, Status> {
+        let range = v1::RangeRequest { count_only: true, bytes_max: bytes_max as u64, ..self.keyspace.range(prefix) };
+        let counted = self.chunks(range).try_next().await?;
+        let counted = counted.ok_or_else(|| Status::unavailable("the member sent no count"))?;
+        Ok(DataSize { objects: counted.count, bytes: counted.bytes })
+    }
+
+    /// Reports that the objects which must be cached do not fit, and never returns.
+    pub async fn report_out_of_memory<T>(&self) -> T {
+        let size = self.count(REGISTRY, 0).await.unwrap_or_default();
+        if let Some(store) = self.store.upgrade() {
+            store.out_of_memory.send_replace(Some(size));
+        }
+        std::future::pending().await
     }
 
     fn chunks(&self, range: v1::RangeRequest) -> BoxStream<'static, Result<v1::RangeResponse, Status>> {
@@ -96,11 +139,11 @@ impl Reader {
             newest: chunk.kvs.iter().max_by_key(|kv| kv.mod_revision).cloned(),
             is_incomplete: find(&self.keyspace.incomplete_key).is_some(),
             restored_at: find(&self.keyspace.restored_key).map_or(0, |kv| kv.mod_revision),
-            values: HashMap::new(),
+            ..Listing::default()
         };
         self.keyspace.map_kvs(&mut chunk.kvs);
         if let Some(store) = self.store.upgrade() {
-            store.context.prepare_kvs(&chunk.kvs).await;
+            store.context.prepare_kvs(&chunk.kvs, KEY_PATIENCE).await;
         }
         for kvs in chunk.kvs.chunk_by(|a, b| resource_prefix(&a.key) == resource_prefix(&b.key)) {
             let Some(resource) = resource_prefix(&kvs[0].key).and_then(|prefix| resources.get(prefix)) else {
@@ -109,6 +152,7 @@ impl Reader {
             let values =
                 kvs.iter().map(|kv| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision));
             part.values.insert(resource.spec().prefix.clone(), values.collect());
+            part.bytes += kvs.iter().map(|kv| kv.value.len() + OBJECT_OVERHEAD_BYTES).sum::<usize>();
         }
         part
     }
@@ -118,6 +162,7 @@ impl Listing {
     fn append(&mut self, part: Listing) {
         (self.revision, self.history) = (part.revision, part.history);
         self.newest = part.newest.into_iter().chain(self.newest.take()).max_by_key(|kv| kv.mod_revision);
+        self.bytes += part.bytes;
         self.is_incomplete |= part.is_incomplete;
         self.restored_at = self.restored_at.max(part.restored_at);
         for (prefix, values) in part.values {
@@ -129,7 +174,9 @@ impl Listing {
         self.values.values().map(Vec::len).sum()
     }
 
+    /// The resource charges the values to the memory budget from now on.
     pub fn take(&mut self, resource: &Resource) -> Vec<DecodedValue> {
+        self.charge = None;
         self.values.remove(&resource.spec().prefix).unwrap_or_default()
     }
 }

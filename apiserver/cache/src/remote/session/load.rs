@@ -5,11 +5,12 @@ use std::time::Duration;
 use kuorum_proto::prefix::REGISTRY;
 use kuorum_proto::v1;
 
-use super::listing::{Listing, Reader};
+use super::listing::{Listing, LoadError, Reader};
 use super::{Session, SessionEnd};
+use crate::inner::StoreInner;
 use crate::remote::position::start_of;
 use crate::remote::read_client::ReadClient;
-use crate::resource::Resource;
+use crate::resource::{CachePolicy, Resource};
 
 /// The keys that tell of a restore or a drop.
 const PREFIX_STATE: &str = "/registry/kuorum/prefix/state/";
@@ -45,7 +46,7 @@ impl Session {
         position: Option<v1::Position>,
     ) -> Result<(), SessionEnd> {
         self.background.cancel().await;
-        let (resources, mut listing) = self.list(self.reader(client), position).await?;
+        let (resources, mut listing) = self.list_what_fits(self.reader(client), position).await?;
         if listing.is_incomplete {
             return Err(self.suspend());
         }
@@ -63,6 +64,7 @@ impl Session {
         for resource in resources {
             resource.replace(listing.take(&resource), revision);
         }
+        store.resources().iter().filter(|resource| resource.is_uncached()).for_each(|r| r.start_uncached(revision));
         store.context.progress.advance(revision);
         if self.position.conflicts_with(Some(history)) || is_restored {
             self.writer.fail_pending();
@@ -75,39 +77,53 @@ impl Session {
         Ok(())
     }
 
-    /// Reads the registered resources, except for deferred ones that have never been loaded.
-    async fn list(
+    /// A reload holds the old and the new objects at once. If they do not fit, it makes room and starts again.
+    async fn list_what_fits(
         &self,
         reader: Reader,
         position: Option<v1::Position>,
     ) -> Result<(Vec<Resource>, Listing), SessionEnd> {
-        let (resources, deferred): (Vec<_>, Vec<_>) = {
-            let store = self.store.upgrade().ok_or(SessionEnd::Dropped)?;
-            store.resources().into_iter().partition(|resource| !store.is_deferred(resource))
-        };
-        let first = self.keyspace.range(if deferred.is_empty() { REGISTRY } else { PREFIX_STATE });
-        let mut listing = Listing::default();
-        reader.read(vec![v1::RangeRequest { linearizable: true, position, ..first }], &resources, &mut listing).await?;
-        // A store at revision 0 is empty, and a request for that revision would get the current one.
-        if !deferred.is_empty() && listing.revision > 0 {
-            let ranges = self.ranges(&resources, listing.revision, Some(start_of(listing.history)));
-            reader.read(ranges, &resources, &mut listing).await?;
+        loop {
+            let mut resources = self.store.upgrade().ok_or(SessionEnd::Dropped)?.resources();
+            let total = resources.len();
+            // The others are loaded in the background, if at all.
+            resources.retain(|resource| resource.is_cached() || self.is_needed_at_once(resource));
+            match self.list(&reader, &resources, resources.len() == total, position.clone()).await {
+                Ok(listing) => return Ok((resources, listing)),
+                Err(LoadError::Status(status)) => return Err(status.into()),
+                Err(LoadError::TooLarge) => resources.retain(|resource| resource.policy() == CachePolicy::IfRoom),
+            }
+            if resources.is_empty() {
+                return reader.report_out_of_memory().await;
+            }
+            resources.iter().for_each(Resource::evict);
         }
-        Ok((resources, listing))
     }
 
-    /// Reloads the resources that are marked for it. A list at the current revision lines up with the next event.
-    pub(super) async fn reload_marked(&self, reader: &Reader) -> Result<(), SessionEnd> {
-        let mut resources = self.store.upgrade().ok_or(SessionEnd::Dropped)?.resources();
-        resources.retain(|resource| resource.is_loaded() && resource.take_needs_load());
-        for resource in resources {
-            // After a background load, a resource is ahead of the session for a moment.
-            let revision = resource.snapshot().revision();
-            let (only, mut listing) = (std::slice::from_ref(&resource), Listing::default());
-            reader.read(self.ranges(only, revision, self.position.history_only()), only, &mut listing).await?;
-            resource.replace(listing.take(&resource), listing.revision);
+    fn is_needed_at_once(&self, resource: &Resource) -> bool {
+        resource.policy() == CachePolicy::Always && self.store.upgrade().is_some_and(|s| !s.is_deferred(resource))
+    }
+
+    async fn list(
+        &self,
+        reader: &Reader,
+        resources: &[Resource],
+        is_everything: bool,
+        position: Option<v1::Position>,
+    ) -> Result<Listing, LoadError> {
+        let fits = |store: &StoreInner, _| {
+            let memory = &store.context.memory;
+            memory.objects.bytes() <= memory.shares().loaded_objects()
+        };
+        let first = self.keyspace.range(if is_everything { REGISTRY } else { PREFIX_STATE });
+        let (first, mut listing) = (v1::RangeRequest { linearizable: true, position, ..first }, Listing::default());
+        reader.read(vec![first], resources, &mut listing, fits).await?;
+        // A store at revision 0 is empty, and a request for that revision would get the current one.
+        if !is_everything && listing.revision > 0 {
+            let ranges = self.ranges(resources, listing.revision, Some(start_of(listing.history)));
+            reader.read(ranges, resources, &mut listing, fits).await?;
         }
-        Ok(())
+        Ok(listing)
     }
 
     fn ranges(&self, resources: &[Resource], revision: u64, position: Option<v1::Position>) -> Vec<v1::RangeRequest> {

@@ -36,9 +36,9 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "TTLs are set per key, without etcd leases",
     },
     FlagGroup {
-        names: &["watch-cache", "watch-cache-sizes", "default-watch-cache-size"],
+        names: &["watch-cache", "default-watch-cache-size"],
         accepts: Anything,
-        reason: "all resources are always cached",
+        reason: "resources are cached if they fit; see --watch-cache-sizes and --memory-limit",
     },
     FlagGroup { names: &["delete-collection-workers"], accepts: Anything, reason: "the number of workers is fixed" },
     FlagGroup {

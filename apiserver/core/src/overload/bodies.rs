@@ -1,0 +1,47 @@
+//! The memory of large request bodies. They are charged twice, so that a slow upload holds only what it can fill.
+
+use kuorum_cache::MemoryShares;
+
+use super::fair_queue::{FairQueue, Limits};
+
+/// Both queues have this limit on a large machine.
+const BYTES_MAX: usize = 512 << 20;
+
+pub struct BodyMemory {
+    /// The bytes of the bodies that are arriving, or wait to be decoded.
+    pub uploads: FairQueue,
+    /// The [`decoded_bytes`] of those that are being handled.
+    pub decoded: FairQueue,
+}
+
+impl Default for BodyMemory {
+    fn default() -> Self {
+        let [uploads, decoded] = [(); 2].map(|()| FairQueue::new(limits(BYTES_MAX)));
+        BodyMemory { uploads, decoded }
+    }
+}
+
+fn limits(total: usize) -> Limits {
+    Limits { total, per_owner: total / 4 }
+}
+
+impl BodyMemory {
+    pub fn set_memory(&self, shares: MemoryShares) {
+        self.uploads.set_limits(limits(BYTES_MAX.min(shares.transient() / 2)));
+        self.decoded.set_limits(limits(BYTES_MAX.min(shares.transient())));
+    }
+
+    /// Sets the gauges in the current recorder.
+    pub fn record_metrics(&self) {
+        for (state, queue) in [("uploading", &self.uploads), ("decoded", &self.decoded)] {
+            metrics::gauge!("kuorum_request_body_bytes", "state" => state).set(queue.held() as f64);
+        }
+    }
+}
+
+/// Estimates the memory that a request takes: some copies of its body, and a node for each item. An item ends with a
+/// comma or a newline in text, and begins with a small length in protobuf, or is an empty map in CBOR.
+pub fn decoded_bytes(body: &[u8]) -> usize {
+    let items = body.iter().filter(|byte| matches!(byte, b',' | ..0x20 | 0xa0)).count();
+    8 * body.len() + 256 * items
+}

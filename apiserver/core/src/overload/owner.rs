@@ -1,0 +1,51 @@
+//! Who is asking. Every queue and every cap counts by this, and by nothing that a client can choose freely.
+
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use crate::auth::User;
+
+/// The authenticated user, or else the client's address.
+#[derive(Clone)]
+pub enum Owner {
+    User(Arc<User>),
+    Address(IpAddr),
+}
+
+impl Owner {
+    pub fn of(user: &Arc<User>, address: IpAddr) -> Self {
+        if user.is_anonymous() { Owner::Address(address) } else { Owner::User(user.clone()) }
+    }
+
+    fn key(&self) -> Result<&str, IpAddr> {
+        match self {
+            Owner::User(user) => Ok(&user.name),
+            Owner::Address(address) => Err(*address),
+        }
+    }
+}
+
+impl PartialEq for Owner {
+    fn eq(&self, other: &Self) -> bool {
+        self.key() == other.key()
+    }
+}
+
+impl Eq for Owner {}
+
+impl Hash for Owner {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.key().hash(state);
+    }
+}
+
+impl fmt::Display for Owner {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Owner::User(user) => f.write_str(&user.name),
+            Owner::Address(address) => write!(f, "anonymous at {}", address.to_canonical()),
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Records who has been slowed down and why, for the metrics and the status page.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use super::owner::Owner;
+
+/// The entry that was updated the longest ago makes room for a new one.
+const ENTRIES_MAX: usize = 16;
+
+/// What a request has had to wait for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Cause {
+    /// Those of its priority level, or of the max-in-flight limits.
+    Seats,
+    Cpu,
+    /// The share for request bodies.
+    Memory,
+    /// Its owner's other large responses.
+    LargeResponses,
+}
+
+impl Cause {
+    pub fn name(self) -> &'static str {
+        match self {
+            Cause::Seats => "seats",
+            Cause::Cpu => "cpu",
+            Cause::Memory => "memory",
+            Cause::LargeResponses => "large-responses",
+        }
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Counts {
+    pub delayed: u64,
+    pub rejected: u64,
+    last: Instant,
+}
+
+impl Counts {
+    pub fn age(&self) -> Duration {
+        self.last.elapsed()
+    }
+}
+
+#[derive(Default)]
+pub struct Throttled(Mutex<HashMap<(Owner, Cause), Counts>>);
+
+impl Throttled {
+    pub fn record(&self, owner: &Owner, cause: Cause, is_rejected: bool) {
+        let result = if is_rejected { "rejected" } else { "delayed" };
+        metrics::counter!("kuorum_throttled_requests_total", "cause" => cause.name(), "result" => result).increment(1);
+        if is_rejected && cause == Cause::Cpu {
+            metrics::counter!("kuorum_shed_requests_total").increment(1);
+        }
+        let (mut entries, now) = (self.0.lock(), Instant::now());
+        let counts = entries.entry((owner.clone(), cause)).or_insert(Counts { delayed: 0, rejected: 0, last: now });
+        *if is_rejected { &mut counts.rejected } else { &mut counts.delayed } += 1;
+        counts.last = now;
+        if entries.len() > ENTRIES_MAX
+            && let Some(oldest) = entries.iter().min_by_key(|(_, counts)| counts.last).map(|(key, _)| key.clone())
+        {
+            entries.remove(&oldest);
+        }
+    }
+
+    /// Returns the latest entries, the newest first.
+    pub fn latest(&self) -> Vec<(Owner, Cause, Counts)> {
+        let entries = self.0.lock();
+        let mut latest: Vec<_> =
+            entries.iter().map(|((owner, cause), counts)| (owner.clone(), *cause, *counts)).collect();
+        latest.sort_by_key(|(.., counts)| std::cmp::Reverse(counts.last));
+        latest
+    }
+}

@@ -1,0 +1,43 @@
+//! The key material that a KMS plugin protects.
+
+use bytes::Bytes;
+
+use crate::cipher::{CipherError, GcmKey};
+use crate::nonce::{Nonce, NonceKey};
+use crate::seed::Seed;
+
+/// A decrypted DEK source.
+pub(super) struct DekSource {
+    material: KeyMaterial,
+    pub nonce_key: NonceKey,
+}
+
+/// A seed, or the AES key of values from before seeds were introduced.
+enum KeyMaterial {
+    Seed(Seed),
+    Key(GcmKey),
+}
+
+impl DekSource {
+    pub fn new(plaintext: &[u8], is_seed: bool) -> Result<Self, CipherError> {
+        let material =
+            if is_seed { KeyMaterial::Seed(Seed::new(plaintext)?) } else { KeyMaterial::Key(GcmKey::new(plaintext)?) };
+        Ok(DekSource { material, nonce_key: NonceKey::new(plaintext) })
+    }
+
+    pub fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], aad: &[u8]) -> Result<Bytes, CipherError> {
+        let mut data = Vec::new();
+        let encrypted = match &self.material {
+            KeyMaterial::Seed(seed) => seed.encrypt(nonce, plaintext, aad, &mut data),
+            KeyMaterial::Key(key) => key.encrypt(nonce, plaintext, aad, &mut data),
+        };
+        encrypted.map(|()| data.into())
+    }
+
+    pub fn decrypt(&self, ciphertext: &[u8], aad: &[u8]) -> Result<Vec<u8>, CipherError> {
+        match &self.material {
+            KeyMaterial::Seed(seed) => seed.decrypt(ciphertext, aad),
+            KeyMaterial::Key(key) => key.decrypt(ciphertext, aad),
+        }
+    }
+}

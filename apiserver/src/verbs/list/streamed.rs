@@ -1,0 +1,34 @@
+//! The body of a list whose pages are read from the store while it is sent.
+
+use std::io;
+
+use futures_util::{Stream, TryStreamExt, stream};
+use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::status::ApiError;
+use kuorum_cache::Variant;
+
+use super::body::ListEncoder;
+use super::items::Items;
+
+/// Encodes the items of `list`, and then those of `pages`, which come with their conversions. A page that cannot be read
+/// aborts the response, because a clean end would make the list look complete.
+pub fn body(
+    mut list: ListEncoder,
+    pages: impl Stream<Item = Result<(Items, Vec<Variant>), ApiError>> + Send + 'static,
+) -> Body {
+    list.expect_pages();
+    let state = (list, Box::pin(pages), Vec::new());
+    Body::relayed(stream::try_unfold(state, async |(mut list, mut pages, mut converted)| {
+        loop {
+            match list.next_bytes() {
+                Some(part) if part.is_empty() => converted.clear(),
+                part => return Ok(part.map(|part| (part, (list, pages, converted)))),
+            }
+            let page = pages.try_next().await.map_err(|error| io::Error::other(error.to_string()))?;
+            list.continue_with(page.map(|(items, conversions)| {
+                converted = conversions;
+                items
+            }));
+        }
+    }))
+}

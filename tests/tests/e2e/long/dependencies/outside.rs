@@ -1,0 +1,247 @@
+//! Mocks of everything that a front-end calls, behind relays that can fail, and the files that it follows.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::Write;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use anyhow::Result;
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
+use kuorum_apiserver_testing::https::{MockResponses, TestServer};
+use kuorum_tests::kms::Kms;
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::runtime::Runtime;
+use tokio::sync::watch;
+
+/// The files that a front-end reads again while it runs.
+const FOLLOWED: [&str; 5] = ["ca.crt", "proxy-ca.crt", "token", "authentication.json", "encryption.json"];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Fault {
+    /// Connections are closed at once, and files are missing.
+    Refuse,
+    /// Connections, reads of files and writes of the audit log make no progress.
+    Hang,
+    Slow,
+    /// The open connections are closed.
+    Restart,
+}
+
+type Faults = watch::Receiver<Option<Fault>>;
+
+pub struct Outside {
+    dir: TempDir,
+    server: TestServer,
+    /// Of the relay to `server`.
+    port: u16,
+    fault: watch::Sender<Option<Fault>>,
+    /// The writer of the audit log waits for this lock.
+    audit_lock: Option<File>,
+    _kms: Kms,
+    _runtime: Runtime,
+}
+
+impl Outside {
+    pub fn start() -> Result<Self> {
+        let (dir, runtime) = (tempfile::tempdir()?, Runtime::new()?);
+        let (socket, (fault, faults)) = (dir.path().join("plugin.sock"), watch::channel(None));
+        let kms = Kms::start(&socket)?;
+        let server = runtime.block_on(TestServer::start(MockResponses::default()));
+        let (tcp, unix) = runtime.block_on(async {
+            anyhow::Ok((TcpListener::bind("127.0.0.1:0").await?, UnixListener::bind(dir.path().join("kms.sock"))?))
+        })?;
+        let (port, target) = (tcp.local_addr()?.port(), server.url.replace("https://localhost", "127.0.0.1"));
+        runtime.spawn(async move {
+            loop {
+                tokio::select! {
+                    Ok((client, _)) = tcp.accept() => tokio::spawn(relay(client, TcpStream::connect(target.clone()), faults.clone())),
+                    Ok((client, _)) = unix.accept() => tokio::spawn(relay(client, UnixStream::connect(socket.clone()), faults.clone())),
+                };
+            }
+        });
+        set_responses(&server.responses, &format!("https://localhost:{port}"));
+        Ok(Outside { dir, server, port, fault, audit_lock: None, _kms: kms, _runtime: runtime })
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    fn write(&self, name: &str, content: &impl ToString) -> Result<String> {
+        fs::write(self.path(name), content.to_string())?;
+        Ok(self.path(name).display().to_string())
+    }
+
+    fn kubeconfig(&self, name: &str) -> Result<String> {
+        let cluster =
+            json!({"server": format!("https://localhost:{}/{name}", self.port), "certificate-authority": "ca.crt"});
+        let config = json!({
+            "clusters": [{"name": "c", "cluster": cluster}],
+            "users": [{"name": "u", "user": {"tokenFile": self.write("token", &"secret")?}}],
+            "contexts": [{"name": "c", "context": {"cluster": "c", "user": "u"}}], "current-context": "c",
+        });
+        self.write(name, &config)
+    }
+
+    fn configuration(&self, name: &str, api_version: &str, kind: &str, mut content: Value) -> Result<String> {
+        (content["apiVersion"], content["kind"]) = (api_version.into(), kind.into());
+        self.write(name, &content)
+    }
+
+    pub fn flags(&self) -> Result<Vec<String>> {
+        const CONFIG: &str = "apiserver.config.k8s.io/v1";
+        let (ca, address) = (&self.server.ca_pem, format!("localhost:{}", self.port));
+        self.write("ca.crt", ca)?;
+        let issuer = json!({"url": format!("https://{address}"), "audiences": ["a"], "certificateAuthority": ca});
+        let jwt = json!({"jwt": [{"issuer": issuer, "claimMappings": {"username": {"claim": "sub", "prefix": ""}}}]});
+        let endpoint = format!("unix://{}", self.path("kms.sock").display());
+        let kms = json!({"kms": {"apiVersion": "v2", "name": "mock", "endpoint": endpoint}});
+        let encrypted = json!({"resources": [{"resources": ["secrets"], "providers": [kms]}]});
+        let rules = json!({"rules": [{"level": "Metadata", "resources": [{"resources": ["podtemplates"]}]}]});
+        let tracing = json!({"endpoint": address, "samplingRatePerMillion": 1_000_000});
+        let files = [
+            (
+                "authentication-config",
+                self.configuration("authentication.json", CONFIG, "AuthenticationConfiguration", jwt)?,
+            ),
+            (
+                "encryption-provider-config",
+                self.configuration("encryption.json", CONFIG, "EncryptionConfiguration", encrypted)?,
+            ),
+            ("tracing-config-file", self.configuration("tracing.json", CONFIG, "TracingConfiguration", tracing)?),
+            ("audit-policy-file", self.configuration("policy.json", "audit.k8s.io/v1", "Policy", rules)?),
+            ("audit-log-path", self.write("audit.log", &"")?),
+            ("audit-webhook-config-file", self.kubeconfig("audit")?),
+            ("authentication-token-webhook-config-file", self.kubeconfig("authenticate")?),
+            ("authorization-webhook-config-file", self.kubeconfig("authorize")?),
+            ("requestheader-client-ca-file", self.write("proxy-ca.crt", ca)?),
+        ];
+        let others = "--authorization-mode=Webhook --authorization-webhook-version=v1 --authentication-token-webhook-version=v1 \
+            --audit-webhook-mode=blocking --audit-webhook-initial-backoff=100ms --audit-log-maxsize=10 --request-timeout=10s \
+            --encryption-provider-config-automatic-reload --controllers=-* --disable-admission-plugins=ServiceAccount \
+            --kubelet-preferred-address-types=Hostname --shutdown-delay-duration=2s";
+        let files = files.into_iter().map(|(flag, path)| format!("--{flag}={path}"));
+        Ok(files.chain(others.split_whitespace().map(str::to_owned)).collect())
+    }
+
+    /// Returns the objects that name a dependency, with their collections.
+    pub fn objects(&self) -> [(&'static str, Value); 5] {
+        let (port, ca) = (self.port, STANDARD.encode(&self.server.ca_pem));
+        let named = |name: &str, field: &str, value: Value| json!({"metadata": {"name": name}, field: value});
+        let webhook = json!([{
+            "name": "a.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
+            "clientConfig": {"url": format!("https://localhost:{port}/admit"), "caBundle": ca},
+            "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["limitranges"]}],
+        }]);
+        let api = json!({
+            "group": "example.com", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1,
+            "service": {"namespace": "default", "name": "s", "port": port}, "insecureSkipTLSVerify": true,
+        });
+        let node = json!({
+            "addresses": [{"type": "Hostname", "address": "localhost"}], "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
+        });
+        let pod = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}]});
+        [
+            ("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", named("a", "webhooks", webhook)),
+            (
+                "/api/v1/namespaces/default/services",
+                named("s", "spec", json!({"type": "ExternalName", "externalName": "localhost"})),
+            ),
+            ("/apis/apiregistration.k8s.io/v1/apiservices", named("v1.example.com", "spec", api)),
+            ("/api/v1/nodes", named("n", "status", node)),
+            ("/api/v1/namespaces/default/pods", named("p", "spec", pod)),
+        ]
+    }
+
+    pub fn key_fetches(&self) -> usize {
+        self.server.responses.requests().iter().filter(|request| request.path == "/keys").count()
+    }
+
+    pub fn fail(&mut self, fault: Fault) -> Result<()> {
+        self.fault.send_replace(Some(fault));
+        if fault == Fault::Hang {
+            self.audit_lock.insert(File::open(self.path("audit.log"))?).lock()?;
+        }
+        Ok(())
+    }
+
+    /// Removes the followed files, or replaces them with pipes, whose readers wait.
+    pub fn block_files(&self, fault: Fault) -> Result<()> {
+        for path in FOLLOWED.iter().map(|name| self.path(name)).filter(|_| matches!(fault, Fault::Refuse | Fault::Hang))
+        {
+            fs::rename(&path, path.with_extension("saved"))?;
+            if fault == Fault::Hang {
+                nix::unistd::mkfifo(&path, nix::sys::stat::Mode::S_IRWXU)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub fn repair(&mut self) -> Result<()> {
+        for path in FOLLOWED.map(|name| self.path(name)) {
+            let Ok(content) = fs::read(path.with_extension("saved")) else { continue };
+            let pipe = OpenOptions::new().read(true).write(true).open(&path);
+            fs::rename(path.with_extension("saved"), &path)?;
+            pipe.map_or(Ok(()), |mut pipe| pipe.write_all(&content))?;
+        }
+        self.audit_lock = None;
+        self.fault.send_replace(None);
+        Ok(())
+    }
+}
+
+fn set_responses(responses: &MockResponses, url: &str) {
+    let review = |path, field: &'static str, result: fn(&Value) -> Value| {
+        responses.set_handler(path, move |review| {
+            let review: Value = serde_json::to_value(review).unwrap_or_default();
+            (
+                200,
+                json!({"apiVersion": review["apiVersion"], "kind": review["kind"], field: result(&review)}).to_string(),
+            )
+        });
+    };
+    review("/authenticate", "status", |_| json!({"authenticated": true, "user": {"username": "u"}}));
+    review("/authorize", "status", |_| json!({"allowed": true}));
+    review("/admit", "response", |review| json!({"uid": review["request"]["uid"], "allowed": true}));
+    for (path, body) in [
+        ("/audit", json!({})),
+        ("/.well-known/openid-configuration", json!({"issuer": url, "jwks_uri": format!("{url}/keys")})),
+        ("/keys", json!({"keys": []})),
+        ("/apis/example.com/v1", json!({"kind": "APIResourceList", "groupVersion": "example.com/v1", "resources": []})),
+        ("/apis/example.com/v1/things", json!({"kind": "ThingList"})),
+        ("/containerLogs/default/p/c", json!("a line")),
+    ] {
+        responses.set_text(path, 200, body.to_string());
+    }
+}
+
+async fn relay<S: AsyncRead + AsyncWrite>(
+    client: S,
+    server: impl Future<Output = std::io::Result<S>>,
+    mut faults: Faults,
+) {
+    let is_refused = *faults.borrow_and_update() == Some(Fault::Refuse);
+    let (Ok(server), false) = (server.await, is_refused) else { return };
+    let ((from_client, to_client), (from_server, to_server)) = (tokio::io::split(client), tokio::io::split(server));
+    let (up, down) = (copy(from_client, to_server, faults.clone()), copy(from_server, to_client, faults.clone()));
+    let closed = async {
+        while faults.changed().await.is_ok() && !matches!(*faults.borrow(), Some(Fault::Refuse | Fault::Restart)) {}
+    };
+    tokio::select! { _ = up => {}, _ = down => {}, () = closed => {} }
+}
+
+async fn copy(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin, mut faults: Faults) -> Result<()> {
+    let mut buffer = vec![0; 16 << 10];
+    while let count @ 1.. = from.read(&mut buffer).await? {
+        let fault = *faults.wait_for(|fault| *fault != Some(Fault::Hang)).await?;
+        if fault == Some(Fault::Slow) {
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+        to.write_all(&buffer[..count]).await?;
+    }
+    Ok(())
+}
