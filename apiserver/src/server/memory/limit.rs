@@ -13,12 +13,13 @@ pub struct Limit {
 impl Limit {
     /// Returns the lowest limit. One that is not set has a value of exbibytes.
     pub fn lowest(flag: Option<u64>) -> Self {
-        let rlimit = |resource| getrlimit(resource).ok().map(|(soft, _)| soft);
+        // These also count stacks, and the address space that the allocator keeps after it has released the memory.
+        let rlimit = |resource| getrlimit(resource).ok().map(|(soft, _)| soft / 3 * 2);
         let limits = [
             ("--memory-limit", flag),
             ("the cgroup's memory limit", kuorum_platform::cgroup_memory_limit()),
-            ("RLIMIT_DATA", rlimit(Resource::RLIMIT_DATA)),
-            ("RLIMIT_AS", rlimit(Resource::RLIMIT_AS)),
+            ("two thirds of RLIMIT_DATA", rlimit(Resource::RLIMIT_DATA)),
+            ("two thirds of RLIMIT_AS", rlimit(Resource::RLIMIT_AS)),
             ("the machine's memory", kuorum_platform::physical_memory()),
         ];
         let limits = limits.map(|(source, bytes)| Limit { source, bytes: bytes.unwrap_or(u64::MAX) });

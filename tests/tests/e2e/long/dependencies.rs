@@ -89,7 +89,9 @@ fn check_other_requests(admin: &Admin) -> Result<()> {
         admin.send("POST", &format!("{CORE}/configmaps"), &object)?,
         admin.send("POST", "/apis/coordination.k8s.io/v1/namespaces/default/leases", &object)?,
     ];
-    responses.iter().try_for_each(|response| Ok(ensure!(matches!(response.code, 200 | 201), "{response:?}")))
+    let failed = responses.iter().find(|response| !matches!(response.code, 200 | 201));
+    ensure!(failed.is_none(), "{failed:?}");
+    Ok(())
 }
 
 fn wait_for_recovery(admin: &Admin) -> Result<()> {
