@@ -53,7 +53,11 @@ impl CpuQueues {
     pub async fn take_turn(&self, owner: &Owner, priority: Priority, until: Instant) -> bool {
         let Some(mut turn) = self.by_priority[priority as usize].enqueue(owner, 1, false) else { return false };
         let has_come = timeout_at(until, turn.granted()).await.is_ok();
-        tokio::task::yield_now().await;
+        // In the request's own task, any further poll would end the pass early.
+        tokio::spawn(async move {
+            tokio::task::yield_now().await;
+            drop(turn);
+        });
         has_come
     }
 
