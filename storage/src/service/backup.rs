@@ -3,11 +3,12 @@
 mod follow;
 mod registry;
 
-use std::cell::LazyCell;
+use std::cell::{LazyCell, OnceCell};
 
 use kuorum_proto::v1::backup_server::Backup;
 use kuorum_proto::v1::{
-    BaseRequest, Change, ChangeBatch, FollowRequest, HistoryIdentity, Position, RevisionAtRequest, RevisionAtResponse,
+    BaseRequest, Change, ChangeBatch, Fingerprint, FollowRequest, HistoryIdentity, Position, RevisionAtRequest,
+    RevisionAtResponse,
 };
 use kuorum_raft::threads::{blocking_send, spawn_blocking};
 use tonic::{Request, Response, Status, Streaming};
@@ -66,12 +67,22 @@ impl Now {
     }
 }
 
+/// Identifies the change at `revision`, unless it is compacted. Without that, a store that has gone back in time and has
+/// passed the revision again would go on from it.
+fn fingerprint_at(store: &Store, revision: u64) -> Vec<Fingerprint> {
+    let (txns, _) = store.change_log(&[], revision.saturating_sub(1), revision, false, usize::MAX).unwrap_or_default();
+    let last = txns.iter().flat_map(|txn| &txn.events).next_back();
+    last.map(|event| Fingerprint::new(revision, &event.key, &event.value)).into_iter().collect()
+}
+
 /// Sends all keys from one view, and then the empty batch that tells a whole base from a part of one.
 fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<ChangeBatch>) -> Result<(), Status> {
     // First used after the view is taken, so that no change in the base is later than its time.
     let now = LazyCell::new(|| Now::of(&service.store));
+    let fingerprints = OnceCell::new();
     let send = |revision, changes| {
-        let position = Some(Position { history: Some(history), revision, fingerprints: Vec::new() });
+        let fingerprints = fingerprints.get_or_init(|| fingerprint_at(&service.store, revision)).clone();
+        let position = Some(Position { history: Some(history), revision, fingerprints });
         blocking_send(sender, Ok(ChangeBatch { after_revision: 0, position, time_ms: now.wall_ms, changes })).is_ok()
     };
     let (mut changes, mut bytes, mut is_connected) = (Vec::new(), 0, true);

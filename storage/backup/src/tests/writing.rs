@@ -158,6 +158,13 @@ async fn compaction_and_a_restore_start_new_ranges() {
 
 #[tokio::test(start_paused = true)]
 async fn a_store_that_reuses_revisions_starts_a_new_range_and_is_left_alone() {
+    for is_in_base in [false, true] {
+        reuse_a_revision(is_in_base).await;
+    }
+}
+
+/// The lost write is either among the backup's changes, or in a base that no change follows.
+async fn reuse_a_revision(is_in_base: bool) {
     let copy = |root: &std::path::Path| {
         assert!(
             std::process::Command::new("cp")
@@ -169,10 +176,14 @@ async fn a_store_that_reuses_revisions_starts_a_new_range_and_is_left_alone() {
         );
     };
     let fixture = Fixture::start().await.switch_to("store", copy).await;
+    let in_base = if is_in_base { Some(fixture.put("/lost").await) } else { None };
     let lost = fixture
         .with_writer(options(), async {
             fixture.base().await;
-            fixture.put_durably("/lost").await
+            match in_base {
+                Some(revision) => revision,
+                None => fixture.put_durably("/lost").await,
+            }
         })
         .await;
     let history = fixture.status().await.history;

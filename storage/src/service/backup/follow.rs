@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use kuorum_proto::v1::follow_request::Request as Step;
 use kuorum_proto::v1::{Change, ChangeBatch, Fingerprint, FollowRequest, Position};
+use kuorum_raft::threads::spawn_blocking;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 use tokio_stream::wrappers::ReceiverStream;
@@ -13,7 +14,7 @@ use super::Now;
 use super::registry::Registration;
 use crate::service::StoreService;
 use crate::service::range::{Responses, Sender};
-use crate::service::status::{from_mvcc, from_read};
+use crate::service::status::{from_join, from_mvcc, from_read};
 use crate::service::store::corrupt_status;
 use crate::service::subscriber::{Delivery, Subscriber};
 use crate::timing::wall_clock_ms;
@@ -43,6 +44,11 @@ pub(super) async fn serve(
     if position.revision < progress.compact_revision {
         let (wanted, compacted) = (position.revision, progress.compact_revision);
         return Err(Status::out_of_range(format!("it needs revision {wanted}, and the oldest is {compacted}")));
+    }
+    if position.fingerprints.is_empty() {
+        let (store, revision) = (service.store.clone(), position.revision);
+        position.fingerprints =
+            spawn_blocking(move || super::fingerprint_at(&store, revision)).await.map_err(from_join)?;
     }
     let (sender, receiver) = mpsc::channel(MESSAGES_AHEAD);
     let subscriber = Subscriber::new(service.store.clone(), Default::default(), position.revision);
