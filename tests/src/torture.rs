@@ -129,8 +129,10 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
         limits.skipped.extend(["full disk", "power loss"].map(str::to_owned));
     }
     if settings.previous.is_some() {
-        // Release 0.3 survives neither.
-        limits.skipped.extend(["repeated election", "removed members return"].map(str::to_owned));
+        // Release 0.3 survives neither of the first two, and cannot open a directory that this release has restored.
+        limits
+            .skipped
+            .extend(["repeated election", "removed members return", "restore", "lost quorum"].map(str::to_owned));
     }
     let loses_power = !limits.skipped.iter().any(|kind| kind == "power loss");
     start_cluster(&cluster, settings, if loses_power { SHORT_LOG } else { &[] })?;
