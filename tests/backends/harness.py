@@ -90,7 +90,8 @@ class Backend(http.server.ThreadingHTTPServer):
         cluster.ok("POST", f"/apis/discovery.k8s.io/v1/namespaces/{name}/endpointslices", {
             "metadata": {"name": name, "labels": {"kubernetes.io/service-name": name}},
             "addressType": "IPv4", "ports": [{"port": 8443}], "endpoints": [{"addresses": [pod], "conditions": {"ready": True}}]})
-        subprocess.run(["ip", "addr", "add", service["spec"]["clusterIP"], "dev", "lo"], check=True)
+        # The address may be that of a deleted Service, and then the interface has it already.
+        subprocess.run(["ip", "addr", "replace", service["spec"]["clusterIP"], "dev", "lo"], check=True)
         super().__init__((pod, 8443) if cluster.routes_to_endpoints else (service["spec"]["clusterIP"], 443), Request)
         certificate(cluster.dir, name, f"DNS:{name}.{name}.svc")
         tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH, cafile=cluster.dir / "pki/front-proxy-ca.crt")
