@@ -165,24 +165,24 @@ impl Context {
     fn prepare<'a>(
         &self,
         values: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
-        patience: Duration,
+        timeout: Duration,
     ) -> Vec<BoxFuture<'static, ()>> {
         let Some(transformer) = self.transformer.get() else { return Vec::new() };
         let fetch = |(key, stored): (&Bytes, &Bytes)| {
             let prefix = resource_prefix(key).filter(|_| stored.starts_with(ENCRYPTED_PREFIX))?;
-            transformer.prepare(prefix, stored, patience)
+            transformer.prepare(prefix, stored, timeout)
         };
         values.filter_map(fetch).collect()
     }
 
-    pub async fn prepare_kvs(&self, kvs: &[v1::KeyValue], patience: Duration) {
-        let fetches = self.prepare(kvs.iter().map(|kv| (&kv.key, &kv.value)), patience);
+    pub async fn prepare_kvs(&self, kvs: &[v1::KeyValue], timeout: Duration) {
+        let fetches = self.prepare(kvs.iter().map(|kv| (&kv.key, &kv.value)), timeout);
         join_all(fetches).await;
     }
 
-    pub async fn prepare_events(&self, events: &[v1::Event], patience: Duration) {
+    pub async fn prepare_events(&self, events: &[v1::Event], timeout: Duration) {
         let values = events.iter().flat_map(|event| [(&event.key, &event.value), (&event.key, &event.prev_value)]);
-        let fetches = self.prepare(values, patience);
+        let fetches = self.prepare(values, timeout);
         join_all(fetches).await;
     }
 }

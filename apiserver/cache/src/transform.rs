@@ -35,10 +35,10 @@ pub trait ValueTransformer: Send + Sync {
     fn is_stale(&self, prefix: &str, key_tag: KeyTag) -> bool;
 
     /// Begins to fetch the key material that [`ValueTransformer::decrypt`] needs for this value. The future ends when
-    /// that fetch does, or has lasted for `patience`, also if an earlier value began it. If the key arrives later,
+    /// that fetch does, or has lasted for `timeout`, also if an earlier value began it. If the key arrives later,
     /// [`Store::retry_unreadable`](crate::Store::retry_unreadable) must be called. Returns `None` if there is nothing to
     /// wait for.
-    fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>>;
+    fn prepare(&self, prefix: &str, stored: &Bytes, timeout: Duration) -> Option<BoxFuture<'static, ()>>;
 }
 
 /// A stored value that is corrupt or encrypted with an unavailable key.

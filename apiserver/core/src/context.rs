@@ -265,23 +265,7 @@ impl From<&ResourceRequest<'_>> for OwnedRequest {
 
 impl OwnedRequest {
     pub fn as_request(&self) -> ResourceRequest<'_> {
-        let OwnedRequest { ref base, ref kind, offer, accept } = *self;
-        ResourceRequest {
-            base,
-            app: &base.app,
-            info: base.info(),
-            query: base.query(),
-            headers: &base.parts().headers,
-            offer,
-            accept,
-            user: &base.user,
-            kind,
-            fenced: false,
-            crd_revision: None,
-            deadline: base.deadline,
-            warnings: &base.warnings,
-            annotations: &base.annotations,
-        }
+        ResourceRequest { offer: self.offer, accept: self.accept, ..ResourceRequest::new(&self.base, &self.kind) }
     }
 }
 

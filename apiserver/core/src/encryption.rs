@@ -26,8 +26,8 @@ impl ValueTransformer for Transformer {
         self.0.is_stale(prefix, kuorum_encryption::KeyTag(key_tag))
     }
 
-    fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>> {
-        self.0.prepare(prefix, stored, patience)
+    fn prepare(&self, prefix: &str, stored: &Bytes, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+        self.0.prepare(prefix, stored, timeout)
     }
 }
 

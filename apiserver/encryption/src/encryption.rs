@@ -168,9 +168,9 @@ impl Encryption {
     }
 
     /// Has the KMS plugin decrypt the DEK source that [`Encryption::decrypt`] needs for this value. The future ends with
-    /// the first call for that DEK source, or when that has lasted for `patience`.
-    pub fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>> {
-        self.current.load().prepare(prefix, stored, patience)
+    /// the first call for that DEK source, or when that has lasted for `timeout`.
+    pub fn prepare(&self, prefix: &str, stored: &Bytes, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+        self.current.load().prepare(prefix, stored, timeout)
     }
 }
 

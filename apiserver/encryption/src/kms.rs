@@ -190,9 +190,9 @@ impl Kms {
     }
 
     /// Has the plugin decrypt a value's seed, unless it is cached. The future ends with the first call for that seed, or
-    /// when that has lasted for `patience`.
-    pub fn prepare(&self, ciphertext: &Bytes, patience: Duration) -> Option<impl Future<Output = ()> + use<>> {
-        self.seeds.request(&Envelope::decode(ciphertext).ok()?.0, patience)
+    /// when that has lasted for `timeout`.
+    pub fn prepare(&self, ciphertext: &Bytes, timeout: Duration) -> Option<impl Future<Output = ()> + use<>> {
+        self.seeds.request(&Envelope::decode(ciphertext).ok()?.0, timeout)
     }
 
     /// Returns the DEK source that writes use, if a poll has succeeded.

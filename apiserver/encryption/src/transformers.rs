@@ -156,13 +156,13 @@ impl Transformers {
     }
 
     /// Has the KMS plugin decrypt the DEK source that [`Transformers::decrypt`] needs. See [`Kms::prepare`].
-    pub fn prepare(&self, prefix: &str, stored: &Bytes, patience: Duration) -> Option<BoxFuture<'static, ()>> {
+    pub fn prepare(&self, prefix: &str, stored: &Bytes, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
         if self.kms.is_empty() {
             return None;
         }
         let call = |provider: &Provider| match provider {
             Provider::Kms { prefix, kms } if stored.starts_with(prefix.as_bytes()) => {
-                kms.prepare(&stored.slice(prefix.len()..), patience)
+                kms.prepare(&stored.slice(prefix.len()..), timeout)
             }
             _ => None,
         };

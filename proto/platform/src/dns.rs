@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use crate::single_flight::SingleFlight;
 
 /// How long a connection waits for a lookup if it can use an earlier one.
-const PATIENCE: Duration = Duration::from_millis(500);
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The addresses of each member that has been resolved.
 static LAST: Mutex<BTreeMap<String, Vec<IpAddr>>> = Mutex::new(BTreeMap::new());
@@ -37,13 +37,13 @@ pub async fn resolve_member(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
 
 async fn fresh_or<T>(last: Option<T>, lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let Some(last) = last else { return lookup.await };
-    Ok(tokio::time::timeout(PATIENCE, lookup).await.ok().and_then(Result::ok).unwrap_or(last))
+    Ok(tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok().and_then(Result::ok).unwrap_or(last))
 }
 
 fn look_up_member(host: &str) -> io::Result<Vec<IpAddr>> {
     let started = Instant::now();
     let result = look_up(host).inspect(|addresses| drop(LAST.lock().insert(host.to_owned(), addresses.clone())));
-    if started.elapsed() > 2 * PATIENCE {
+    if started.elapsed() > 2 * LOOKUP_TIMEOUT {
         tracing::warn!(
             host,
             seconds = started.elapsed().as_secs(),

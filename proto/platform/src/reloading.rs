@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// How long the caller that starts a check waits for it. Later callers do not wait.
-const PATIENCE: Duration = Duration::from_millis(100);
+const CHECK_TIMEOUT: Duration = Duration::from_millis(100);
 
 type Reload<T> = Box<dyn FnMut() -> Option<T> + Send>;
 
@@ -44,7 +44,7 @@ impl<T: Send + Sync + 'static> Reloading<T> {
             check(&shared);
             drop(done);
         });
-        let _ = checked.recv_timeout(PATIENCE);
+        let _ = checked.recv_timeout(CHECK_TIMEOUT);
         self.state.lock().value.clone()
     }
 }

@@ -39,7 +39,7 @@ const MOVE_INTERVAL: Duration = Duration::from_secs(2);
 /// Interval for releasing old versions, and for loading the evicted resources that fit again.
 const HOUSEKEEPING_INTERVAL: Duration = Duration::from_secs(30);
 /// How long all events wait for a KMS plugin to decrypt a new seed. After that, only its values do.
-const KEY_PATIENCE: Duration = Duration::from_millis(250);
+const KEY_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// Why a session ended.
 #[derive(Debug, thiserror::Error)]
@@ -244,7 +244,7 @@ impl Session {
                     // Fingerprints are of the store's keys.
                     self.position.advance(&batch.events);
                     self.keyspace.map_events(&mut batch.events);
-                    store.context.prepare_events(&batch.events, KEY_PATIENCE).await;
+                    store.context.prepare_events(&batch.events, KEY_TIMEOUT).await;
                     self.background.record(&batch.events);
                     store.apply(&batch.events);
                 }

@@ -54,7 +54,7 @@ impl ValueTransformer for CaesarCipher {
         key_tag != self.key.load(Ordering::SeqCst)
     }
 
-    fn prepare(&self, _prefix: &str, _stored: &Bytes, _patience: Duration) -> Option<BoxFuture<'static, ()>> {
+    fn prepare(&self, _prefix: &str, _stored: &Bytes, _timeout: Duration) -> Option<BoxFuture<'static, ()>> {
         None
     }
 }

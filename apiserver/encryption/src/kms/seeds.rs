@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{self, Instant, sleep};
 
 use super::client::Client;
 use super::dek_source::DekSource;
@@ -56,13 +56,13 @@ impl Seeds {
     }
 
     /// Starts the seed's task, unless it has one. Returns a future for the first call, if that is still in progress. It
-    /// gives up when the call has lasted for `patience`.
-    pub fn request(&self, envelope: &Envelope, patience: Duration) -> Option<impl Future<Output = ()> + use<>> {
+    /// gives up when the call has lasted for `timeout`.
+    pub fn request(&self, envelope: &Envelope, timeout: Duration) -> Option<impl Future<Output = ()> + use<>> {
         let Entry { since, mut state } = self.entry(envelope, || self.spawn_task(envelope.clone()));
         let is_pending = state.borrow().is_none();
-        let left = patience.saturating_sub(since.elapsed());
+        let left = timeout.saturating_sub(since.elapsed());
         (is_pending && !left.is_zero()).then_some(async move {
-            let _ = timeout(left, async { state.wait_for(Option::is_some).await.is_ok() }).await;
+            let _ = time::timeout(left, async { state.wait_for(Option::is_some).await.is_ok() }).await;
         })
     }
 

@@ -163,7 +163,7 @@ async fn unhealthy_plugin_is_reported_by_health_and_reads() {
 }
 
 #[tokio::test]
-async fn a_call_waits_for_a_plugin_that_restarts_and_a_reader_only_for_its_patience() {
+async fn a_call_waits_for_a_plugin_that_restarts_and_a_reader_only_for_its_timeout() {
     let Fixture { plugin, config, _dir } = start().await;
     let writer = Kms::new(&config, Arc::default(), Default::default());
     writer.poll().await.unwrap();

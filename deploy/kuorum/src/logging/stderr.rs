@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::{Condvar, Mutex};
 
 /// How long a caller waits for its line. A line that has been written survives a crash, and precedes later output.
-const PATIENCE: Duration = Duration::from_millis(100);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(100);
 /// Further lines are dropped and counted.
 const QUEUED_BYTES_MAX: usize = 1 << 20;
 
@@ -64,7 +64,7 @@ impl Write for &Queued {
         let number = state.queued;
         self.changed.notify_all();
         let is_waiting = |state: &mut State| state.written < number && !state.is_stalled;
-        if self.changed.wait_while_for(&mut state, is_waiting, PATIENCE).timed_out() {
+        if self.changed.wait_while_for(&mut state, is_waiting, WRITE_TIMEOUT).timed_out() {
             state.is_stalled = true;
         }
         Ok(line.len())

@@ -25,7 +25,7 @@ const CONCURRENT_RANGES: usize = 4;
 /// Chunks that are being decoded, for each worker. On a busy runtime, this determines the load's share of the CPU.
 const CHUNKS_PER_WORKER: usize = 6;
 /// How long a load waits for a KMS plugin to decrypt a seed. Values are repaired if it arrives later.
-const KEY_PATIENCE: Duration = Duration::from_secs(1);
+const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Why a load has ended early.
 pub(super) enum LoadError {
@@ -143,7 +143,7 @@ impl Reader {
         };
         self.keyspace.map_kvs(&mut chunk.kvs);
         if let Some(store) = self.store.upgrade() {
-            store.context.prepare_kvs(&chunk.kvs, KEY_PATIENCE).await;
+            store.context.prepare_kvs(&chunk.kvs, KEY_TIMEOUT).await;
         }
         for kvs in chunk.kvs.chunk_by(|a, b| resource_prefix(&a.key) == resource_prefix(&b.key)) {
             let Some(resource) = resource_prefix(&kvs[0].key).and_then(|prefix| resources.get(prefix)) else {
