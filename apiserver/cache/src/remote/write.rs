@@ -69,6 +69,8 @@ struct WriterState {
     batcher: Batcher,
     /// When a transaction was last decided.
     decided: Option<Instant>,
+    /// When the current stream last reported progress on a slow transaction that is still undecided.
+    progress: Option<Instant>,
     /// When `pending` last ceased to be empty.
     busy_since: Option<Instant>,
     /// Since when no stream has worked.
@@ -203,6 +205,15 @@ impl TxnWriter {
         since.map_or(Duration::ZERO, |since| since.elapsed())
     }
 
+    fn record_progress(&self) {
+        self.state.lock().progress = Some(Instant::now());
+        self.contact.record_progress();
+    }
+
+    fn is_progressing(&self) -> bool {
+        self.state.lock().progress.is_some_and(|at| at.elapsed() < LEADER_TIMEOUT)
+    }
+
     /// Returns whether no stream has worked for longer than an election takes.
     pub fn is_failing(&self) -> bool {
         self.state.lock().failing_since.is_some_and(|since| since.elapsed() > LEADER_TIMEOUT)
@@ -232,7 +243,7 @@ impl TxnWriter {
         metrics::counter!("kuorum_store_write_streams_lost_total").increment(1);
         let mut state = self.state.lock();
         state.stream += 1;
-        state.last_error = last_error.to_owned();
+        (state.last_error, state.progress) = (last_error.to_owned(), None);
         state.failing_since.get_or_insert_with(Instant::now);
         let sent_through = std::mem::take(&mut state.sent_through);
         for (_, pending) in state.pending.range_mut(..=sent_through) {
@@ -300,7 +311,7 @@ impl TxnWriter {
             }
         }
         if decided {
-            state.decided = Some(Instant::now());
+            (state.decided, state.progress) = (Some(Instant::now()), None);
         }
         // The next message may have waited only for this round.
         let waker = if state.has_complete_batch() { state.waker.take() } else { None };

@@ -15,8 +15,10 @@ use crate::scenario::Plan;
 
 const INTERVAL: Duration = Duration::from_millis(250);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(3);
-/// The longest time without a write. It covers an election, a dead connection, and a large value on a narrow link.
+/// The longest time without a write. It covers an election and a dead connection.
 const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// The large value may cross narrow links twice, from a follower to the leader and back, but not a third time.
+const NARROW_PAUSE_MAX: Duration = Duration::from_secs(20);
 /// Watches must end within 20 s, of which the HTTP server may take 9 s once the caches say that they are stale.
 const LAG_MAX: Duration = Duration::from_secs(11);
 /// It takes 7 s on a narrow link, which is longer than any timeout between members.
@@ -30,6 +32,7 @@ impl FrontEnd {
         if plan == Plan::NarrowLinks && number == 1 {
             tokio::spawn(self.clone().write_large_value());
         }
+        let pause_max = if plan == Plan::NarrowLinks { NARROW_PAUSE_MAX } else { PAUSE_MAX };
         let is_connected = !(plan == Plan::IsolatedZone && number == 1);
         let (mut committed_at, mut unready_at) = (report::now(), report::now());
         while !self.world.healed.is_cancelled() {
@@ -40,10 +43,10 @@ impl FrontEnd {
                 unready_at = report::now();
             }
             let (name, pause) = (&self.name, report::now() - committed_at);
-            if pause.min(report::now() - unready_at) > PAUSE_MAX {
+            if pause.min(report::now() - unready_at) > pause_max {
                 return report::violation(Check::Readiness, format!("{name} is ready, without a write for {pause:?}"));
             }
-            if is_connected && pause > PAUSE_MAX {
+            if is_connected && pause > pause_max {
                 return report::violation(
                     Check::Progress,
                     format!("{name} reaches a majority, but no write for {pause:?}"),
@@ -81,7 +84,7 @@ impl FrontEnd {
         // Compression would shrink a regular padding to nothing.
         let value = encode_padded("large", 0, &Alphanumeric.sample_string(&mut rand::rng(), LARGE_VALUE_BYTES));
         let txn = Txn::new().put([LEASES, "large"].concat(), value);
-        match self.store.commit(txn, Instant::now() + PAUSE_MAX).await {
+        match self.store.commit(txn, Instant::now() + NARROW_PAUSE_MAX).await {
             Ok(_) => report::event("operation, write of a large value", &self.name),
             Err(error) => report::violation(Check::Progress, format!("a large value was not written: {error}")),
         }

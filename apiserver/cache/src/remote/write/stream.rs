@@ -15,7 +15,7 @@ use super::route::Route;
 use crate::remote::MESSAGE_BYTES_MAX;
 use crate::remote::contact::PROBE_INTERVAL;
 use crate::remote::members::Members;
-use crate::remote::survey::SILENCE;
+use crate::remote::survey::{SEARCH_INTERVAL, SILENCE};
 
 /// A member that cannot take writes says so at once, so a stream that lasts this long works.
 const PROVEN_AFTER: Duration = Duration::from_secs(1);
@@ -46,7 +46,7 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
         let end = tokio::select! {
             biased;
             end = attempt.run() => end,
-            () = members.entrance_moves_elsewhere(&url) => StreamEnd::Moved,
+            () = session_leaves(&writer, &members, &url) => StreamEnd::Moved,
             () = detour_ends(&writer, &members, &url, route.detour) => StreamEnd::Returned,
         };
         broken.take_if(|_| attempt.has_worked);
@@ -86,6 +86,20 @@ async fn wait_for_work(writer: &TxnWriter, members: &Members) {
     while !writer.has_work() {
         let is_idle = tokio::time::timeout(PROBE_INTERVAL, writer.work_available.notified()).await.is_err();
         if is_idle && members.entrance().is_some() {
+            return;
+        }
+    }
+}
+
+/// Resolves when the session has left the member at `url`, but not while that reports progress. A large transaction makes
+/// a follower lag, and sending it again would block the links between the members a second time.
+async fn session_leaves(writer: &TxnWriter, members: &Members, url: &str) {
+    loop {
+        members.entrance_moves_elsewhere(url).await;
+        while writer.is_progressing() {
+            tokio::time::sleep(SEARCH_INTERVAL).await;
+        }
+        if members.entrance().as_deref() != Some(url) {
             return;
         }
     }
@@ -162,7 +176,7 @@ impl Attempt<'_> {
                 Err(status) => return StreamEnd::Broken(failure_reason(&status)),
             };
             if results.is_empty() && not_leader.is_none() {
-                self.writer.contact.record_progress();
+                self.writer.record_progress();
             } else if self.writer.deliver_results(results) {
                 self.record_working();
                 if std::mem::take(&mut confirms_leader) {
