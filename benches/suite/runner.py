@@ -19,6 +19,7 @@ TOOL_VARIABLES = {
     "kuorum-store-load": "STORE_LOAD",
     "kuorum-store-fill": "KUORUM_FILL",
     "kuorum-etcd-snapshot": "ETCD_SNAPSHOT",
+    "mock-dependencies": "KUORUM_MOCK_DEPENDENCIES",
     "kuorum-previous": "KUORUM_PREVIOUS_BIN",
 }
 

@@ -57,7 +57,7 @@ STEPS = {
     "traffic": Step(benchmark("measure --peer --rows traffic"), BESIDE_PEER),
     "crds": Step(lambda runner: runner.benchmark("crds", runner.options.crds), [*SERVERS, "--crds"]),
     "failover": Step(reliability.failover, ["kuorum", "torture"]),
-    "faults": Step(benchmark("faults --jobs 5 --allow-worse"), [*SERVERS]),
+    "faults": Step(benchmark("faults --jobs 5 --allow-worse"), [*SERVERS, "mock-dependencies"]),
     "upgrade": Step(reliability.upgrade, ["kuorum", "torture", "kuorum-previous"]),
     "torture": Step(reliability.torture, ["kuorum", "torture", "kuorum-previous"]),
     "simulation": Step(reliability.simulation, ["simulate"], TOOLS),

@@ -17,6 +17,7 @@ SERVERS = MEMBERS + FRONT_ENDS
 # Runs the clients and haproxy.
 CLIENTS = "clients"
 HOSTS = [*SERVERS, CLIENTS]
+FAILURES = "refuse", "hang", "slow", "restart"
 
 T = TypeVar("T")
 
@@ -126,12 +127,24 @@ class LargeObject(Fault):
         require(0 < self.kilobytes <= 1000, "`kilobytes` must be from 1 to 1000")
 
 
+@dataclass(kw_only=True)
+class Dependencies(Fault):
+    """Everything that the front-ends call, apart from the store, fails in this way."""
+
+    how: str
+
+    def check(self) -> None:
+        super().check()
+        require(self.how in FAILURES, f"`how` must be one of {FAILURES}")
+
+
 KINDS: dict[str, type[Fault]] = {
     "cut": Cut,
     "lose-zone": LoseZone,
     "freeze": Freeze,
     "slow-disk": SlowDisk,
     "large-object": LargeObject,
+    "dependencies": Dependencies,
 }
 
 
@@ -159,6 +172,7 @@ class Scenario:
         for one, other in combinations((fault for fault in self.faults if isinstance(fault, Freeze | SlowDisk)), 2):
             is_apart = one.end < other.at or other.end < one.at
             require(is_apart or type(one) is not type(other) or one.host != other.host, f"{one} overlaps {other}")
+        require(sum(isinstance(fault, Dependencies) for fault in self.faults) <= 1, "dependencies can fail only once")
 
     @property
     def end(self) -> float:
@@ -167,6 +181,10 @@ class Scenario:
     @property
     def is_healthy(self) -> bool:
         return not (self.faults or self.loss_percent or self.megabits)
+
+    @property
+    def has_dependencies(self) -> bool:
+        return any(isinstance(fault, Dependencies) for fault in self.faults)
 
     def zone(self, host: str) -> int:
         return self.clients if host == CLIENTS else int(host[-1])

@@ -25,6 +25,7 @@ from peer import (
 )
 from servers import KUORUM, run
 
+from zones.dependencies import Mocks
 from zones.network import ADDRESSES, Network
 from zones.scenario import CLIENTS, FRONT_ENDS, MEMBERS, SERVERS, Freeze, Scenario, SlowDisk
 
@@ -39,6 +40,7 @@ class Stack(Processes):
     def __init__(self, scenario: Scenario, network: Network, *, is_peer: bool) -> None:
         super().__init__()
         self.scenario, self.network, self.is_peer = scenario, network, is_peer
+        self.mocks = Mocks() if scenario.has_dependencies else None
         self.pki, assets = self.directory / "pki", self.directory / "assets"
         members = (f"--member={member}={ADDRESSES[member]}" for member in MEMBERS)
         run(KUORUM, "pki", "init", "--dir", self.pki, *members, *(f"--san={ADDRESSES[name]}" for name in FRONT_ENDS))
@@ -74,6 +76,7 @@ class Stack(Processes):
                 f"--token-auth-file={tokens}",
                 f"--tls-cert-file={self.pki}/apiserver.crt",
                 f"--tls-private-key-file={self.pki}/apiserver.key",
+                *(self.mocks.flags if self.mocks else []),
             )
         addresses = {name: f"{ADDRESSES[name]}:{API_PORT}" for name in FRONT_ENDS}
         for name, address in addresses.items():

@@ -13,13 +13,15 @@ from collections.abc import Callable
 from contextlib import AbstractContextManager
 from pathlib import Path
 
+from peer import READY_SECONDS
 from servers import run
 
 from zones import workload
 from zones.client import Client
+from zones.dependencies import Mocks
 from zones.metrics import REQUEST_SECONDS, Metrics, Observations, have_recovered, summarize
 from zones.network import Network
-from zones.scenario import FRONT_ENDS, MEMBERS, Fault, Freeze, LargeObject, Scenario, SlowDisk
+from zones.scenario import FRONT_ENDS, MEMBERS, Dependencies, Fault, Freeze, LargeObject, Scenario, SlowDisk
 from zones.stack import Stack
 from zones.workload import sleep_until
 
@@ -73,6 +75,8 @@ class Trial:
 
     def start_clients(self) -> None:
         workload.create_objects(self.connect(FRONT_ENDS[0]), FRONT_ENDS)
+        if self.stack.mocks:
+            self.start_dependents(self.stack.mocks)
         large_objects = [fault for fault in self.scenario.faults if isinstance(fault, LargeObject)]
         self.large_writers = [self.connect(FRONT_ENDS[0]) for _ in large_objects]
         clients = [[self.connect(name) for _ in range(4)] for name in FRONT_ENDS]
@@ -87,6 +91,18 @@ class Trial:
         if timer:
             time.sleep(REQUEST_SECONDS * 7 / 8)
             spawn(workload.time_overhead, timer, self.groups[0])
+
+    def start_dependents(self, mocks: Mocks) -> None:
+        """Returns when each front-end has used each dependency."""
+        client = self.connect(FRONT_ENDS[0])
+        for path, body in mocks.objects:
+            client.call("POST", path, body)
+        dependents = [(self.connect(name), each, threading.Event()) for name in FRONT_ENDS for each in mocks.requests]
+        for dependent in dependents:
+            spawn(workload.depend, *dependent)
+        for _, request, served in dependents:
+            if not served.wait(READY_SECONDS):
+                sys.exit(f"{request['path']} was not served before the first fault")
 
     def warm_up(self) -> None:
         self.links.is_delayed = True
@@ -103,6 +119,8 @@ class Trial:
             spawn(hold, self.stack.frozen(fault), fault, began)
         elif isinstance(fault, SlowDisk):
             spawn(hold, self.stack.slowed(fault), fault, began)
+        elif isinstance(fault, Dependencies) and self.stack.mocks:
+            spawn(hold, self.stack.mocks.failing(fault), fault, began)
         elif isinstance(fault, LargeObject):
             spawn(self.create_large_object, self.large_writers.pop(), fault, began)
 

@@ -4,8 +4,10 @@ import base64
 import json
 import math
 import os
+import threading
 import time
 from collections.abc import Callable
+from contextlib import suppress
 from datetime import UTC, datetime
 from http import HTTPStatus
 from itertools import count
@@ -25,6 +27,7 @@ LEASE_SECONDS, RENEW_SECONDS, RETRY_SECONDS = 15, 10, 2
 # The reflector's backoff, with the mean of its jitter.
 BACKOFF_SECONDS_MIN, BACKOFF_SECONDS_MAX = 1.2, 45
 WATCH_SECONDS = 300
+DEPENDENT_SECONDS = 1
 
 
 def sleep_until(moment: float) -> None:
@@ -73,6 +76,17 @@ def time_overhead(client: Client, seen: Observations) -> None:
         seen.overheads.append(time.monotonic() - began)
 
     repeat(request, seen)
+
+
+def depend(client: Client, request: dict[str, Any], served: threading.Event) -> None:
+    """Repeats a request that needs a dependency. It may fail, so it only adds load, and sets `served` if it succeeds."""
+    while True:
+        body = json.loads(json.dumps(request["body"]).replace("$NAME", os.urandom(8).hex()))
+        with suppress(Failed):
+            response = client.call("POST" if body else "GET", request["path"], body)
+            if request["expected"] in json.dumps(response, separators=(",", ":")):
+                served.set()
+        time.sleep(DEPENDENT_SECONDS)
 
 
 def write(client: Client, name: str, seen: Observations) -> None:

@@ -13,7 +13,7 @@ from zones import report
 from zones.client import Failed
 from zones.metrics import Metrics, Observations, Write, have_recovered, summarize
 from zones.network import Links, State
-from zones.scenario import KINDS, Cut, Freeze, Invalid, LoseZone, Scenario, from_seed, load, parse
+from zones.scenario import KINDS, Cut, Dependencies, Freeze, Invalid, LoseZone, Scenario, from_seed, load, parse
 from zones.workload import Informer
 
 
@@ -47,7 +47,8 @@ class Scenarios(unittest.TestCase):
         scenarios = [from_seed(seed) for seed in range(1, 21)]
         self.assertEqual(scenarios[0], from_seed(1))
         self.assertEqual(len(set(map(repr, scenarios))), len(scenarios))
-        self.assertEqual({type(fault) for each in scenarios for fault in each.faults}, set(KINDS.values()))
+        kinds = {type(fault) for each in scenarios for fault in each.faults}
+        self.assertEqual(kinds, set(KINDS.values()) - {Dependencies})
         for scenario in scenarios:
             scenario.check()
 

@@ -59,6 +59,7 @@ class Command(unittest.TestCase):
         self.mock("server", "Server v1.2.3")
         self.mock("benches/start", START)
         self.mock("benches/faults", FAULTS)
+        self.mock("mock-dependencies", "")
 
     def mock(self, name, output, status=0, redirection=""):
         (self.root / name).write_text(f"#!/bin/sh\necho '{output}' {redirection}\nexit {status}\n")

@@ -9,6 +9,7 @@ pub mod backup;
 pub mod bucket;
 pub mod cluster;
 pub mod compose;
+pub mod dependencies;
 pub mod dev;
 pub mod etcd;
 pub mod freezing_proxy;

@@ -89,7 +89,12 @@ impl Drop for TestServer {
 
 impl TestServer {
     pub async fn start(responses: MockResponses) -> Self {
-        Self::start_with(certificate(), HTTP2_OR_1, responses, serve).await
+        Self::start_as("localhost", responses).await
+    }
+
+    /// Starts a server whose certificate is for `host`, from which a relay leads to it.
+    pub async fn start_as(host: &str, responses: MockResponses) -> Self {
+        Self::start_with(certificate(host), HTTP2_OR_1, responses, serve).await
     }
 
     /// Starts a server that leaves each connection to `serve`.
@@ -98,7 +103,7 @@ impl TestServer {
         F: Future<Output: Send> + Send + 'static,
     {
         let serve = move |connection, _| serve(connection);
-        Self::start_with(certificate(), HTTP2_OR_1, MockResponses::default(), serve).await
+        Self::start_with(certificate("localhost"), HTTP2_OR_1, MockResponses::default(), serve).await
     }
 
     /// Starts a server that is as careless as Go's clients allow. It has a self-signed certificate and no ALPN, and
@@ -150,14 +155,14 @@ impl TestServer {
 /// A certificate chain, its key, and the CA certificate in PEM.
 type Certificate = (Vec<rustls_pki_types::CertificateDer<'static>>, PrivateKeyDer<'static>, String);
 
-fn certificate() -> Certificate {
+fn certificate(host: &str) -> Certificate {
     let ca_key = rcgen::KeyPair::generate().unwrap();
     let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
     params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
     let ca = params.self_signed(&ca_key).unwrap();
     let issuer = rcgen::Issuer::new(params, ca_key);
     let key = rcgen::KeyPair::generate().unwrap();
-    let leaf = rcgen::CertificateParams::new(vec!["localhost".to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
+    let leaf = rcgen::CertificateParams::new(vec![host.to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
     let key = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
     (vec![leaf.der().clone()], key, ca.pem())
 }

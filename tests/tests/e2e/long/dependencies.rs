@@ -1,83 +1,29 @@
 //! A front-end whose dependencies all fail at once, while it runs and while it starts. Other requests, probes and its
 //! shutdown go on, and it recovers by itself.
 
-mod outside;
-
 use anyhow::{Context, Result, ensure};
 use kuorum_tests::admin::Admin;
 use kuorum_tests::cluster::Cluster;
+use kuorum_tests::dependencies::{DEPENDENTS, Dependent, Fault, Mocks, NAME_PREFIX};
 use kuorum_tests::wait;
-use serde_json::{Value, json};
-
-use outside::{Fault, Outside};
+use serde_json::json;
 
 const CORE: &str = "/api/v1/namespaces/default";
 const FRONT_END: &str = "apiserver-1";
+/// Each wait is short, and no built-in controller calls a dependency.
+const FLAGS: [&str; 3] = ["--request-timeout=10s", "--shutdown-delay-duration=2s", "--controllers=-*"];
 
-/// A request that needs a dependency.
-struct Dependent {
-    dependency: &'static str,
-    path: &'static str,
-    /// Gets a name that no cache knows. Without a body, the request is a GET.
-    body: Option<fn(&str) -> Value>,
-    /// A part of the response when the dependency works.
-    expected: &'static str,
-}
-
-/// Traces are exported for all requests, and the OIDC issuer is called without any.
-const DEPENDENTS: [Dependent; 7] = [
-    Dependent {
-        dependency: "token webhook",
-        path: "/apis/authentication.k8s.io/v1/tokenreviews",
-        body: Some(|name| json!({"spec": {"token": name}})),
-        expected: r#""authenticated":true"#,
-    },
-    Dependent {
-        dependency: "authorization webhook",
-        path: "/apis/authorization.k8s.io/v1/subjectaccessreviews",
-        body: Some(|name| json!({"spec": {"user": name, "nonResourceAttributes": {"verb": "get", "path": "/a"}}})),
-        expected: r#""allowed":true"#,
-    },
-    Dependent {
-        dependency: "admission webhook",
-        path: "/api/v1/namespaces/default/limitranges",
-        body: Some(|name| json!({"metadata": {"name": name}})),
-        expected: r#""kind":"LimitRange""#,
-    },
-    Dependent {
-        dependency: "KMS plugin",
-        path: "/api/v1/namespaces/default/secrets",
-        body: Some(|name| json!({"metadata": {"name": name}})),
-        expected: r#""kind":"Secret""#,
-    },
-    Dependent {
-        dependency: "audit log and webhook",
-        path: "/api/v1/namespaces/default/podtemplates",
-        body: None,
-        expected: "PodTemplateList",
-    },
-    Dependent {
-        dependency: "extension API server",
-        path: "/apis/example.com/v1/things",
-        body: None,
-        expected: "ThingList",
-    },
-    Dependent { dependency: "kubelet", path: "/api/v1/namespaces/default/pods/p/log", body: None, expected: "a line" },
-];
-
-impl Dependent {
-    fn succeeds(&self, admin: &Admin) -> Result<bool> {
-        let path = format!("{}?pretty=false", self.path);
-        let response = match self.body {
-            Some(body) => admin.send("POST", &path, &body(&unique_name()))?,
-            None => admin.get(&path)?,
-        };
-        Ok(response.body.contains(self.expected))
-    }
+fn succeeds(dependent: &Dependent, admin: &Admin) -> Result<bool> {
+    let path = format!("{}?pretty=false", dependent.path);
+    let response = match dependent.body {
+        Some(body) => admin.send("POST", &path, &body(&unique_name()))?,
+        None => admin.get(&path)?,
+    };
+    Ok(response.body.contains(dependent.expected))
 }
 
 fn unique_name() -> String {
-    format!("n{}", rand::random::<u64>())
+    format!("{NAME_PREFIX}{}", rand::random::<u64>())
 }
 
 fn check_other_requests(admin: &Admin) -> Result<()> {
@@ -96,7 +42,7 @@ fn check_other_requests(admin: &Admin) -> Result<()> {
 
 fn wait_for_recovery(admin: &Admin) -> Result<()> {
     for dependent in &DEPENDENTS {
-        wait::until(dependent.dependency, || Ok(dependent.succeeds(admin)?.then_some(())))?;
+        wait::until(dependent.dependency, || Ok(succeeds(dependent, admin)?.then_some(())))?;
     }
     wait::until("readiness", || Ok((admin.get("/readyz")?.code == 200).then_some(())))
 }
@@ -105,46 +51,46 @@ fn wait_for_recovery(admin: &Admin) -> Result<()> {
 fn with_dependent_requests<T>(admin: &Admin, meanwhile: impl FnOnce() -> Result<T>) -> Result<T> {
     std::thread::scope(|scope| {
         for dependent in DEPENDENTS.iter().chain(&DEPENDENTS) {
-            scope.spawn(|| dependent.succeeds(admin));
+            scope.spawn(|| succeeds(dependent, admin));
         }
         meanwhile()
     })
 }
 
 fn survives(fault: Fault) -> Result<()> {
-    let mut outside = Outside::start()?;
-    let cluster = Cluster::start_with(1, 1, &outside.flags()?)?;
+    let mut mocks = Mocks::start("localhost")?;
+    let cluster = Cluster::start_with(1, 1, &[mocks.flags()?, FLAGS.map(String::from).into()].concat())?;
     let admin = &cluster.admin(1);
-    for (path, object) in outside.objects() {
+    for (path, object) in mocks.objects() {
         let response = admin.send("POST", path, &object)?;
         ensure!(response.code == 201, "{response:?}");
     }
     wait_for_recovery(admin)?;
 
-    outside.fail(fault)?;
-    outside.block_files(fault)?;
+    mocks.fail(fault)?;
+    mocks.block_files(fault)?;
     with_dependent_requests(admin, || {
         (0..5).try_for_each(|_| check_other_requests(admin)).context("while it runs")?;
-        outside.repair()
+        mocks.repair()
     })?;
     wait_for_recovery(admin).context("while it runs")?;
 
-    outside.fail(fault)?;
-    outside.block_files(fault)?;
+    mocks.fail(fault)?;
+    mocks.block_files(fault)?;
     let stopped = with_dependent_requests(admin, || {
         check_other_requests(admin)?;
         cluster.terminate(FRONT_END, || Ok(()))
     })?;
 
     // No front-end can start without its configuration.
-    outside.repair()?;
-    outside.fail(fault)?;
-    let key_fetches = outside.key_fetches();
+    mocks.repair()?;
+    mocks.fail(fault)?;
+    let key_fetches = mocks.key_fetches();
     stopped.spawn()?;
     wait::until("other requests after the start", || Ok(check_other_requests(admin).ok()))?;
-    outside.repair()?;
+    mocks.repair()?;
     wait_for_recovery(admin).context("after its start")?;
-    wait::until("the OIDC issuer's keys", || Ok((outside.key_fetches() > key_fetches).then_some(())))
+    wait::until("the OIDC issuer's keys", || Ok((mocks.key_fetches() > key_fetches).then_some(())))
 }
 
 #[test]

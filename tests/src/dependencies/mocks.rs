@@ -9,7 +9,6 @@ use anyhow::Result;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
-use kuorum_tests::kms::Kms;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -17,15 +16,19 @@ use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+use super::NAME_PREFIX;
+use crate::kms::Kms;
+
 /// The files that a front-end reads again while it runs.
 const FOLLOWED: [&str; 5] = ["ca.crt", "proxy-ca.crt", "token", "authentication.json", "encryption.json"];
 
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
 pub enum Fault {
     /// Connections are closed at once, and files are missing.
     Refuse,
     /// Connections, reads of files and writes of the audit log make no progress.
     Hang,
+    /// Each part of a message is delayed by half a second.
     Slow,
     /// The open connections are closed.
     Restart,
@@ -33,10 +36,11 @@ pub enum Fault {
 
 type Faults = watch::Receiver<Option<Fault>>;
 
-pub struct Outside {
+pub struct Mocks {
     dir: TempDir,
     server: TestServer,
     /// Of the relay to `server`.
+    host: String,
     port: u16,
     fault: watch::Sender<Option<Fault>>,
     /// The writer of the audit log waits for this lock.
@@ -45,14 +49,18 @@ pub struct Outside {
     _runtime: Runtime,
 }
 
-impl Outside {
-    pub fn start() -> Result<Self> {
+impl Mocks {
+    /// The relay listens on `host`, which is `localhost` or an IP address.
+    pub fn start(host: &str) -> Result<Self> {
         let (dir, runtime) = (tempfile::tempdir()?, Runtime::new()?);
         let (socket, (fault, faults)) = (dir.path().join("plugin.sock"), watch::channel(None));
         let kms = Kms::start(&socket)?;
-        let server = runtime.block_on(TestServer::start(MockResponses::default()));
+        let server = runtime.block_on(TestServer::start_as(host, MockResponses::default()));
         let (tcp, unix) = runtime.block_on(async {
-            anyhow::Ok((TcpListener::bind("127.0.0.1:0").await?, UnixListener::bind(dir.path().join("kms.sock"))?))
+            anyhow::Ok((
+                TcpListener::bind((host.replace("localhost", "127.0.0.1"), 0)).await?,
+                UnixListener::bind(dir.path().join("kms.sock"))?,
+            ))
         })?;
         let (port, target) = (tcp.local_addr()?.port(), server.url.replace("https://localhost", "127.0.0.1"));
         runtime.spawn(async move {
@@ -63,8 +71,8 @@ impl Outside {
                 };
             }
         });
-        set_responses(&server.responses, &format!("https://localhost:{port}"));
-        Ok(Outside { dir, server, port, fault, audit_lock: None, _kms: kms, _runtime: runtime })
+        set_responses(&server.responses, &format!("https://{host}:{port}"));
+        Ok(Mocks { dir, server, host: host.to_owned(), port, fault, audit_lock: None, _kms: kms, _runtime: runtime })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -78,7 +86,7 @@ impl Outside {
 
     fn kubeconfig(&self, name: &str) -> Result<String> {
         let cluster =
-            json!({"server": format!("https://localhost:{}/{name}", self.port), "certificate-authority": "ca.crt"});
+            json!({"server": format!("https://{}:{}/{name}", self.host, self.port), "certificate-authority": "ca.crt"});
         let config = json!({
             "clusters": [{"name": "c", "cluster": cluster}],
             "users": [{"name": "u", "user": {"tokenFile": self.write("token", &"secret")?}}],
@@ -94,7 +102,7 @@ impl Outside {
 
     pub fn flags(&self) -> Result<Vec<String>> {
         const CONFIG: &str = "apiserver.config.k8s.io/v1";
-        let (ca, address) = (&self.server.ca_pem, format!("localhost:{}", self.port));
+        let (ca, address) = (&self.server.ca_pem, format!("{}:{}", self.host, self.port));
         self.write("ca.crt", ca)?;
         let issuer = json!({"url": format!("https://{address}"), "audiences": ["a"], "certificateAuthority": ca});
         let jwt = json!({"jwt": [{"issuer": issuer, "claimMappings": {"username": {"claim": "sub", "prefix": ""}}}]});
@@ -121,20 +129,20 @@ impl Outside {
             ("requestheader-client-ca-file", self.write("proxy-ca.crt", ca)?),
         ];
         let others = "--authorization-mode=Webhook --authorization-webhook-version=v1 --authentication-token-webhook-version=v1 \
-            --audit-webhook-mode=blocking --audit-webhook-initial-backoff=100ms --audit-log-maxsize=10 --request-timeout=10s \
-            --encryption-provider-config-automatic-reload --controllers=-* --disable-admission-plugins=ServiceAccount \
-            --kubelet-preferred-address-types=Hostname --shutdown-delay-duration=2s";
+            --audit-webhook-mode=blocking --audit-webhook-initial-backoff=100ms --audit-log-maxsize=10 \
+            --encryption-provider-config-automatic-reload --disable-admission-plugins=ServiceAccount \
+            --kubelet-preferred-address-types=Hostname --requestheader-username-headers=X-Remote-User";
         let files = files.into_iter().map(|(flag, path)| format!("--{flag}={path}"));
         Ok(files.chain(others.split_whitespace().map(str::to_owned)).collect())
     }
 
     /// Returns the objects that name a dependency, with their collections.
     pub fn objects(&self) -> [(&'static str, Value); 5] {
-        let (port, ca) = (self.port, STANDARD.encode(&self.server.ca_pem));
+        let (host, port, ca) = (&self.host, self.port, STANDARD.encode(&self.server.ca_pem));
         let named = |name: &str, field: &str, value: Value| json!({"metadata": {"name": name}, field: value});
         let webhook = json!([{
             "name": "a.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
-            "clientConfig": {"url": format!("https://localhost:{port}/admit"), "caBundle": ca},
+            "clientConfig": {"url": format!("https://{host}:{port}/admit"), "caBundle": ca},
             "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["limitranges"]}],
         }]);
         let api = json!({
@@ -142,14 +150,14 @@ impl Outside {
             "service": {"namespace": "default", "name": "s", "port": port}, "insecureSkipTLSVerify": true,
         });
         let node = json!({
-            "addresses": [{"type": "Hostname", "address": "localhost"}], "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
+            "addresses": [{"type": "Hostname", "address": host}], "daemonEndpoints": {"kubeletEndpoint": {"Port": port}},
         });
         let pod = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}]});
         [
             ("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations", named("a", "webhooks", webhook)),
             (
                 "/api/v1/namespaces/default/services",
-                named("s", "spec", json!({"type": "ExternalName", "externalName": "localhost"})),
+                named("s", "spec", json!({"type": "ExternalName", "externalName": host})),
             ),
             ("/apis/apiregistration.k8s.io/v1/apiservices", named("v1.example.com", "spec", api)),
             ("/api/v1/nodes", named("n", "status", node)),
@@ -204,7 +212,10 @@ fn set_responses(responses: &MockResponses, url: &str) {
             )
         });
     };
-    review("/authenticate", "status", |_| json!({"authenticated": true, "user": {"username": "u"}}));
+    review("/authenticate", "status", |review| {
+        let is_valid = review["spec"]["token"].as_str().is_some_and(|token| token.starts_with(NAME_PREFIX));
+        json!({"authenticated": is_valid, "user": {"username": "u"}})
+    });
     review("/authorize", "status", |_| json!({"allowed": true}));
     review("/admit", "response", |review| json!({"uid": review["request"]["uid"], "allowed": true}));
     for (path, body) in [
