@@ -242,9 +242,12 @@ impl HostCredentials {
         };
         for entry in document["users"].as_array().into_iter().flatten() {
             let name = string_field(entry, "name").unwrap_or_default();
-            users
-                .by_host
-                .insert(name.to_owned(), Kubeconfig::from_entries(name, &Value::Null, &entry["user"], directory)?);
+            let user = Kubeconfig::from_entries(name, &Value::Null, &entry["user"], directory)?;
+            // This is the read that may block. As upstream, a missing file fails only the calls that need it.
+            for pem in user.client_certificate.iter().flat_map(|(chain, key)| [chain, key]) {
+                let _ = pem.inlined_or_last();
+            }
+            users.by_host.insert(name.to_owned(), user);
         }
         let entries = document["users"].as_array().into_iter().flatten();
         warnings::log(&document, &Value::Null, entries.map(|entry| &entry["user"]), directory);

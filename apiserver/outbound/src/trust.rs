@@ -1,13 +1,15 @@
 //! The CA bundle and client certificate of an outbound client, reloaded when their files change.
 
 use std::borrow::Cow;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use kuorum_certificates::{Identity, Roots};
 use kuorum_platform::reloading::Reloading;
 use kuorum_schema::text::to_utf8_bytes;
+use parking_lot::Mutex;
 
 use super::tls::TrustError;
 
@@ -15,7 +17,7 @@ use super::tls::TrustError;
 const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// PEM data, either inline in a configuration or in a file that may be rotated.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum Pem {
     Text(Vec<u8>),
     File(PathBuf),
@@ -43,11 +45,23 @@ impl Pem {
         }
     }
 
-    /// Returns the file's modification time and size, which are used to detect changes.
-    fn stamp(&self) -> Option<(SystemTime, u64)> {
-        let Pem::File(path) = self else { return None };
-        let metadata = std::fs::metadata(path).ok()?;
-        Some((metadata.modified().ok()?, metadata.len()))
+    fn inlined(&self) -> Result<Pem, TrustError> {
+        Ok(Pem::Text(self.read()?.into_owned()))
+    }
+
+    /// Like [`Pem::inlined`], but a file that has been read before cannot block or fail. The clients of webhooks and
+    /// extension API servers are built on worker threads, from files that were read at the start.
+    pub(crate) fn inlined_or_last(&self) -> Result<Pem, TrustError> {
+        static FILES: Mutex<BTreeMap<PathBuf, Arc<Reloading<Pem>>>> = Mutex::new(BTreeMap::new());
+        let Pem::File(path) = self else { return Ok(self.clone()) };
+        let known = FILES.lock().get(path).cloned();
+        if let Some(file) = known {
+            return Ok(Pem::clone(&file.current()));
+        }
+        let (content, file) = (self.inlined()?, self.clone());
+        let reloading = Reloading::new(content.clone(), Duration::ZERO, move || file.inlined().ok());
+        FILES.lock().insert(path.clone(), Arc::new(reloading));
+        Ok(content)
     }
 }
 
@@ -93,24 +107,36 @@ impl TrustSource {
         ca.iter().chain(identity.iter().flat_map(|(chain, key)| [chain, key]))
     }
 
-    fn stamps(&self) -> Vec<Option<(SystemTime, u64)>> {
-        self.pems().map(Pem::stamp).collect()
+    /// Returns a copy that needs no files.
+    fn inlined(&self, inline: fn(&Pem) -> Result<Pem, TrustError>) -> Result<Self, TrustError> {
+        let mut copy = self.clone();
+        if let TrustSource::Pem { ca, identity, skip_verify } = &mut copy {
+            let ca = ca.iter_mut().filter(|_| !*skip_verify);
+            for pem in ca.chain(identity.iter_mut().flat_map(|(chain, key)| [chain, key])) {
+                *pem = inline(pem)?;
+            }
+        }
+        Ok(copy)
     }
 }
 
 /// Loads the certificates of a source, and follows its files. If a reload fails, for example in the middle of a rotation,
 /// the error is logged and the old certificates are kept.
 pub fn follow(source: TrustSource) -> Result<Reloading<Trust>, TrustError> {
-    let (reload, trust) = (reloader(source.clone()), source.read()?);
+    let loaded = source.inlined(Pem::inlined_or_last)?;
     let has_files = source.pems().any(|pem| matches!(pem, Pem::File(_)));
-    Ok(Reloading::new(trust, if has_files { RELOAD_INTERVAL } else { Duration::MAX }, reload))
+    let interval = if has_files { RELOAD_INTERVAL } else { Duration::MAX };
+    Ok(Reloading::new(loaded.read()?, interval, reloader(source, loaded)))
 }
 
-fn reloader(source: TrustSource) -> impl FnMut() -> Option<Trust> {
-    let mut stamps = source.stamps();
+/// The result acts once on each change, including the one to unreadable files.
+fn reloader(source: TrustSource, loaded: TrustSource) -> impl FnMut() -> Option<Trust> {
+    let pems = |source: &TrustSource| source.pems().cloned().collect::<Vec<_>>();
+    let mut last = Some(pems(&loaded));
     move || {
-        let current = source.stamps();
-        let read = (std::mem::replace(&mut stamps, current) != stamps).then(|| source.read())?;
+        let current = source.inlined(Pem::inlined);
+        let contents = current.as_ref().ok().map(pems);
+        let read = (std::mem::replace(&mut last, contents) != last).then(|| current?.read())?;
         read.inspect_err(
             |error| tracing::error!(%error, "webhook client certificates failed to reload; keeping the old ones"),
         )
@@ -127,23 +153,34 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let generate = || rcgen::generate_simple_self_signed(vec!["a".to_owned()]).unwrap();
         let [ca, cert, key] = ["ca", "cert", "key"].map(|name| dir.path().join(name));
-        let write = |certified: &rcgen::CertifiedKey<rcgen::KeyPair>, pad: usize| {
+        let write = |certified: &rcgen::CertifiedKey<rcgen::KeyPair>| {
             std::fs::write(&ca, certified.cert.pem()).unwrap();
             std::fs::write(&cert, certified.cert.pem()).unwrap();
-            // Modification times may be equal, so the sizes must differ.
-            std::fs::write(&key, certified.signing_key.serialize_pem() + &"\n".repeat(pad)).unwrap();
+            std::fs::write(&key, certified.signing_key.serialize_pem()).unwrap();
         };
         let file = |path: &PathBuf| Pem::File(path.clone());
         let source =
             TrustSource::Pem { ca: Some(file(&ca)), identity: Some((file(&cert), file(&key))), skip_verify: false };
         assert!(follow(source.clone()).is_err());
-        write(&generate(), 1);
-        let mut reload = reloader(source);
+        write(&generate());
+        let mut reload = reloader(source.clone(), source.inlined(Pem::inlined).unwrap());
         assert!(reload().is_none());
         let new = generate();
-        write(&new, 200);
+        write(&new);
         assert_eq!(reload().unwrap().identity.unwrap().cert[0], *new.cert.der());
         std::fs::write(&key, "half").unwrap();
         assert!(reload().is_none(), "an invalid file keeps the old certificates");
+    }
+
+    #[test]
+    fn a_further_client_is_built_while_its_file_hangs() {
+        let dir = tempfile::tempdir().unwrap();
+        let ca = dir.path().join("ca");
+        std::fs::write(&ca, rcgen::generate_simple_self_signed(vec!["a".to_owned()]).unwrap().cert.pem()).unwrap();
+        let source = TrustSource::Pem { ca: Some(Pem::File(ca.clone())), identity: None, skip_verify: false };
+        follow(source.clone()).unwrap();
+        std::fs::remove_file(&ca).unwrap();
+        assert!(std::process::Command::new("mkfifo").arg(&ca).status().unwrap().success());
+        assert!(follow(source).unwrap().current().roots.is_some());
     }
 }
