@@ -158,7 +158,7 @@ async fn start_and_serve(
         if let Some(ready) = ready {
             tokio::spawn(shutdown.clone().run_until_cancelled_owned(when_ready(app.clone(), ready)));
         }
-        serving::serve(&app, listener, Handshakes::new(tls, app.overload.cpu.clone()), &shutdown).await;
+        serving::serve(&app, listener, Handshakes::new(tls), &shutdown).await;
         Ok(())
     };
     let result = tokio::select! {

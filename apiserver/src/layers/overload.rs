@@ -41,8 +41,7 @@ impl<N: Stage<Request>> Overload<N> {
         mut payload: Payload,
         flow: Option<&Classification>,
     ) -> Result<StageResult, Overloaded> {
-        // Thousands of watches can arrive before the delay has been measured once.
-        if request.app.overload.cpu.is_short() || request.info().verb == Verb::Watch || needs_node_graph(request) {
+        if request.app.overload.cpu.is_short() || needs_node_graph(request) {
             Box::pin(wait_for_cpu(request, flow)).await?;
         }
         let transfer = begin_transfer(request, flow);

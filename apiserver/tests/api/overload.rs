@@ -41,7 +41,7 @@ async fn open(server: &Server, [user, group]: [&str; 2], path: &str) -> Response
 
 /// How many large lists a user sends at once.
 fn concurrent_lists() -> usize {
-    2 * kuorum_platform::cores::count()
+    kuorum_platform::cores::count()
 }
 
 /// Reads all objects over a link that gives each of [`concurrent_lists`] 2 MB a second.

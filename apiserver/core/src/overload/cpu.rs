@@ -15,9 +15,9 @@ use super::priority::Priority;
 
 /// Work that waits longer than this for a thread shows that the CPU is short. A write passes through the run queue about
 /// six times, and must complete within a second.
-pub const DELAY_MAX: Duration = Duration::from_millis(75);
+pub(super) const DELAY_MAX: Duration = Duration::from_millis(75);
 /// The requests that start in one pass on each core, by [`Priority`].
-const TURNS_PER_CORE: [usize; 4] = [1, 4, 8, 32];
+pub const TURNS_PER_CORE: [usize; 4] = [1, 4, 8, 32];
 
 pub struct CpuQueues {
     by_priority: [FairQueue; 4],
@@ -40,10 +40,6 @@ impl CpuQueues {
         self.is_short.store(is_short, Ordering::Relaxed);
     }
 
-    pub fn delay(&self) -> Duration {
-        Duration::from_micros(self.delay_micros.load(Ordering::Relaxed))
-    }
-
     /// Whether requests must take turns.
     pub fn is_short(&self) -> bool {
         self.is_short.load(Ordering::Relaxed)
@@ -63,7 +59,8 @@ impl CpuQueues {
 
     /// Sets the gauges in the current recorder.
     pub fn record_metrics(&self) {
-        metrics::gauge!("kuorum_queueing_delay_seconds").set(self.delay());
+        metrics::gauge!("kuorum_queueing_delay_seconds")
+            .set(Duration::from_micros(self.delay_micros.load(Ordering::Relaxed)));
         for (priority, queue) in Priority::ALL.into_iter().zip(&self.by_priority) {
             metrics::gauge!("kuorum_cpu_waiting_requests", "priority" => priority.name()).set(queue.waiting() as f64);
         }

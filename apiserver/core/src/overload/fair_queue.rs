@@ -1,6 +1,7 @@
 //! A semaphore whose owners take turns, and each have a limit and a queue of their own.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::hash::Hash;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -19,16 +20,21 @@ pub struct Limits {
     pub per_owner: usize,
 }
 
-#[derive(Clone)]
-pub struct FairQueue(Arc<Mutex<State>>);
+/// What a queue counts by.
+pub trait Key: Clone + Eq + Hash {}
 
-struct State {
+impl<K: Clone + Eq + Hash> Key for K {}
+
+#[derive(Clone)]
+pub struct FairQueue<K = Owner>(Arc<Mutex<State<K>>>);
+
+struct State<K> {
     limits: Limits,
     held: usize,
     waiting: usize,
-    accounts: HashMap<Owner, Account>,
+    accounts: HashMap<K, Account>,
     /// The owners that have waiting requests, except for some that are at their own limit.
-    turns: VecDeque<Owner>,
+    turns: VecDeque<K>,
     last_ticket: u64,
 }
 
@@ -43,15 +49,15 @@ struct Account {
 type Position = (bool, u64);
 
 /// A position in the queue, and then a share of the limit. Released on drop.
-pub struct Permit {
-    queue: FairQueue,
-    owner: Owner,
+pub struct Permit<K: Key = Owner> {
+    queue: FairQueue<K>,
+    owner: K,
     amount: usize,
     position: Position,
     granted: oneshot::Receiver<()>,
 }
 
-impl FairQueue {
+impl<K: Key> FairQueue<K> {
     pub fn new(limits: Limits) -> Self {
         let (accounts, turns) = Default::default();
         FairQueue(Arc::new(Mutex::new(State { limits, held: 0, waiting: 0, accounts, turns, last_ticket: 0 })))
@@ -65,7 +71,7 @@ impl FairQueue {
 
     /// Asks for `amount`, which is at least 1. An urgent request precedes the others of its owner. Returns `None` if the
     /// owner's queue is full.
-    pub fn enqueue(&self, owner: &Owner, amount: usize, is_urgent: bool) -> Option<Permit> {
+    pub fn enqueue(&self, owner: &K, amount: usize, is_urgent: bool) -> Option<Permit<K>> {
         let mut guard = self.0.lock();
         let state = &mut *guard;
         let account = state.accounts.entry(owner.clone()).or_default();
@@ -91,9 +97,9 @@ impl FairQueue {
     }
 }
 
-impl State {
+impl<K: Key> State<K> {
     /// Follows a change of the owner's account.
-    fn reconsider(&mut self, owner: &Owner) {
+    fn reconsider(&mut self, owner: &K) {
         match self.accounts.get_mut(owner) {
             Some(account) if account.has_turn => {}
             Some(account) if !account.waiting.is_empty() => {
@@ -128,14 +134,14 @@ impl State {
     }
 }
 
-impl Permit {
+impl<K: Key> Permit<K> {
     /// Resolves, once, when the amount has been granted.
     pub async fn granted(&mut self) {
         let _ = (&mut self.granted).await;
     }
 }
 
-impl Drop for Permit {
+impl<K: Key> Drop for Permit<K> {
     fn drop(&mut self) {
         let state = &mut *self.queue.0.lock();
         let Some(account) = state.accounts.get_mut(&self.owner) else { return };

@@ -19,11 +19,10 @@ use crate::body::Body;
 /// Lists with less JSON than this are limited only by seats. A response that advances by less in a second waits for its
 /// client, and would gain nothing from the others' waiting.
 pub const LARGE_BYTES_MIN: usize = 1 << 20;
-/// The large responses that an owner may have in danger.
-const TURNS_PER_CORE: usize = 2;
 
+/// An owner may have one large response in danger for each core.
 pub fn large_responses(cores: usize) -> FairQueue {
-    FairQueue::new(Limits { total: usize::MAX, per_owner: TURNS_PER_CORE * cores })
+    FairQueue::new(Limits { total: usize::MAX, per_owner: cores })
 }
 
 /// The state of one response. Cheap to clone.
