@@ -269,7 +269,7 @@ mod tests {
                 ..ObjectReference::default()
             }),
             response_status: Some(ResponseStatus { code: 201, ..ResponseStatus::default() }),
-            request_object: crate::json::to_recorded_json(b"{ \"kind\": \"Pod\" }", false),
+            request_object: crate::json::to_recorded_json(br#"{"kind":"Pod"}"#, false),
             response_object: None,
             request_received_timestamp: SystemTime::UNIX_EPOCH + Duration::new(1_700_000_000, 123_456_789),
             stage_timestamp: SystemTime::UNIX_EPOCH + Duration::new(1_700_000_001, 0),

@@ -1,26 +1,23 @@
 //! Prepares JSON for audit events: compacts it to one line, and optionally drops `metadata.managedFields`.
 
 use kuorum_schema::Value;
-use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-/// Returns the document as it is recorded, or `None` if it is not valid JSON.
+/// Returns the document as it is recorded, or `None` if it is not valid JSON. The server's encoders write whitespace only
+/// when they indent, so a single line is taken as it is.
 pub fn to_recorded_json(json: &[u8], omit_managed_fields: bool) -> Option<Box<RawValue>> {
-    serde_json::from_slice::<IgnoredAny>(json).ok()?;
-    if omit_managed_fields && contains(json, b"\"managedFields\"") {
+    let text = str::from_utf8(json.trim_ascii_end()).ok()?;
+    if omit_managed_fields && text.contains("\"managedFields\"") {
         let mut value = kuorum_schema::codec::parse(json).ok()?;
         drop_managed_fields(&mut value);
         return serde_json::value::to_raw_value(&value).ok();
     }
-    RawValue::from_string(String::from_utf8(compact(json)).ok()?).ok()
-}
-
-fn contains(text: &[u8], part: &[u8]) -> bool {
-    text.windows(part.len()).any(|window| window == part)
+    let line = if text.contains('\n') { String::from_utf8(compact(json)).ok()? } else { text.to_owned() };
+    RawValue::from_string(line).ok()
 }
 
 /// Removes the whitespace between tokens. `json` must be valid.
-fn compact(json: &[u8]) -> Vec<u8> {
+pub fn compact(json: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(json.len());
     let (mut in_string, mut escaped) = (false, false);
     for byte in json {

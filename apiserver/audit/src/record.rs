@@ -180,6 +180,11 @@ impl Record {
         }
     }
 
+    /// Like [`Record::set_request_object`], for valid JSON as a client has formatted it.
+    pub fn set_request_body(&self, json: &[u8]) {
+        self.set_request_object(&json::compact(json));
+    }
+
     /// Stores the response object's JSON, if the level requires it.
     pub fn set_response_object(&self, json: &[u8]) {
         if self.wants_response_object() {

@@ -58,7 +58,7 @@ pub fn record_request_body(body: &[u8]) {
     with_record(|record| {
         if record.wants_request_object() {
             match serde_json::from_slice::<serde::de::IgnoredAny>(body) {
-                Ok(_) => record.set_request_object(body),
+                Ok(_) => record.set_request_body(body),
                 Err(_) => {
                     let value = yaml::to_json(body).map(|document| document.value).unwrap_or_default();
                     record.set_request_object(&serde_json::to_vec(&value).unwrap_or_default());

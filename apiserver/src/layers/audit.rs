@@ -21,8 +21,8 @@ use tokio::time::Instant;
 
 use super::{Stage, StageResult};
 
-/// Responses larger than this are not parsed as a `Status`.
-const STATUS_BYTES_MAX: usize = 64 * 1024;
+/// How a `Status` begins, in JSON and in protobuf.
+const STATUS_PREFIXES: [&[u8]; 2] = [br#"{"kind":"Status","#, b"k8s\0\x0a\x0c\x0a\x02v1\x12\x06Status"];
 
 pub struct Audit<N>(pub N);
 
@@ -119,17 +119,21 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
         }
     }
     let wants_object = record.wants_response_object() && !info.is_long_running();
-    let small = response.body().as_full().is_some_and(|body| body.len() <= STATUS_BYTES_MAX);
-    let json = match response.extensions_mut().remove() {
-        _ if !wants_object && !small => None,
-        Some(CompactJson(json)) => Some(json),
-        None => body_as_json(&mut response).map(Bytes::from),
+    let attached = response.extensions_mut().remove().map(|CompactJson(json)| json);
+    let is_status = attached.as_ref().or(response.body().as_full()).is_some_and(|body| is_status(body));
+    let json = match attached {
+        None if wants_object || is_status => body_as_json(&mut response).map(Bytes::from),
+        attached => attached,
     };
     if let (true, Some(json)) = (wants_object, &json) {
         record.set_response_object(json);
     }
-    record.emit_completed(ResponseStatus::from_response(code, json.as_deref())).await;
+    record.emit_completed(ResponseStatus::from_response(code, json.as_deref().filter(|_| is_status))).await;
     response
+}
+
+fn is_status(body: &[u8]) -> bool {
+    STATUS_PREFIXES.iter().any(|prefix| body.starts_with(prefix))
 }
 
 /// Returns a body of JSON or protobuf as JSON. The response is left intact.
@@ -198,6 +202,14 @@ fn source_ips(headers: &HeaderMap, peer: &Peer) -> Vec<String> {
 mod tests {
     use super::*;
     use http::HeaderValue;
+
+    #[test]
+    fn a_status_is_recognized_in_each_format() {
+        let (json, mut message) = (ApiError::deadline_exceeded().status().to_json(), Vec::new());
+        assert!(kuorum_apiserver_core::response::protobuf::encode_body(&json, &mut message));
+        assert!(is_status(&json) && is_status(&message));
+        assert!(!is_status(br#"{"kind":"StatusPage","apiVersion":"v1"}"#));
+    }
 
     #[test]
     fn source_ips_are_forwarded_addresses_then_the_peer() {

@@ -15,7 +15,7 @@ use crate::status::{ApiError, Status, StatusDetails, go_package};
 pub fn object(request: &ResourceRequest<'_>, code: StatusCode, json: impl Into<Bytes>) -> Result<Response, ApiError> {
     let json = json.into();
     if let Some(body) = cached_protobuf(request, &json) {
-        return Ok(respond::with_bytes(code, body, Format::Protobuf.content_type()));
+        return Ok(respond::with_json(respond::with_bytes(code, body, Format::Protobuf.content_type()), json));
     }
     object_of_kind(request, request.kind, code, json)
 }

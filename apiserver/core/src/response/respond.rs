@@ -43,7 +43,7 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
                 // Not expected: negotiation rejects protobuf for kinds that have no such encoding.
                 return with_bytes(code, json, Format::Json.content_type());
             }
-            return with_bytes(code, out, content_type);
+            return with_json(with_bytes(code, out, content_type), json.into());
         }
         (Format::Json, true) => |json| reencode::indented(once(json)),
         (Format::Yaml, _) => |json| reencode::yaml(once(Arc::from(String::from_utf8_lossy(&json)))),
@@ -58,6 +58,11 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
     if response.body().is_rendered_lazily() {
         response.extensions_mut().insert(SendLimits { held_bytes: json.len(), ..SendLimits::default() });
     }
+    with_json(response, json)
+}
+
+/// Attaches the JSON from which a body was encoded, so that an audit event need not decode the body.
+pub fn with_json(mut response: Response, json: Bytes) -> Response {
     response.extensions_mut().insert(CompactJson(json));
     response
 }
