@@ -1,4 +1,4 @@
-//! gzip for large responses, as in kube-apiserver: level 1, above 128 KiB, if the client accepts it.
+//! gzip for large responses, as in kube-apiserver: above 128 KiB, if the client accepts it.
 //!
 //! A lazily generated body is compressed lazily, so a slow client holds only one chunk.
 
@@ -15,6 +15,8 @@ use crate::body::delivery::SendLimits;
 use crate::context::Response;
 use crate::overload::cpu_isolation;
 
+/// Gives about the size of Go's level 1, which kube-apiserver uses. zlib-rs has only fixed Huffman codes at its level 1.
+pub const LEVEL: Compression = Compression::new(2);
 /// Smaller bodies are not worth the CPU.
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
 /// Size of the input chunks, and the amount of compressed data that is buffered before it is sent.
@@ -51,7 +53,7 @@ pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
         current: Bytes::new(),
         input: head.into_iter(),
         rest: Some(body),
-        encoder: Some(GzEncoder::new(Vec::with_capacity(CHUNK_BYTES * 2), Compression::new(1))),
+        encoder: Some(GzEncoder::new(Vec::with_capacity(CHUNK_BYTES * 2), LEVEL)),
     });
     let headers = response.headers_mut();
     headers.remove(CONTENT_LENGTH);
@@ -122,6 +124,16 @@ mod tests {
         let mut h = HeaderMap::new();
         h.insert(ACCEPT_ENCODING, HeaderValue::from_static(encoding));
         h
+    }
+
+    #[test]
+    fn base64_shrinks_to_about_three_quarters() {
+        use base64::Engine;
+        let noise: Vec<u8> = std::iter::repeat_with(rand::random).take(300_000).collect();
+        let mut response = http::Response::new(Body::full(base64::engine::general_purpose::STANDARD.encode(noise)));
+        compress(&accept_encoding("gzip"), &mut response);
+        let sent: usize = std::iter::from_fn(|| response.body_mut().next_ready()).map(|part| part.len()).sum();
+        assert!(sent < 320_000, "{sent}");
     }
 
     #[test]

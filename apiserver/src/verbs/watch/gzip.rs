@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use flate2::{Compression, Crc};
+use flate2::Crc;
 use futures_util::{Stream, StreamExt};
 use http::HeaderValue;
 use http::header::{CONTENT_ENCODING, VARY};
@@ -16,7 +16,7 @@ use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::documents::compressed::{GZIP_HEAD, deflate_blocks, gzip_tail};
 use kuorum_apiserver_core::request::upgrade::is_websocket;
-use kuorum_apiserver_core::response::compression::accepts_gzip;
+use kuorum_apiserver_core::response::compression::{LEVEL, accepts_gzip};
 use kuorum_schema::features::Gate;
 
 use super::EventStream;
@@ -75,7 +75,7 @@ impl Encoder {
         self.crc.update(batch);
         let head = std::mem::take(&mut self.head);
         if compress && batch.len() >= COMPRESS_BYTES_MIN {
-            return [head, &deflate_blocks(batch, Compression::fast())].concat().into();
+            return [head, &deflate_blocks(batch, LEVEL)].concat().into();
         }
         let mut out = Vec::with_capacity(batch.len() + 32);
         out.extend_from_slice(head);
