@@ -17,7 +17,7 @@ use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::objects::{fence, store_error};
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::{Expect, Resource, Txn};
+use kuorum_cache::{Expect, Object, Resource, Txn};
 use kuorum_kinds::custom::conditions;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
@@ -33,9 +33,11 @@ use names::{NameIndex, SyncState};
 const PATH: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
 /// The number of CRDs synced concurrently. Workers spend most of their time waiting for the store.
 const WORKERS: usize = 8;
-/// The delay before retrying a failure, and between checks on whether a terminating CRD's objects are gone. Their
-/// finalizers can take a while.
-const REQUEUE_INTERVAL: Duration = Duration::from_millis(500);
+/// The delay before retrying a failure.
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The longest delay between checks on whether a terminating CRD's objects are gone, which is upstream's. Their finalizers
+/// can stay for ever.
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
 /// The status transitions of a new CRD: API approval, accepted names and `Established`.
 const STEPS_MAX: usize = 3;
 /// The timeout for deleting an object.
@@ -73,12 +75,16 @@ impl CrdController<'_> {
     async fn work(&self) {
         loop {
             let name = self.queue.next().await;
+            let started = Instant::now();
             match self.sync(&name).await {
                 Ok(true) => {}
-                Ok(false) => self.queue.add_after(name, REQUEUE_INTERVAL),
+                // Checks take a hundredth of the time.
+                Ok(false) => {
+                    self.queue.add_after(name, (100 * started.elapsed()).clamp(RETRY_INTERVAL, POLL_INTERVAL_MAX))
+                }
                 Err(error) => {
                     tracing::debug!(crd = name, %error, "failed to sync CRD; retrying");
-                    self.queue.add_after(name, REQUEUE_INTERVAL);
+                    self.queue.add_after(name, RETRY_INTERVAL);
                 }
             }
         }
@@ -171,7 +177,8 @@ impl CrdController<'_> {
         let (app, client) = (self.app, self.client.clone().without_admission());
         let objects = app.resource(kind)?;
         let mut start = String::new();
-        while let Some(first) = objects.find(("", &start), 1, |_| true).await.map_err(store_error)?.pop() {
+        let is_due = |object: &Object| !kind.is_served() || !waits_for_finalizers(object);
+        while let Some(first) = objects.find(("", &start), 1, is_due).await.map_err(store_error)?.pop() {
             if !kind.is_served() {
                 // Without a served version there is no API path, and no client can remove finalizers, so delete directly
                 // in the store.
@@ -190,4 +197,8 @@ impl CrdController<'_> {
         }
         Ok(())
     }
+}
+
+fn waits_for_finalizers(object: &Object) -> bool {
+    object.deleting() && !object_meta(&object.value()).finalizers().is_empty()
 }

@@ -11,15 +11,16 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use kuorum_apiserver_admission::resource_list::{self, ResourceList};
-use kuorum_apiserver_admission::resource_quota::evaluators::{Evaluator, count_name};
+use kuorum_apiserver_admission::resource_quota::evaluators::{Evaluator, changes_pod_usage, count_name};
 use kuorum_apiserver_admission::resource_quota::quota;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Scope;
-use kuorum_schema::api::core_v1::{ResourceQuota, ResourceQuotaStatus};
+use kuorum_schema::api::core_v1::{Pod, ResourceQuota, ResourceQuotaStatus};
 use kuorum_schema::object;
 use kuorum_schema::quantity::{Format, Quantity};
 use tokio::time::Instant;
@@ -36,9 +37,10 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between full resyncs. Pods stop counting when their grace period ends, which causes no event.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 
+const PODS: &str = "/registry/core/pods/";
 /// Storage prefixes of the kinds whose usage can decrease on update.
 const SHRINKING: [&str; 4] = [
-    "/registry/core/pods/",
+    PODS,
     "/registry/core/services/",
     "/registry/core/persistentvolumeclaims/",
     "/registry/resource.k8s.io/resourceclaims/",
@@ -66,14 +68,15 @@ impl ResourceQuotaController {
         let queue = Arc::new(Queue::new("resource_quota_primary"));
         let (_, quotas) = app.resource_named("", "v1", "resourcequotas")?;
         queue.follow(&quotas, |before: Option<&Object>, after: Option<&Object>| {
-            before.or(after).map(|quota| quota.namespace().to_owned())
+            let is_charge = before.zip(after).is_some_and(|(before, after)| is_only_usage_changed(before, after));
+            before.or(after).filter(|_| !is_charge).map(|quota| quota.namespace().to_owned())
         });
         let listener = Arc::new(UsageListener { queue: queue.clone(), quotas: quotas.clone() });
         let extensions = ExtensionObjects::new(app.clone(), SERVICE_ACCOUNT, listener);
         let changes = queue.clone();
         app.store.add_event_handlers(move |resource| {
             let spec = resource.spec();
-            let shrinks = SHRINKING.contains(&&*spec.prefix);
+            let (shrinks, is_pod) = (SHRINKING.contains(&&*spec.prefix), spec.prefix == PODS);
             let quotas = quotas.clone();
             // Events are deleted constantly, and quota ignores them.
             (spec.namespaced && spec.prefix != "/registry/core/events/").then(|| {
@@ -81,7 +84,9 @@ impl ResourceQuotaController {
                     // New objects were already charged by admission.
                     let before = before.filter(|_| after.is_none() || shrinks)?;
                     let has_quota = quotas.snapshot().cursor(before.namespace(), "").remaining() > 0;
-                    has_quota.then(|| before.namespace().to_owned())
+                    let is_same =
+                        |after: &Object| !changes_pod_usage(Pod::of(&before.value()), Pod::of(&after.value()));
+                    (has_quota && !(is_pod && after.is_some_and(is_same))).then(|| before.namespace().to_owned())
                 })
             })
         });
@@ -183,15 +188,23 @@ impl ResourceQuotaController {
             }
             let mut cursor = resource.snapshot().cursor(namespace, "");
             while let Some(object) = cursor.next_object() {
-                let object = kuorum_schema::codec::parse(&object.json())?;
+                let object = object.value();
                 if scopes.iter().all(|scope| evaluator.matches_scope(scope, &object)) {
                     let usage = evaluator.usage(descriptor, &object, &context);
                     let tracked_usage =
                         resource_list::filter_by_name(&usage, |name| tracked.iter().any(|tracked| *tracked == name));
                     resource_list::add(&mut used, &tracked_usage);
                 }
+                checkpoint().await;
             }
         }
         Ok(used)
     }
+}
+
+/// Admission changes the usage with each create. As upstream, only the resync corrects one that somebody else has written.
+fn is_only_usage_changed(before: &Object, after: &Object) -> bool {
+    let (before, after) = (before.value(), after.value());
+    let (before, after) = (ResourceQuota::of(&before), ResourceQuota::of(&after));
+    **before.spec() == **after.spec() && before.status().hard().raw() == after.status().hard().raw()
 }

@@ -178,6 +178,17 @@ impl Evaluator {
     }
 }
 
+/// Whether an update changes a pod's usage, or the set of quotas that match it.
+pub fn changes_pod_usage(old: &Pod, new: &Pod) -> bool {
+    let now = unix_now();
+    let [old, new] = [old, new].map(|pod| {
+        let mut used = ResourceList::new();
+        add_pod_usage(pod, now, &mut used);
+        (used, is_terminating(pod))
+    });
+    old != new
+}
+
 fn count_quantity(count: i64) -> Quantity {
     Quantity::from_i64(count, Format::DecimalSi)
 }

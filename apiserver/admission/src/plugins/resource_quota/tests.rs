@@ -5,10 +5,11 @@ use std::sync::LazyLock;
 
 use kuorum_kinds::descriptor::ResourceDescriptor;
 use kuorum_kinds::registry::Registry;
+use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::{Value, json};
 
 use super::check::{LimitedResource, QuotaError, QuotaRequest, check_request};
-use super::evaluators::{Evaluator, UsageContext};
+use super::evaluators::{Evaluator, UsageContext, changes_pod_usage};
 use super::quota::{Quota, ScopeRequirement};
 use crate::Operation;
 use crate::resource_list::{self, format};
@@ -374,4 +375,23 @@ fn every_field_has_an_effect() {
     assert_fields_have_effects(&shape::<super::Configuration>(), &[example], |settings| {
         Some(format!("{:?}", super::ResourceQuota::new(Some(settings)).ok()?.limited))
     });
+}
+
+#[test]
+fn only_some_updates_change_a_pods_usage() {
+    let old = pod(json!({"cpu": "1"}), json!({}));
+    let with = |part: &str, field: &str, value: Value| {
+        let mut new = old.clone();
+        new[part][field] = value;
+        new
+    };
+    for (new, expected) in [
+        (with("status", "phase", "Running".into()), false),
+        (with("metadata", "labels", json!({"a": "b"})), false),
+        (with("status", "phase", "Succeeded".into()), true),
+        (with("spec", "activeDeadlineSeconds", 60.into()), true),
+        (pod(json!({"cpu": "500m"}), json!({})), true),
+    ] {
+        assert_eq!(changes_pod_usage(Pod::of(&old), Pod::of(&new)), expected, "{new}");
+    }
 }
