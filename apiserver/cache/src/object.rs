@@ -8,6 +8,7 @@ mod variant;
 
 use std::borrow::Cow;
 use std::fmt;
+use std::sync::atomic::AtomicU32;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -55,6 +56,8 @@ pub struct Object {
     /// Not boxed, because a list would wait for one more cache miss per object.
     message: OnceLock<CachedMessage>,
     variants: OnceLock<Box<Mutex<Vec<CachedVariant>>>>,
+    /// The last form in which the object turned out to be the same as stored, or 0.
+    unchanged_in: AtomicU32,
 }
 
 impl Object {
@@ -96,6 +99,7 @@ impl Object {
             message_lengths: MessageLengths::default(),
             message: OnceLock::new(),
             variants: OnceLock::new(),
+            unchanged_in: AtomicU32::new(0),
         })
     }
 
@@ -126,9 +130,20 @@ impl Object {
         let (head, rest) = json.split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
         let (json_line, json_len) = json_line(head, revision, tail);
-        let (message_lengths, message, variants) = Default::default();
+        let (message_lengths, message, variants, unchanged_in) = Default::default();
         let (text, field_starts) = (self.text.clone(), self.field_starts.clone());
-        Object { json_line, json_len, text, field_starts, revision, message_lengths, message, variants, ..*self }
+        Object {
+            json_line,
+            json_len,
+            text,
+            field_starts,
+            revision,
+            message_lengths,
+            message,
+            variants,
+            unchanged_in,
+            ..*self
+        }
     }
 
     /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects: the order of lists.

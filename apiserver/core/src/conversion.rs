@@ -29,12 +29,37 @@ const CONVERSION_ROUNDS_MAX: usize = 32;
 
 /// Returns a cached object in the version of `kind`.
 pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Result<Value> {
+    if object.is_unchanged_in(kind.id) {
+        return Ok(object.value());
+    }
     if let Some(converted) = object.variant(kind) {
         return codec::parse(&converted);
     }
     let mut value = object.value();
     kind.from_storage(&mut value);
     Ok(value)
+}
+
+/// Returns the JSON of a cached object in the version of `kind`, unless that equals the stored JSON. A custom resource is
+/// pruned and defaulted only once for each of its versions and each change of its CRD, which mostly changes nothing.
+pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
+    if object.is_unchanged_in(kind.id) {
+        return None;
+    }
+    if let Some(converted) = object.variant(kind) {
+        return Some(converted);
+    }
+    metrics::counter!("kuorum_read_conversions_total").increment(1);
+    let (mut value, mut json) = (object.value(), Vec::with_capacity(object.json_len() + 64));
+    kind.from_storage(&mut value);
+    codec::encode(&value, &kind.schema, &mut json);
+    if json.len() == object.json_len() && *json == *object.json() {
+        object.set_unchanged_in(kind.id);
+        return None;
+    }
+    // A variant must not stand in for a webhook's result.
+    let is_kept = kind.custom.is_some() && !needs_webhook(kind, object);
+    Some(if is_kept { object.cache_variant(kind, json.into_boxed_slice().into()) } else { Arc::new(json.into()) })
 }
 
 /// Converts `objects` to the requested version, skipping those with a cached conversion.
@@ -116,7 +141,9 @@ pub async fn reconvert(request: &ResourceRequest<'_>, object: &Object) -> Result
 }
 
 fn needs_webhook(kind: &Kind, object: &Object) -> bool {
-    kind.conversion_webhook().is_some() && PartialObjectMetadata::of(&object.value()).api_version() != kind.api_version
+    kind.conversion_webhook().is_some()
+        && !object.is_unchanged_in(kind.id)
+        && PartialObjectMetadata::of(&object.value()).api_version() != kind.api_version
 }
 
 async fn convert_and_cache(

@@ -4,6 +4,7 @@ pub(crate) mod crd_version;
 mod properties;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine;
@@ -29,6 +30,8 @@ use crate::{descriptions, equality};
 /// A served kind, as request handlers use it. Built from a [`ResourceDescriptor`] and its schema, or by
 /// [`build_kinds`](crate::custom::build_kinds).
 pub struct Kind {
+    /// Positive, and unique in this process. A CRD's kinds get new ones whenever it changes.
+    pub id: u32,
     pub descriptor: ResourceDescriptor,
     /// The `apiVersion`, such as `v1` or `apps/v1`.
     pub api_version: String,
@@ -46,9 +49,11 @@ impl Kind {
     }
 
     pub(crate) fn with_schema(descriptor: ResourceDescriptor, schema: ObjectSchema) -> Self {
+        static NEXT_ID: AtomicU32 = AtomicU32::new(1);
         let (group, ..) = descriptor.storage_kind();
         let group = if group.is_empty() { "core" } else { group };
         Kind {
+            id: NEXT_ID.fetch_add(1, Ordering::Relaxed),
             api_version: descriptor.api_version(),
             storage_prefix: format!("/registry/{group}/{}/", descriptor.plural),
             schema,

@@ -35,7 +35,11 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let objects = ObjectStorage::new(request)?;
     let object = find(&objects).await?;
     let accept = &request.accept;
-    if objects.reads_as_stored() && accept.view == View::Object && accept.format == Format::Json && !accept.pretty {
+    if accept.view == View::Object
+        && accept.format == Format::Json
+        && !accept.pretty
+        && (objects.reads_as_stored() || is_unchanged_custom_resource(request, &object))
+    {
         // The object was encoded when it was written, so all readers share the same bytes.
         return Ok(respond::with_bytes(StatusCode::OK, object.json_line(), Format::Json.content_type()));
     }
@@ -51,4 +55,9 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     }
     let current = objects.decode(object)?;
     api_response::object(request, StatusCode::OK, objects.current_response_json(&current))
+}
+
+fn is_unchanged_custom_resource(request: &ResourceRequest<'_>, object: &Object) -> bool {
+    let kind = request.kind;
+    kind.custom.is_some() && kind.descriptor.storage.is_none() && conversion::changed_json(kind, object).is_none()
 }

@@ -1,5 +1,6 @@
 //! JSON of an object that was expensive to produce, such as the result of a conversion webhook.
 
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -29,6 +30,15 @@ impl CachedVariant {
 }
 
 impl Object {
+    /// Records that the form with this positive `id` needs no variant, which takes no memory.
+    pub fn set_unchanged_in(&self, id: u32) {
+        self.unchanged_in.store(id, Relaxed);
+    }
+
+    pub fn is_unchanged_in(&self, id: u32) -> bool {
+        self.unchanged_in.load(Relaxed) == id
+    }
+
     /// Returns the latest JSON that [`Object::cache_variant`] stored for `form`, if it still exists.
     pub fn variant<T>(&self, form: &Arc<T>) -> Option<Variant> {
         let variants = self.variants.get()?.lock();

@@ -8,10 +8,10 @@ use std::sync::{Arc, OnceLock};
 
 use kuorum_cache::{Message, Object};
 use kuorum_kinds::kind::Kind;
-use kuorum_schema::codec;
 use kuorum_schema::codec::stored::Text;
 
 use crate::context::ResourceRequest;
+use crate::conversion::changed_json;
 use crate::request::negotiate::{Format, View};
 use crate::response::{own_text, parse_own, partial, protobuf, table};
 use crate::status::ApiError;
@@ -31,6 +31,16 @@ pub struct Renderer {
     include: table::IncludeObject,
     /// [`Kind::prefix_omitted_in_lists`], once a list item has needed it.
     omitted_prefix: OnceLock<String>,
+}
+
+/// How to send a list item as a slice of its stored JSON.
+pub struct VerbatimItems {
+    /// The beginning of the stored JSON that `head` replaces.
+    pub stored_prefix: String,
+    /// A comma, and the beginning of an item.
+    pub head: String,
+    /// Otherwise it is only for the objects of [`Renderer::is_as_stored`].
+    pub is_for_all: bool,
 }
 
 impl Renderer {
@@ -99,17 +109,15 @@ impl Renderer {
 
     /// The object's JSON in the served version.
     pub fn json<'o>(&self, object: &'o Object) -> Cow<'o, [u8]> {
-        if !self.convert {
-            return object.json();
+        match self.convert.then(|| changed_json(&self.kind, object)).flatten() {
+            Some(changed) => Cow::Owned(changed.to_vec()),
+            None => object.json(),
         }
-        if let Some(converted) = object.variant(&self.kind) {
-            return Cow::Owned(converted.to_vec());
-        }
-        let mut value = object.value();
-        self.kind.from_storage(&mut value);
-        let mut out = Vec::with_capacity(object.json_len() + 64);
-        codec::encode(&value, &self.kind.schema, &mut out);
-        Cow::Owned(out)
+    }
+
+    /// Whether the object is known to need no conversion or defaulting.
+    pub fn is_as_stored(&self, object: &Object) -> bool {
+        !self.convert || object.is_unchanged_in(self.kind.id)
     }
 
     /// Returns the protobuf message of the rendered object, without the envelope.
@@ -171,14 +179,18 @@ impl Renderer {
         }
     }
 
-    /// If a list item is the stored JSON with another beginning, returns the stored beginning and that of the item.
-    pub fn item_prefixes(&self) -> Option<(String, String)> {
-        if self.is_verbatim() {
-            return Some((self.kind.prefix_omitted_in_lists(), "{".to_owned()));
+    /// Tells how to send list items as slices of the stored JSON, if that is possible.
+    pub fn verbatim_items(&self) -> Option<VerbatimItems> {
+        if self.view != View::Object || self.format == Format::Protobuf {
+            return None;
         }
-        let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);
-        (self.view == View::Object && self.kind.differs_only_in_api_version())
-            .then(|| (prefix(&self.stored), prefix(&self.kind)))
+        if self.convert && self.kind.differs_only_in_api_version() {
+            let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);
+            let head = format!(",{}", prefix(&self.kind));
+            return Some(VerbatimItems { stored_prefix: prefix(&self.stored), head, is_for_all: true });
+        }
+        let stored_prefix = self.kind.prefix_omitted_in_lists();
+        Some(VerbatimItems { stored_prefix, head: ",{".to_owned(), is_for_all: !self.convert })
     }
 
     /// Appends the object in the negotiated view, or as a Table row.
@@ -198,9 +210,11 @@ impl Renderer {
                     None => out.extend_from_slice(&json),
                 }
             }
-            View::Table if self.convert => partial::with_cached_metadata(&self.kind, object, |metadata| {
-                self.write_row(&self.json(object), &object.json(), metadata, now_unix, out);
-            }),
+            View::Table if !self.is_as_stored(object) => {
+                partial::with_cached_metadata(&self.kind, object, |metadata| {
+                    self.write_row(&self.json(object), &object.json(), metadata, now_unix, out);
+                })
+            }
             View::Table => {
                 partial::with_cached_metadata(&self.kind, object, |metadata| {
                     let row = table::Row { printed: object.value(), served: object.json_text(), metadata };

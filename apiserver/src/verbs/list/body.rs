@@ -6,7 +6,7 @@ use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::body::part::{BodyPart, PartBuilder};
 use kuorum_apiserver_core::clock;
 use kuorum_apiserver_core::request::negotiate::View;
-use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::response::render::{Renderer, VerbatimItems};
 use kuorum_apiserver_core::response::{reencode, table};
 
 use super::items::{Items, ListMeta};
@@ -15,14 +15,6 @@ use super::protobuf_body::ProtobufList;
 
 /// A list up to this size is sent as one buffer with a `Content-Length`.
 const BUFFERED_BYTES_MAX: usize = 128 << 10;
-
-/// How to send an item as a slice of its stored JSON.
-struct VerbatimItems {
-    /// The beginning of the stored JSON that `head` replaces.
-    stored_prefix: String,
-    /// A comma, and the beginning of an item.
-    head: String,
-}
 
 /// Encodes a list incrementally.
 pub struct ListEncoder {
@@ -56,8 +48,7 @@ impl ListEncoder {
             Some(rank) if renderer.view() == View::Table => items.sorted_by_rank(rank),
             _ => items,
         };
-        let verbatim = (renderer.item_prefixes())
-            .map(|(stored_prefix, prefix)| VerbatimItems { stored_prefix, head: format!(",{prefix}") });
+        let verbatim = renderer.verbatim_items();
         let (now_unix, state) = (clock::unix_now(), EncoderState::Begin);
         ListEncoder { renderer, verbatim, items, meta, now_unix, state, expects_pages: false, copied_bytes: 0 }
     }
@@ -111,7 +102,7 @@ impl ListEncoder {
         if self.state == EncoderState::Done {
             return Body::full(first.map_or_else(Bytes::new, BodyPart::into_bytes));
         }
-        let (mut first, verbatim) = (first, self.verbatim.is_some());
+        let (mut first, verbatim) = (first, self.verbatim.as_ref().is_some_and(|items| items.is_for_all));
         parts::into_body(move || first.take().or_else(|| self.next_part(CHUNK_BYTES)), verbatim)
     }
 
@@ -158,7 +149,8 @@ impl ListEncoder {
             let (renderer, verbatim, now_unix) = (&self.renderer, &self.verbatim, self.now_unix);
             let opens_array = first && self.is_null_if_empty();
             let has_item = self.items.visit_next(|object| {
-                if let Some(VerbatimItems { stored_prefix, head }) = verbatim
+                if let Some(VerbatimItems { stored_prefix, head, is_for_all }) = verbatim
+                    && (*is_for_all || renderer.is_as_stored(object))
                     && object.partial_json().starts_with(stored_prefix.as_bytes())
                 {
                     out.copied().extend_from_slice(&head.as_bytes()[usize::from(first)..]);

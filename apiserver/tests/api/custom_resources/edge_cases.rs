@@ -139,3 +139,32 @@ async fn applied_metadata_of_an_embedded_resource_is_typed() {
         assert!(message.contains("spec.metadata"), "{message}");
     }
 }
+
+#[tokio::test]
+async fn an_object_is_served_as_stored_until_an_update_of_its_crd_affects_it() {
+    let server = Server::start().await;
+    let spec = |size| json!({"type": "object", "properties": {"size": size}});
+    create_crd(&server, &widget_crd(spec(json!({"type": "integer"})))).await;
+    server.post(WIDGETS, &widget("a", json!({}))).await.is(201);
+    server.post(WIDGETS, &widget("b", json!({"size": 5}))).await.is(201);
+    let table = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
+    for (size, expected, unchanged) in [
+        (json!({"type": "integer", "maximum": 9}), json!({}), [true, true]),
+        (json!({"type": "integer", "default": 3}), json!({"size": 3}), [false, true]),
+        (json!({"type": "integer"}), json!({}), [true, true]),
+    ] {
+        let crd = json!({"spec": {"versions": widget_crd(spec(size))["spec"]["versions"].clone()}});
+        server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &crd).await.is(200);
+        // The second round finds the results of the first.
+        for _ in 0..2 {
+            let items = server.get(WIDGETS).await.is(200).json()["items"].clone();
+            assert_eq!((&items[0]["spec"], &items[1]["spec"]), (&expected, &json!({"size": 5})));
+            assert_eq!(server.get(&format!("{WIDGETS}/a")).await.is(200).json(), items[0]);
+            let rows =
+                server.call_with("GET", &format!("{WIDGETS}?includeObject=Object"), &table, None::<String>).await;
+            assert_eq!(rows.is(200).json()["rows"][0]["object"], items[0]);
+        }
+        let (kind, widgets) = server.app.resource_named("example.com", "v1", "widgets").unwrap();
+        assert_eq!(["a", "b"].map(|name| widgets.get("default", name).unwrap().is_unchanged_in(kind.id)), unchanged);
+    }
+}
