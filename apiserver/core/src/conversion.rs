@@ -12,13 +12,13 @@ use kuorum_cache::{Object, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
-use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::request::GuardError;
 use kuorum_schema::{Verb, codec};
 use tokio::time::Instant;
 
 use crate::context::{Conversion, Request, ResourceRequest};
+use crate::response::served_json::needs_webhook;
 use crate::status::ApiError;
 
 /// Maximum size of one ConversionReview, unless a single object is larger.
@@ -38,28 +38,6 @@ pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Resul
     let mut value = object.value();
     kind.from_storage(&mut value);
     Ok(value)
-}
-
-/// Returns the JSON of a cached object in the version of `kind`, unless that equals the stored JSON. A custom resource is
-/// pruned and defaulted only once for each of its versions and each change of its CRD, which mostly changes nothing.
-pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
-    if object.is_unchanged_in(kind.id) {
-        return None;
-    }
-    if let Some(converted) = object.variant(kind) {
-        return Some(converted);
-    }
-    metrics::counter!("kuorum_read_conversions_total").increment(1);
-    let (mut value, mut json) = (object.value(), Vec::with_capacity(object.json_len() + 64));
-    kind.from_storage(&mut value);
-    codec::encode(&value, &kind.schema, &mut json);
-    if json.len() == object.json_len() && *json == *object.json() {
-        object.set_unchanged_in(kind.id);
-        return None;
-    }
-    // A variant must not stand in for a webhook's result.
-    let is_kept = kind.custom.is_some() && !needs_webhook(kind, object);
-    Some(if is_kept { object.cache_variant(kind, json.into_boxed_slice().into()) } else { Arc::new(json.into()) })
 }
 
 /// Converts `objects` to the requested version, skipping those with a cached conversion.
@@ -138,12 +116,6 @@ pub async fn reconvert(request: &ResourceRequest<'_>, object: &Object) -> Result
     })?;
     hold(request, converted);
     Ok(())
-}
-
-fn needs_webhook(kind: &Kind, object: &Object) -> bool {
-    kind.conversion_webhook().is_some()
-        && !object.is_unchanged_in(kind.id)
-        && PartialObjectMetadata::of(&object.value()).api_version() != kind.api_version
 }
 
 async fn convert_and_cache(

@@ -7,6 +7,7 @@ pub mod protobuf;
 pub mod reencode;
 pub mod render;
 pub mod respond;
+pub mod served_json;
 pub mod table;
 pub mod warnings;
 pub mod websocket;

@@ -7,6 +7,7 @@ use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::objects::{ObjectStorage, version};
 use kuorum_apiserver_core::request::negotiate::{Format, View};
 use kuorum_apiserver_core::response::render::Renderer;
+use kuorum_apiserver_core::response::served_json::changed_json;
 use kuorum_apiserver_core::response::{api_response, respond};
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::{clock, conversion};
@@ -59,5 +60,5 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
 
 fn is_unchanged_custom_resource(request: &ResourceRequest<'_>, object: &Object) -> bool {
     let kind = request.kind;
-    kind.custom.is_some() && kind.descriptor.storage.is_none() && conversion::changed_json(kind, object).is_none()
+    kind.custom.is_some() && kind.descriptor.storage.is_none() && changed_json(kind, object).is_none()
 }

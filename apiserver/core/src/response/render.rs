@@ -11,8 +11,8 @@ use kuorum_kinds::kind::Kind;
 use kuorum_schema::codec::stored::Text;
 
 use crate::context::ResourceRequest;
-use crate::conversion::changed_json;
 use crate::request::negotiate::{Format, View};
+use crate::response::served_json::changed_json;
 use crate::response::{own_text, parse_own, partial, protobuf, table};
 use crate::status::ApiError;
 
