@@ -28,21 +28,24 @@ enum AssignError {
     Propose(#[from] ProposeError),
     #[error("a member that may know the ID does not respond")]
     SilentPeer,
+    #[error("another leader was faster")]
+    Overtaken,
 }
 
 impl History {
     /// Names the history whenever this member leads a cluster in which some member may lack the id.
     pub async fn assign_ids(self, connector: Arc<PeerConnector>) {
         let mut status = self.node.status();
-        let mut done_in_term = None;
+        // An attempt that has failed may still be committed, so all propose the same.
+        let (mut done_in_term, new_id) = (None, random_id());
         loop {
             let term = status.borrow_and_update().term;
             if !self.node.is_leader() || !HISTORY_NAMING.is_met(&self.node) {
                 done_in_term = None;
             } else if done_in_term != Some(term) {
-                match self.assign_id(&connector).await {
+                match self.assign_id(&connector, new_id).await {
                     Ok(()) => done_in_term = Some(term),
-                    Err(error) => tracing::debug!(%error, "the history has no ID yet"),
+                    Err(error) => tracing::debug!(%error, "the history's ID was not assigned"),
                 }
             }
             if let Ok(Err(_)) = tokio::time::timeout(CHECK_INTERVAL, status.changed()).await {
@@ -51,7 +54,7 @@ impl History {
         }
     }
 
-    async fn assign_id(&self, connector: &PeerConnector) -> Result<(), AssignError> {
+    async fn assign_id(&self, connector: &PeerConnector, new_id: u64) -> Result<(), AssignError> {
         // An earlier leader's command may not be applied yet.
         self.fences.read().await?;
         let _changing = self.changing.lock().await;
@@ -62,7 +65,15 @@ impl History {
         // Until the level is raised, a member may have skipped the command while it ran the previous release. The id is
         // therefore repeated, and a leader without one asks the others before it draws one.
         let id = match own.id {
-            0 => self.id_known_to_peers(connector).await?.unwrap_or_else(random_id),
+            0 => {
+                let known = self.id_known_to_peers(connector).await?;
+                // While the peers were asked, another member may have led, and named the history.
+                self.fences.read().await?;
+                if self.row().id != 0 {
+                    return Err(AssignError::Overtaken);
+                }
+                known.unwrap_or(new_id)
+            }
             _ if self.is_level_raised() => return Ok(()),
             id => id,
         };
