@@ -103,9 +103,13 @@ fn a_frozen_endpoint_hangs_no_command() -> Result<()> {
 #[test]
 fn a_stalled_snapshot_ends_without_a_file() -> Result<()> {
     let _machine = lock_machine();
-    let cluster = &start()?;
-    let (bytes, _) = measure(cluster, "snapshot save whole.db")?;
-    let proxy = FreezingProxy::start(&cluster.endpoints()[0], Freeze::AfterBytes(bytes - 1000))?;
+    let cluster = &Cluster::start(1, 1)?;
+    // The size of a snapshot varies, but it cannot be smaller than these random bytes, and nothing before it is as large.
+    const RANDOM_BYTES: usize = 200_000;
+    let text: String = (0..RANDOM_BYTES).map(|_| format!("{:02x}", rand::random::<u8>())).collect();
+    let object = json!({"metadata": {"name": "random"}, "data": {"text": text}});
+    ensure!(cluster.admin(1).send("POST", "/api/v1/namespaces/default/configmaps", &object)?.code == 201);
+    let proxy = FreezingProxy::start(&cluster.endpoints()[0], Freeze::AfterBytes(RANDOM_BYTES))?;
     // Pings would take twice the command timeout.
     let (code, _, errors) = ctl(cluster, &[&proxy.url], "snapshot save stalled.db --stream-timeout=4s")?;
     ensure!(code == 1 && errors.contains("no progress within 4s"), "exit {code}: {errors}");
