@@ -101,6 +101,10 @@ impl RocksEngine {
         self.db.property_int_value(name).ok().flatten().unwrap_or(0)
     }
 
+    fn file_bytes(&self) -> u64 {
+        self.property("rocksdb.total-sst-files-size")
+    }
+
     fn memtable_bytes(&self) -> u64 {
         self.property("rocksdb.cur-size-all-mem-tables")
     }
@@ -263,7 +267,7 @@ impl Engine for RocksEngine {
     fn tune(&self, data_bytes: u64) {
         let free = FsUsage::measure(self.directory()).map_or(0, |space| space.free);
         let mut current = self.sizes.lock();
-        let sizes = current.adjusted(data_bytes, free);
+        let sizes = current.adjusted(data_bytes, self.file_bytes(), free);
         if std::mem::replace(&mut *current, sizes) == sizes {
             return;
         }
@@ -291,7 +295,7 @@ impl Engine for RocksEngine {
     }
 
     fn size_bytes(&self) -> u64 {
-        self.property("rocksdb.total-sst-files-size") + self.memtable_bytes()
+        self.file_bytes() + self.memtable_bytes()
     }
 }
 
@@ -316,7 +320,7 @@ mod tests {
             engine.db.live_files().unwrap().len()
         };
         assert_eq!(files_after(0..1000), 4);
-        engine.set_sizes(Sizes::SMALL.adjusted(1 << 30, u64::MAX)).unwrap();
+        engine.set_sizes(Sizes::SMALL.adjusted(1 << 30, 0, u64::MAX)).unwrap();
         assert_eq!(files_after(1000..2000), 6, "the active memtable keeps its size");
         assert_eq!(files_after(2000..3000), 7);
 

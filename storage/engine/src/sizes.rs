@@ -5,6 +5,9 @@
 const LARGE_BYTES_MIN: u64 = 512 << 20;
 /// Memtables stop growing here, because a Raft snapshot pauses the state machine while it flushes one.
 const LARGE_BYTES_MAX: u64 = 1 << 30;
+/// Pods shrink to about one part in this many. Data that shrinks less, such as encrypted Secrets or Helm's releases,
+/// gives compactions as much to rewrite at a smaller size.
+const COMPRESSION_RATIO: u64 = 16;
 /// A large database is compacted in large steps, whose output must fit on the disk.
 const FREE_SPACE_PART: u64 = 4;
 
@@ -54,8 +57,9 @@ impl Sizes {
 
     /// Returns the sizes to use next. They shrink only once the data has halved, because the change log grows and
     /// shrinks all the time.
-    pub fn adjusted(self, data_bytes: u64, free_disk_bytes: u64) -> Self {
-        let bytes = data_bytes.min(free_disk_bytes / FREE_SPACE_PART);
+    pub fn adjusted(self, data_bytes: u64, file_bytes: u64, free_disk_bytes: u64) -> Self {
+        let bytes = data_bytes.max(LARGE_BYTES_MIN.min(COMPRESSION_RATIO * file_bytes.min(data_bytes)));
+        let bytes = bytes.min(free_disk_bytes / FREE_SPACE_PART);
         self.clamp(Self::of(bytes), Self::of(2 * bytes))
     }
 
@@ -81,14 +85,21 @@ mod tests {
     fn sizes_grow_with_the_data_and_shrink_once_it_has_halved() {
         let mut sizes = Sizes::SMALL;
         let memtables = [0, 511, 512, 300, 1500, 100_000, 512, 511, 255].map(|mebibytes| {
-            sizes = sizes.adjusted(mebibytes << 20, u64::MAX);
+            sizes = sizes.adjusted(mebibytes << 20, 0, u64::MAX);
             sizes.memtable >> 20
         });
         assert_eq!(memtables, [3, 3, 16, 16, 32, 32, 32, 16, 3]);
     }
 
     #[test]
+    fn data_that_does_not_compress_gets_large_sizes_earlier() {
+        let memtable = |data: u64, files: u64| Sizes::SMALL.adjusted(data << 20, files << 20, u64::MAX).memtable >> 20;
+        assert_eq!([memtable(31, 31), memtable(32, 32), memtable(500, 500), memtable(500, 30)], [3, 16, 16, 3]);
+        assert_eq!(memtable(10, 500), 3, "the files hold deleted rows");
+    }
+
+    #[test]
     fn a_nearly_full_disk_gets_the_small_sizes() {
-        assert_eq!(Sizes::of(u64::MAX).adjusted(u64::MAX, 1000 << 20), Sizes::SMALL);
+        assert_eq!(Sizes::of(u64::MAX).adjusted(u64::MAX, 0, 1000 << 20), Sizes::SMALL);
     }
 }

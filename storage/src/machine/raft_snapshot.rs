@@ -18,8 +18,6 @@ pub struct Checkpoint {
 
 impl SnapshotBuild for Checkpoint {
     fn finish(self: Box<Self>) -> io::Result<Applied> {
-        // Snapshots are built when much was written and when the disk is nearly full, which is when the sizes change.
-        self.store.tune();
         self.store.checkpoint(&self.files).map_err(io::Error::other)
     }
 }

@@ -199,7 +199,7 @@ impl Store {
     }
 
     /// See [`Engine::tune`].
-    pub(super) fn tune(&self) {
+    pub(crate) fn tune(&self) {
         self.engine.load_full().tune(self.counters().used_bytes);
     }
 

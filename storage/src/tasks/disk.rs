@@ -113,6 +113,8 @@ impl DiskMonitor {
     }
 
     fn check(&mut self) -> io::Result<()> {
+        // The database's buffers follow its size and the free space.
+        self.store.tune();
         let has_failed = self.store.is_out_of_space();
         if self.reserve_bytes == Some(0) && !has_failed && !self.is_alarmed {
             return Ok(());
