@@ -10,6 +10,9 @@ use serde_json::value::RawValue;
 
 use crate::policy::{Level, Stage};
 
+/// Enough for most events without their objects.
+const METADATA_BYTES: usize = 1536;
+
 /// The audit event of a request at one stage.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -168,17 +171,25 @@ impl Event {
     /// Encodes the event as a JSON log line, including the newline.
     pub fn json_line(&self) -> Vec<u8> {
         // A standalone object starts with `kind` and `apiVersion`; list items omit them.
-        let mut line = br#"{"kind":"Event","apiVersion":"audit.k8s.io/v1","#.to_vec();
-        let body = self.json();
-        line.extend_from_slice(body.strip_prefix(b"{").unwrap_or(&body));
+        const HEAD: &[u8] = br#"{"kind":"Event","apiVersion":"audit.k8s.io/v1""#;
+        let mut line = self.json_after(HEAD);
+        line[HEAD.len()] = b',';
         line.push(b'\n');
         line
     }
 
     /// Encodes the event as an item of an `EventList`.
     pub fn json(&self) -> Vec<u8> {
+        self.json_after(b"")
+    }
+
+    fn json_after(&self, head: &[u8]) -> Vec<u8> {
+        let objects = [&self.request_object, &self.response_object].into_iter().flatten();
+        let mut json = Vec::with_capacity(METADATA_BYTES + objects.map(|object| object.get().len()).sum::<usize>());
+        json.extend_from_slice(head);
         // Serializing strings, string-keyed maps and validated JSON cannot fail.
-        serde_json::to_vec(self).unwrap_or_default()
+        let _ = serde_json::to_writer(&mut json, self);
+        json
     }
 
     /// Encodes the event in the legacy text format, including the newline.

@@ -25,6 +25,11 @@ pub fn with_record(update: impl FnOnce(&Record)) {
     let _ = RECORD.try_with(|record| update(record));
 }
 
+/// Whether the current request is audited.
+pub fn is_recording() -> bool {
+    RECORD.try_with(|_| ()).is_ok()
+}
+
 /// Whether the current request is audited with the body of its response.
 pub fn wants_response_object() -> bool {
     RECORD.try_with(|record| record.wants_response_object()).unwrap_or(false)

@@ -17,6 +17,9 @@ use crate::event::Event;
 /// The lines that wait for the writer. Further ones stay with their requests.
 const QUEUED_BYTES_MAX: usize = 16 << 20;
 
+/// Waiting lines are written together up to this size, which is below the smallest size of a rotated file.
+const BATCH_BYTES_MAX: usize = 256 << 10;
+
 /// The format of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -105,7 +108,46 @@ impl Writer {
 
 /// Runs until the writer is dropped.
 fn write_pending(queue: mpsc::Receiver<Pending>, mut write: impl FnMut(&[u8]) -> io::Result<()>) {
-    for Pending { lines, written, _room } in queue {
-        let _ = written.send(write(&lines).map_err(Into::into));
+    let mut left_over = None;
+    while let Some(first) = left_over.take().or_else(|| queue.recv().ok()) {
+        let (mut bytes, mut batch) = (first.lines.len(), vec![first]);
+        for pending in queue.try_iter() {
+            bytes += pending.lines.len();
+            if bytes > BATCH_BYTES_MAX {
+                left_over = Some(pending);
+                break;
+            }
+            batch.push(pending);
+        }
+        let result = match &*batch {
+            [only] => write(&only.lines),
+            batch => write(&batch.iter().map(|pending| &*pending.lines).collect::<Vec<_>>().concat()),
+        };
+        for pending in batch {
+            let _ = pending.written.send(result.as_ref().copied().map_err(|error| error.to_string().into()));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn waiting_lines_are_written_together_and_share_their_result() {
+        let (room, (queue, pending)) = (Arc::new(Semaphore::new(4)), mpsc::channel());
+        let results = [10, 20, BATCH_BYTES_MAX + 1, 5].map(|len| {
+            let ((written, result), _room) = (oneshot::channel(), room.clone().try_acquire_owned().unwrap());
+            queue.send(Pending { lines: vec![b'x'; len].into(), written, _room }).unwrap();
+            result
+        });
+        drop(queue);
+        let mut writes = Vec::new();
+        write_pending(pending, |lines| {
+            writes.push(lines.len());
+            if lines.len() == 30 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+        });
+        assert_eq!(writes, [30, BATCH_BYTES_MAX + 1, 5]);
+        assert_eq!(results.map(|mut result| result.try_recv().unwrap().is_ok()), [false, false, true, true]);
     }
 }

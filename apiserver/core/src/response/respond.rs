@@ -63,7 +63,9 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
 
 /// Attaches the JSON from which a body was encoded, so that an audit event need not decode the body.
 pub fn with_json(mut response: Response, json: Bytes) -> Response {
-    response.extensions_mut().insert(CompactJson(json));
+    if crate::audit::is_recording() {
+        response.extensions_mut().insert(CompactJson(json));
+    }
     response
 }
 
