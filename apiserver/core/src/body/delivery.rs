@@ -2,11 +2,12 @@
 //!
 //! hyper does not poll a body while the client's window is closed or the socket is full, so a body cannot enforce its
 //! own timeout. However, a response is blocked exactly when one of its parts is queued but not yet written. Queued
-//! parts are registered here, and a single task periodically inspects them.
+//! parts are registered here, and a single task periodically inspects them. Each thread registers them in a
+//! shard of its own, so that responses share no lock.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -28,6 +29,14 @@ const STALLED_BYTES_MAX: usize = 64 << 20;
 /// part's size divided by `PROGRESS_SHARE_MIN`.
 const PROGRESS_BYTES_MIN: usize = 32 << 10;
 const PROGRESS_SHARE_MIN: usize = 16;
+const SHARDS: usize = 32;
+
+thread_local! {
+    static SHARD: usize = {
+        static THREADS: AtomicUsize = AtomicUsize::new(0);
+        THREADS.fetch_add(1, Ordering::Relaxed) % SHARDS
+    };
+}
 
 /// A response extension that limits how long the body may wait for its client.
 #[derive(Clone, Default)]
@@ -73,17 +82,28 @@ struct Stats {
 
 /// The queued parts of all responses of a front-end.
 #[derive(Clone, Default)]
-pub struct Deliveries(Arc<Mutex<Queue>>);
+pub struct Deliveries(Arc<Queue>);
 
 #[derive(Default)]
 struct Queue {
-    /// In order of arrival.
-    parts: BTreeMap<u64, QueuedPart>,
-    next_id: u64,
-    has_sweeper: bool,
+    shards: [Shard; SHARDS],
+    /// Cleared only while all shards are locked and empty.
+    has_sweeper: AtomicBool,
     /// What the memory limit leaves for stalled parts.
-    cap_bytes: Option<usize>,
-    stats: Stats,
+    cap_bytes: Mutex<Option<usize>>,
+    stats: Mutex<Stats>,
+}
+
+/// Has a cache line of its own.
+#[derive(Default)]
+#[repr(align(64))]
+struct Shard(Mutex<Parts>);
+
+#[derive(Default)]
+struct Parts {
+    /// In order of arrival.
+    by_id: BTreeMap<u64, QueuedPart>,
+    next_id: u64,
 }
 
 struct QueuedPart {
@@ -109,6 +129,7 @@ pub struct Delivery {
 /// Registers one part as queued until it is dropped.
 pub struct QueuedPartGuard {
     delivery: Arc<Delivery>,
+    shard: usize,
     id: u64,
 }
 
@@ -127,12 +148,12 @@ impl Deliveries {
     }
 
     pub fn set_memory(&self, shares: MemoryShares) {
-        self.0.lock().cap_bytes = Some(shares.transient() / 2);
+        *self.0.cap_bytes.lock() = Some(shares.transient() / 2);
     }
 
     /// Records the current totals of stalled and aborted responses in the current recorder.
     pub fn record_metrics(&self) {
-        let Stats { stalled_bytes, aborted } = self.0.lock().stats;
+        let Stats { stalled_bytes, aborted } = *self.0.stats.lock();
         metrics::gauge!("kuorum_stalled_response_bytes").set(stalled_bytes as f64);
         for (cause, count) in ["timeout", "pinned_budget", "stalled_budget"].into_iter().zip(aborted) {
             metrics::counter!("kuorum_aborted_responses_total", "cause" => cause).absolute(count);
@@ -142,11 +163,8 @@ impl Deliveries {
     async fn sweep_until_empty(self) {
         loop {
             tokio::time::sleep(SWEEP_INTERVAL).await;
-            let mut queue = self.0.lock();
-            let budget_bytes = STALLED_BYTES_MAX.min(queue.cap_bytes.unwrap_or(usize::MAX));
-            queue.sweep(Instant::now(), budget_bytes);
-            if queue.parts.is_empty() {
-                queue.has_sweeper = false;
+            let budget_bytes = STALLED_BYTES_MAX.min(self.0.cap_bytes.lock().unwrap_or(usize::MAX));
+            if !self.0.sweep(Instant::now(), budget_bytes) {
                 return;
             }
         }
@@ -157,14 +175,15 @@ impl Delivery {
     pub fn enqueue(self: &Arc<Self>, part: &impl Buf) -> QueuedPartGuard {
         self.queued_parts.fetch_add(1, Ordering::Relaxed);
         let buffer = (part.chunk().as_ptr().addr(), part.remaining());
-        let mut queue = self.deliveries.0.lock();
-        let id = queue.next_id;
-        queue.next_id += 1;
-        queue.parts.insert(id, QueuedPart { delivery: self.clone(), buffer, progress: None });
-        if !std::mem::replace(&mut queue.has_sweeper, true) {
+        let (queue, shard) = (&self.deliveries.0, SHARD.with(|shard| *shard));
+        let mut parts = queue.shards[shard].0.lock();
+        let id = parts.next_id;
+        parts.next_id += 1;
+        parts.by_id.insert(id, QueuedPart { delivery: self.clone(), buffer, progress: None });
+        if !queue.has_sweeper.load(Ordering::Relaxed) && !queue.has_sweeper.swap(true, Ordering::Relaxed) {
             tokio::spawn(self.deliveries.clone().sweep_until_empty());
         }
-        QueuedPartGuard { delivery: self.clone(), id }
+        QueuedPartGuard { delivery: self.clone(), shard, id }
     }
 
     /// Ready when no part is queued.
@@ -201,7 +220,7 @@ impl QueuedPartGuard {
 
 impl Drop for QueuedPartGuard {
     fn drop(&mut self) {
-        self.delivery.deliveries.0.lock().parts.remove(&self.id);
+        self.delivery.deliveries.0.shards[self.shard].0.lock().by_id.remove(&self.id);
         if self.delivery.queued_parts.fetch_sub(1, Ordering::Release) == 1 {
             self.delivery.drained.wake();
         }
@@ -220,21 +239,26 @@ impl QueuedPart {
 }
 
 impl Queue {
-    fn sweep(&mut self, now: Instant, budget_bytes: usize) {
+    /// Returns whether any part is queued. Otherwise, the next one starts another sweeper.
+    fn sweep(&self, now: Instant, budget_bytes: usize) -> bool {
+        let (mut shards, stats) = (self.shards.each_ref().map(|shard| shard.0.lock()), &mut *self.stats.lock());
+        let has_parts = shards.iter().any(|parts| !parts.by_id.is_empty());
+        self.has_sweeper.store(has_parts, Ordering::Relaxed);
         let mut stalled = Vec::new();
-        for part in self.parts.values_mut() {
+        for part in shards.iter_mut().flat_map(|parts| parts.by_id.values_mut()) {
             let (idle, aborted) = (part.idle(now), *part.delivery.aborted.lock());
             if let Some(aborted) = aborted {
                 if aborted + RESET_TIMEOUT <= now {
                     part.delivery.abort.connection.abort();
                 }
             } else if let Some(cause) = part.delivery.exceeded_limit(now, idle) {
-                part.delivery.abort(cause, now, &mut self.stats);
+                part.delivery.abort(cause, now, stats);
             } else if GRACE <= idle {
                 stalled.push(&*part);
             }
         }
         // Keep the newest parts, and abort the responses that have been stalled the longest.
+        stalled.sort_by_key(|part| part.progress.map(|(since, _)| since));
         let mut kept = HashMap::new();
         let (mut bytes, mut largest) = (0, 0);
         let mut keep = |buffer @ (_, size): (usize, usize)| {
@@ -249,10 +273,11 @@ impl Queue {
         for part in stalled.into_iter().rev() {
             let held = (Arc::as_ptr(&part.delivery).addr(), part.delivery.limits.held_bytes);
             if !(keep(held) && keep(part.buffer)) {
-                part.delivery.abort(AbortCause::StalledBudget, now, &mut self.stats);
+                part.delivery.abort(AbortCause::StalledBudget, now, stats);
             }
         }
-        self.stats.stalled_bytes = bytes;
+        stats.stalled_bytes = bytes;
+        has_parts
     }
 }
 
@@ -281,14 +306,14 @@ mod tests {
         let (stuck, _guard) = queue(&deliveries, Some(deadline), &part);
         let (released, guard) = queue(&deliveries, Some(deadline), &part);
         let (endless, _endless) = queue(&deliveries, None, &part);
-        deliveries.0.lock().sweep(deadline - SWEEP_INTERVAL, MIB);
+        deliveries.0.sweep(deadline - SWEEP_INTERVAL, MIB);
         assert!(!is_reset(&stuck));
-        deliveries.0.lock().sweep(deadline, MIB);
+        deliveries.0.sweep(deadline, MIB);
         assert!(is_reset(&stuck) && is_reset(&released) && !stuck.connection.is_aborted());
         drop(guard);
-        deliveries.0.lock().sweep(deadline + RESET_TIMEOUT, MIB);
+        deliveries.0.sweep(deadline + RESET_TIMEOUT, MIB);
         assert!(stuck.connection.is_aborted() && !released.connection.is_aborted() && !is_reset(&endless));
-        assert_eq!(deliveries.0.lock().stats.aborted, [2, 0, 0]);
+        assert_eq!(deliveries.0.stats.lock().aborted, [2, 0, 0]);
     }
 
     #[tokio::test]
@@ -299,7 +324,7 @@ mod tests {
             deliveries.begin(SendLimits { idle_timeout, ..SendLimits::until(deadline) }, abort.clone()).enqueue(&part);
         for (seconds, bytes, is_aborted) in [(2, 0, false), (11, MIB / 4, false), (20, 1, false), (21, 0, true)] {
             guard.record_sent(bytes);
-            deliveries.0.lock().sweep(deadline + seconds * GRACE, MIB);
+            deliveries.0.sweep(deadline + seconds * GRACE, MIB);
             assert_eq!(abort.connection.is_aborted(), is_aborted, "after {seconds} s");
         }
     }
@@ -311,8 +336,8 @@ mod tests {
         let delivery = deliveries.begin(SendLimits { held_bytes: MIB, ..SendLimits::default() }, abort);
         let (_guards, now) = ([delivery.enqueue(&part), delivery.enqueue(&part)], Instant::now());
         for (time, bytes) in [(now, 0), (now + GRACE, MIB + part.len())] {
-            deliveries.0.lock().sweep(time, MIB);
-            assert_eq!(deliveries.0.lock().stats.stalled_bytes, bytes);
+            deliveries.0.sweep(time, MIB);
+            assert_eq!(deliveries.0.stats.lock().stalled_bytes, bytes);
         }
     }
 
@@ -323,13 +348,13 @@ mod tests {
         // The last four share one buffer.
         let queued = [0, 1, 2, 3, 4, 5, 6, 6, 6, 6].map(|index| queue(&deliveries, None, &parts[index]));
         let now = Instant::now();
-        deliveries.0.lock().sweep(now, 2 * MIB);
+        deliveries.0.sweep(now, 2 * MIB);
         // The first client keeps reading; the second reads too little to count as progress.
         queued[0].1.record_sent(MIB / 2);
         queued[1].1.record_sent(100);
-        deliveries.0.lock().sweep(now + GRACE, 2 * MIB);
+        deliveries.0.sweep(now + GRACE, 2 * MIB);
         let reset: Vec<usize> = (0..queued.len()).filter(|index| is_reset(&queued[*index].0)).collect();
         assert_eq!(reset, [1, 2, 3]);
-        assert_eq!(deliveries.0.lock().stats.stalled_bytes, 3 * MIB);
+        assert_eq!(deliveries.0.stats.lock().stalled_bytes, 3 * MIB);
     }
 }
