@@ -27,8 +27,10 @@ use pool::Pool;
 
 /// A body or stored object of this size takes about a millisecond to decode, validate and encode.
 pub const LARGE_INPUT_BYTES: usize = 32 << 10;
-/// How long a poll may last before a [`checkpoint`] ends it.
-const TIME_SLICE: Duration = Duration::from_millis(1);
+/// How long a poll may last on a worker before a [`checkpoint`] ends it.
+const WORKER_SLICE: Duration = Duration::from_millis(1);
+/// The same in the pool, where a long poll delays only other expensive work, and each one costs two thread switches.
+const POOL_SLICE: Duration = Duration::from_millis(4);
 /// The requests of heavy users stay on the workers while their average polls add up to at most this. That bounds the
 /// delay of other requests, and spares a user with a few requests in flight the thread switches.
 const TOLERATED_MICROS: usize = 10_000;
@@ -191,7 +193,7 @@ impl Executor {
         F: Future + Unpin,
     {
         let started = Instant::now();
-        let slice = TimeSlice { task, ends: started + TIME_SLICE, in_pool };
+        let slice = TimeSlice { task, ends: started + if in_pool { POOL_SLICE } else { WORKER_SLICE }, in_pool };
         let (progress, task) = SLICE.sync_scope(Cell::new(slice), || (work.poll_unpin(cx), SLICE.with(Cell::get).task));
         if let Some(account) = task.account {
             self.accounts[account.0].record_poll(started.elapsed());

@@ -101,7 +101,7 @@ async fn a_loop_stops_at_its_deadline() {
             checkpoint().await;
         }
     };
-    let limited = tokio::time::timeout(20 * TIME_SLICE, endless);
+    let limited = tokio::time::timeout(5 * POOL_SLICE, endless);
     assert!(request(executor(), "a", limited).await.is_err());
 }
 
@@ -136,7 +136,7 @@ async fn one_user_cannot_take_all_threads_even_by_cancelling() {
 async fn a_background_task_runs_in_the_pool_and_its_panic_reaches_the_caller() {
     let worker = thread::current().id();
     let task = executor().background("task", async move {
-        tokio::time::sleep(TIME_SLICE).await;
+        tokio::time::sleep(WORKER_SLICE).await;
         assert_eq!(thread::current().id(), worker, "expected by the test");
     });
     assert!(tokio::spawn(task).await.unwrap_err().is_panic());
