@@ -63,9 +63,7 @@ fn bench(c: &mut Criterion) {
     };
     let message = to_protobuf();
     let mut group = c.benchmark_group("stored pod");
-    group.bench_function("decode everything", |b| {
-        b.iter(|| codec::decode_json(json.own_text().as_bytes(), &kind.schema))
-    });
+    group.bench_function("decode everything", |b| b.iter(|| codec::decode_json(json.text().as_bytes(), &kind.schema)));
     group.bench_function("read one field", |b| b.iter(|| Pod::of(&read()).spec().node_name().len()));
     group.bench_function("table row", |b| b.iter(|| kind.cells(&read(), 0)));
     group.bench_function("patch status", |b| b.iter(|| patch_status(kind, &json)));

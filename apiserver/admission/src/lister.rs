@@ -67,7 +67,7 @@ impl Lister {
         let resource = self.resource(request)?;
         resource.check_all_readable("").map_err(store_error)?;
         let snapshot = resource.snapshot();
-        let marked = snapshot.iter().filter(|object| finder.find(object.partial_json()).is_some());
+        let marked = snapshot.iter().filter(|object| finder.find(&object.json()).is_some());
         marked.map(|object| parse(&object.json(), object.name())).collect()
     }
 }

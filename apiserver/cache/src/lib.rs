@@ -39,6 +39,7 @@ mod replay;
 mod repoll;
 mod resource;
 mod resource_metrics;
+mod slow_path;
 mod snapshot;
 mod stats;
 mod store;
@@ -56,13 +57,16 @@ pub use kuorum_proto::Prefix;
 pub use kuorum_proto::prefix::VERSION_GUARD_KEY;
 pub use kuorum_proto::v1::UsageRow;
 pub use memory::{DataSize, MemoryShares, MemoryUsage};
-pub use object::{Field, LabelSummary, Labels, Message, MessagePiece, Object, Variant, limit_encodings};
+pub use object::{
+    Field, LabelSummary, Labels, Message, Object, Piece, RetainedSource, Source, Variant, limit_encodings,
+};
 pub use observer::Observer;
 pub use past_objects::PastRange;
 pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
 pub use repoll::repolled;
 pub use resource::{CachePolicy, Resource, ResourceSpec};
+pub use slow_path::SlowPath;
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;
 pub use transform::{KeyTag, TransformerError, Unreadable, ValueTransformer};

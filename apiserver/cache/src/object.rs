@@ -1,9 +1,13 @@
 //! One version of a cached object, shared by all readers: its JSON and the values that selectors use.
 
 mod budget;
+mod delta;
+mod json;
 mod label_summary;
 mod message;
+mod piece;
 mod selectable;
+mod template;
 mod variant;
 
 use std::borrow::Cow;
@@ -15,15 +19,17 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use kuorum_schema::codec::DecodeError;
-use kuorum_schema::codec::stored::{self, Document, Piece, Text};
+use kuorum_schema::codec::stored::{self, Document};
 use kuorum_schema::{Schema, Value};
 
 use crate::transform::KeyTag;
 use crate::value::{self, ValueError};
+use json::JsonLine;
 pub use label_summary::LabelSummary;
+pub use message::Message;
 pub(crate) use message::scale_message_budget;
 use message::{CachedMessage, MessageLengths};
-pub use message::{Message, MessagePiece};
+pub use piece::{Piece, RetainedSource, Source};
 pub use selectable::Field;
 use selectable::SelectableAttributes;
 use variant::CachedVariant;
@@ -31,8 +37,7 @@ pub use variant::Variant;
 
 /// An immutable object version. Kept compact: a front-end holds one for every object of the cluster.
 pub struct Object {
-    /// The JSON and a newline. The unparsed parts of a [`Value`] refer to it.
-    json_line: Arc<Document>,
+    json_line: JsonLine,
     json_len: u32,
     /// In one allocation: the key, the labels, the fields.
     text: Box<str>,
@@ -72,9 +77,9 @@ impl Object {
         let (offset, json) = value::unpack(stored)?;
         let json = str::from_utf8(json).map_err(|_| ValueError::Encoding)?;
         let (head, tail) = json.split_at_checked(offset as usize).ok_or(ValueError::Encoding)?;
-        let (json_line, json_len) = json_line(head, revision, tail);
+        let (document, json_len) = json_line(head, revision, tail);
         let SelectableAttributes { deleting, owned, labels, fields: values } =
-            SelectableAttributes::read(&json_line, fields);
+            SelectableAttributes::read(&document, fields);
         let mut text = String::with_capacity(key.len() + labels.len() + values.iter().map(|v| v.len()).sum::<usize>());
         text.extend([key, &labels]);
         let mut field_starts = Vec::with_capacity(values.len());
@@ -83,7 +88,7 @@ impl Object {
             text.push_str(value);
         }
         Ok(Object {
-            json_line,
+            json_line: JsonLine::sharing(document, create_revision),
             json_len,
             text: text.into(),
             labels_start: key.len() as u32,
@@ -126,14 +131,14 @@ impl Object {
 
     /// Returns a copy with another resourceVersion, as needed for a DELETED event.
     pub(crate) fn at_revision(&self, revision: u64) -> Self {
-        let json = self.json_text().to_str();
-        let (head, rest) = json.split_at(self.revision_offset as usize);
+        let original = self.document();
+        let (head, rest) = original.text()[..self.json_len()].split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
-        let (json_line, json_len) = json_line(head, revision, tail);
+        let (document, json_len) = json_line(head, revision, tail);
         let (message_lengths, message, variants, unchanged_in) = Default::default();
         let (text, field_starts) = (self.text.clone(), self.field_starts.clone());
         Object {
-            json_line,
+            json_line: JsonLine::Whole(document),
             json_len,
             text,
             field_starts,
@@ -172,34 +177,34 @@ impl Object {
         self.create_revision
     }
 
-    /// The object in its storage version, resourceVersion included.
-    pub fn json_text(&self) -> Text<'_> {
-        let line = self.json_line.text();
-        line.strip_suffix("\n").unwrap_or(line)
-    }
-
-    /// Calls `visit` with the pieces of [`Object::json_text`], without its first `skip` bytes.
-    pub fn for_each_json_piece<'o>(&'o self, skip: usize, mut visit: impl FnMut(Piece<'o>)) {
-        let (mut skip, mut remaining) = (skip, self.json_len().saturating_sub(skip));
-        for Piece { document, range } in self.json_line.pieces() {
-            let skipped = skip.min(range.len());
-            let len = remaining.min(range.len() - skipped);
-            (skip, remaining) = (skip - skipped, remaining - len);
-            visit(Piece { document, range: range.start + skipped..range.start + skipped + len });
-        }
-    }
-
-    /// Returns [`Object::json_text`] in one piece, which for most large objects is a copy.
+    /// The object in its storage version, resourceVersion included. For most Pods, this is a copy.
     pub fn json(&self) -> Cow<'_, [u8]> {
-        match self.json_text().to_str() {
-            Cow::Borrowed(json) => json.as_bytes().into(),
-            Cow::Owned(json) => json.into_bytes().into(),
-        }
+        self.json_line.bytes(self.json_len())
     }
 
-    /// Returns the JSON without a copy, for readers that ignore managed fields. Any `fieldsV1` may be empty.
-    pub fn partial_json(&self) -> &[u8] {
-        self.json_line.own_text().as_bytes()
+    /// Returns [`Object::json`] and a newline, for a reader that needs several of its parts.
+    pub fn document(&self) -> Cow<'_, Arc<Document>> {
+        self.json_line.document()
+    }
+
+    /// Calls `visit` with the pieces of [`Object::json`], without its first `skip` bytes.
+    #[inline]
+    pub fn for_each_json_piece<'o>(&'o self, skip: usize, visit: impl FnMut(Piece<'o>)) {
+        self.json_line.for_each_piece(skip.min(self.json_len())..self.json_len(), visit);
+    }
+
+    /// Appends [`Object::json`].
+    pub fn write_json(&self, out: &mut Vec<u8>) {
+        out.reserve(self.json_len());
+        self.for_each_json_piece(0, |piece| out.extend_from_slice(piece.bytes));
+    }
+
+    /// Returns whether [`Object::json`] begins with `prefix`.
+    pub fn json_starts_with(&self, prefix: &[u8]) -> bool {
+        let mut rest = Some(prefix);
+        let compared = 0..prefix.len().min(self.json_len());
+        self.json_line.for_each_piece(compared, |piece| rest = rest.and_then(|rest| rest.strip_prefix(piece.bytes)));
+        rest.is_some_and(<[u8]>::is_empty)
     }
 
     /// The length of [`Object::json`].
@@ -208,20 +213,15 @@ impl Object {
         self.json_len as usize
     }
 
-    /// The JSON of `metadata`.
-    pub fn metadata_json(&self) -> Text<'_> {
-        self.json_line.member("metadata").unwrap_or("{}".into())
-    }
-
     /// Returns the object as clients see it. Only the parts that are read get parsed, and each of them keeps the JSON
     /// in memory.
     pub fn value(&self) -> Value {
-        stored::parse(&self.json_line).unwrap_or_default()
+        stored::parse(&self.document()).unwrap_or_default()
     }
 
     /// Like [`Object::value`], but decodes the object as a request body of type `schema`, without zero values.
     pub fn decoded(&self, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
-        stored::decode(&self.json_line, schema)
+        stored::decode(&self.document(), schema)
     }
 
     /// Returns [`Object::json`], without a copy if it is in one piece.
@@ -231,8 +231,8 @@ impl Object {
 
     /// Returns [`Object::shared_json`] and a newline, for the body of a GET response.
     pub fn json_line(&self) -> Bytes {
-        match self.json_line.text().to_str() {
-            Cow::Borrowed(_) => Bytes::from_owner(JsonLine(self.json_line.clone())),
+        match self.json_line.bytes(self.json_len() + 1) {
+            Cow::Borrowed(_) => Bytes::from_owner(DocumentText(self.json_line.base().clone())),
             Cow::Owned(line) => line.into(),
         }
     }
@@ -290,15 +290,14 @@ pub fn limit_encodings(bytes: usize) {
 /// Joins the parts of a stored value around a resourceVersion. Also returns the length without the newline.
 fn json_line(head: &str, revision: u64, tail: &str) -> (Arc<Document>, u32) {
     let revision = value::revision_member(revision);
-    (Document::interning(&[head, &revision, tail, "\n"]), (head.len() + revision.len() + tail.len()) as u32)
+    (Document::new([head, &revision, tail, "\n"].concat()), (head.len() + revision.len() + tail.len()) as u32)
 }
 
-/// A document in one piece.
-struct JsonLine(Arc<Document>);
+struct DocumentText(Arc<Document>);
 
-impl AsRef<[u8]> for JsonLine {
+impl AsRef<[u8]> for DocumentText {
     fn as_ref(&self) -> &[u8] {
-        self.0.own_text().as_bytes()
+        self.0.text().as_bytes()
     }
 }
 
@@ -375,21 +374,25 @@ mod tests {
     }
 
     #[test]
-    fn interned_field_sets_are_in_every_form_of_the_json() {
-        let fields = format!(r#"{{"f:{}":{{}}}}"#, "k".repeat(500));
+    fn a_replica_has_its_own_json_in_every_form() {
         // As in a custom resource, the managed fields precede the resourceVersion.
-        let head = format!(r#"{{"metadata":{{"managedFields":[{{"fieldsV1":{fields}}}],"#);
-        let stored = value::pack(format!(r#"{head}"uid":"u"}}}}"#).as_bytes(), head.len() as u32);
-        let object = Object::decode("a", &stored, 3, 7, &[]).unwrap().at_revision(10);
-        let json = format!(r#"{head}"resourceVersion":"10","uid":"u"}}}}"#);
+        let head = format!(r#"{{"metadata":{{"managedFields":[{{"fieldsV1":{{"f:{}":{{}}}}}}],"#, "k".repeat(3000));
+        let stored = |uid: &str| value::pack(format!(r#"{head}"uid":"{uid}"}}}}"#).as_bytes(), head.len() as u32);
+        let _template = Object::decode("a", &stored("é"), 1, 1, &[]).unwrap();
+        let object = Object::decode("b", &stored("è"), 3, 7, &[]).unwrap();
+        assert!(object.json_line.shared_template().is_some());
+        let json = format!(r#"{head}"resourceVersion":"7","uid":"è"}}}}"#);
         assert_eq!((&*object.json(), object.json_len()), (json.as_bytes(), json.len()));
-        assert_eq!((object.json_line(), object.stored()), (format!("{json}\n").into(), stored));
-        for skip in [0, 10, 100, json.len()] {
+        assert_eq!((object.json_line(), object.stored()), (format!("{json}\n").into(), stored("è")));
+        assert_eq!(object.value()["metadata"]["uid"], "è");
+        assert_eq!(object.at_revision(10).json(), json.replace('7', "10").as_bytes());
+        for at in [0, 10, 100, json.len()] {
             let mut joined = Vec::new();
-            object.for_each_json_piece(skip, |piece| joined.extend_from_slice(piece.as_bytes()));
-            assert_eq!(joined, json.as_bytes()[skip..]);
+            object.for_each_json_piece(at, |piece| joined.extend_from_slice(piece.bytes));
+            assert_eq!(joined, json.as_bytes()[at..]);
+            assert!(object.json_starts_with(&json.as_bytes()[..at]));
+            assert!(!object.json_starts_with(format!("{}\n", &json[..at]).as_bytes()));
         }
-        assert_eq!(object.partial_json().trim_ascii_end(), json.replace(&fields, "{}").as_bytes());
     }
 
     #[test]

@@ -10,6 +10,7 @@ use crate::context::PastKeys;
 use crate::error::StoreError;
 use crate::key::prefix_end;
 use crate::resource::Resource;
+use crate::slow_path::SlowPath;
 use crate::snapshot::{ResourceState, Snapshot, SnapshotError};
 use crate::watch::{Revisions, Scope};
 
@@ -107,6 +108,7 @@ impl PastRange {
             store.range_at(self.next.clone()..self.end.clone(), self.revision, count, deadline).await?;
         let after_last = kvs.last().filter(|_| is_cut).map(|kv| [&kv.key, &b"\0"[..]].concat().into());
         self.next = after_last.unwrap_or_else(|| self.end.clone());
+        SlowPath::StoreRead.count_all(kvs.len());
         let mut objects = Vec::with_capacity(kvs.len());
         for kv in &kvs {
             objects.extend(self.resource.decode_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?);

@@ -9,6 +9,7 @@ use tokio::time::{Duration, Instant};
 use crate::error::StoreError;
 use crate::object::Object;
 use crate::resource::{DecodedValue, Resource};
+use crate::slow_path::SlowPath;
 use crate::snapshot::{Snapshot, SnapshotError};
 use crate::transform::Unreadable;
 use crate::watch::Scope;
@@ -132,6 +133,7 @@ impl Resource {
         name: &str,
         deadline: Instant,
     ) -> Result<Option<DecodedValue>, StoreError> {
+        SlowPath::StoreRead.count();
         let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let key = self.key(namespace, name);
         let end = Bytes::from(format!("{key}\0"));

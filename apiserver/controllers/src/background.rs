@@ -2,8 +2,8 @@
 
 use std::sync::atomic::Ordering;
 
-use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::background::Background;
+use kuorum_apiserver_core::app::{App, warm_up};
 use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::tasks::{run_once, supervise};
 use kuorum_auth::authn::service_account::LegacyTokenUse;
@@ -33,6 +33,7 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     if app.drain.run_until_cancelled(app.wait_deferred()).await.is_none() {
         return;
     }
+    tasks.spawn_supervised("warm-up", app, warm_up::run);
     tracing::info!("all built-in resources are loaded");
     tasks.spawn_until_drain(Box::pin(run_once("legacy-token-tracking", legacy_tokens::run(app.clone(), token_uses))));
     if !bootstrap::run(app.clone(), port).await {

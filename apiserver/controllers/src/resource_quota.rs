@@ -5,7 +5,9 @@
 //! charge makes the write fail and the usage is recalculated, so recorded usage is never below actual usage.
 
 mod extensions;
+mod tally;
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,7 +20,7 @@ use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::Object;
+use kuorum_cache::{Object, SlowPath};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::{Pod, ResourceQuota, ResourceQuotaStatus};
 use kuorum_schema::object;
@@ -30,6 +32,7 @@ use super::extension_objects::ExtensionObjects;
 use super::queue::Queue;
 use crate::ControllerError;
 use extensions::{RECOUNT, UsageListener};
+use tally::Tally;
 
 const SERVICE_ACCOUNT: &str = "resourcequota-controller";
 /// The delay before retrying after a conflict or failure.
@@ -96,13 +99,16 @@ impl ResourceQuotaController {
     async fn work(&self) {
         let client = Client::for_controller(self.app.clone(), SERVICE_ACCOUNT);
         let mut resync = tokio::time::interval(RESYNC_INTERVAL);
+        let mut tallies = HashMap::new();
         loop {
             tokio::select! {
                 _ = resync.tick() => {
+                    // This also forgets the quotas that were deleted.
+                    tallies.clear();
                     super::for_each_namespace(&self.app, |name| self.queue.add(&format!("{name}{RECOUNT}")));
                 }
                 key = self.queue.next() => {
-                    if let Err(error) = self.sync_namespace(&client, &key).await {
+                    if let Err(error) = self.sync_namespace(&client, &key, &mut tallies).await {
                         tracing::debug!(key, %error, "failed to sync resource quotas; retrying");
                         self.queue.add_after(key, RETRY_INTERVAL);
                     }
@@ -111,19 +117,30 @@ impl ResourceQuotaController {
         }
     }
 
-    async fn sync_namespace(&self, client: &Client, key: &str) -> Result<(), ControllerError> {
+    async fn sync_namespace(
+        &self,
+        client: &Client,
+        key: &str,
+        tallies: &mut HashMap<String, Tally>,
+    ) -> Result<(), ControllerError> {
         let (namespace, recount) = key.strip_suffix(RECOUNT).map_or((key, false), |namespace| (namespace, true));
         let (_, quotas) = self.app.resource_named("", "v1", "resourcequotas")?;
         let mut cursor = quotas.snapshot().cursor(namespace, "");
         while let Some(object) = cursor.next_object() {
             if !object.deleting() {
-                self.sync_quota(client, object, recount).await?;
+                self.sync_quota(client, object, recount, tallies.entry(object.key().to_owned()).or_default()).await?;
             }
         }
         Ok(())
     }
 
-    async fn sync_quota(&self, client: &Client, object: &Object, recount: bool) -> Result<(), ControllerError> {
+    async fn sync_quota(
+        &self,
+        client: &Client,
+        object: &Object,
+        recount: bool,
+        tally: &mut Tally,
+    ) -> Result<(), ControllerError> {
         // Other caches may lag behind the quota cache.
         let deadline = Instant::now() + super::CATCH_UP_TIMEOUT;
         if !self.app.store.wait_for_revision(object.revision(), deadline).await {
@@ -133,7 +150,8 @@ impl ResourceQuotaController {
         let hard = resource_list::parse(ResourceQuota::of(&value).spec().hard().raw());
         let (recorded, scopes) = (ResourceQuota::of(&value).status(), quota::scopes(&value));
         let recorded_usage = resource_list::parse(recorded.used().raw());
-        let mut used = self.calculate_usage(object.namespace(), &hard, &scopes).await?;
+        tally.begin(ResourceQuota::of(&value).spec());
+        let mut used = self.calculate_usage(object.namespace(), &hard, &scopes, tally).await?;
         if scopes.is_empty() {
             let usage = |name: &String| {
                 Some((name.clone(), self.extension_usage(object.namespace(), name, recorded_usage.get(name), recount)?))
@@ -161,6 +179,7 @@ impl ResourceQuotaController {
         namespace: &str,
         hard: &ResourceList,
         scopes: &[quota::ScopeRequirement],
+        tally: &mut Tally,
     ) -> Result<ResourceList, ControllerError> {
         let mut used = ResourceList::new();
         let served = self.app.kinds.load_full();
@@ -186,14 +205,20 @@ impl ResourceQuotaController {
                 }
                 continue;
             }
+            let calculate = |object: &Object| {
+                SlowPath::QuotaUsage.count();
+                let object = object.value();
+                if !scopes.iter().all(|scope| evaluator.matches_scope(scope, &object)) {
+                    return ResourceList::new();
+                }
+                let usage = evaluator.usage(descriptor, &object, &context);
+                resource_list::filter_by_name(&usage, |name| tracked.iter().any(|tracked| *tracked == name))
+            };
             let mut cursor = resource.snapshot().cursor(namespace, "");
             while let Some(object) = cursor.next_object() {
-                let object = object.value();
-                if scopes.iter().all(|scope| evaluator.matches_scope(scope, &object)) {
-                    let usage = evaluator.usage(descriptor, &object, &context);
-                    let tracked_usage =
-                        resource_list::filter_by_name(&usage, |name| tracked.iter().any(|tracked| *tracked == name));
-                    resource_list::add(&mut used, &tracked_usage);
+                match evaluator {
+                    Evaluator::Pods => resource_list::add(&mut used, &tally.usage(object, || calculate(object))),
+                    _ => resource_list::add(&mut used, &calculate(object)),
                 }
                 checkpoint().await;
             }

@@ -188,5 +188,5 @@ fn is_token_secret(secret: &Object) -> bool {
         #[serde(rename = "type", borrow, default)]
         name: std::borrow::Cow<'a, str>,
     }
-    serde_json::from_slice::<Typed<'_>>(secret.partial_json()).is_ok_and(|typed| typed.name == SECRET_TYPE)
+    serde_json::from_slice::<Typed<'_>>(&secret.json()).is_ok_and(|typed| typed.name == SECRET_TYPE)
 }

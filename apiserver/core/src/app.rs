@@ -12,6 +12,7 @@ pub mod key_locks;
 mod loading;
 pub mod node_clients;
 pub mod release;
+pub mod warm_up;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -8,10 +8,11 @@ mod review;
 
 use std::sync::Arc;
 
-use kuorum_cache::{Object, Variant};
+use kuorum_cache::{Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
+use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::fields::{set_managed_fields, take_managed_fields};
 use kuorum_schema::request::GuardError;
 use kuorum_schema::{Verb, codec};
@@ -29,12 +30,15 @@ const CONVERSION_ROUNDS_MAX: usize = 32;
 
 /// Returns a cached object in the version of `kind`.
 pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Result<Value> {
-    if object.is_unchanged_in(kind.id) {
-        return Ok(object.value());
+    if object.is_unchanged_in(kind.schema_id()) {
+        let mut value = object.value();
+        PartialObjectMetadata::of_mut(&mut value).api_version_mut().set(kind.api_version.as_str());
+        return Ok(value);
     }
     if let Some(converted) = object.variant(kind) {
         return codec::parse(&converted);
     }
+    SlowPath::Conversion.count();
     let mut value = object.value();
     kind.from_storage(&mut value);
     Ok(value)

@@ -68,10 +68,10 @@ pub struct RejectedUpgrade;
 
 /// Parses, as far as it is read, an object that this server has encoded.
 fn parse_own(json: &[u8]) -> kuorum_schema::Value {
-    stored::parse(&stored::Document::new(own_text(json).to_str())).unwrap_or_default()
+    stored::parse(&stored::Document::new(own_text(json))).unwrap_or_default()
 }
 
 /// Returns JSON that this server has encoded, and that is therefore UTF-8.
-fn own_text(json: &[u8]) -> stored::Text<'_> {
-    str::from_utf8(json).unwrap_or_default().into()
+fn own_text(json: &[u8]) -> &str {
+    str::from_utf8(json).unwrap_or_default()
 }

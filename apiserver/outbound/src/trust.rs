@@ -49,8 +49,8 @@ impl Pem {
         Ok(Pem::Text(self.read()?.into_owned()))
     }
 
-    /// Like [`Pem::inlined`], but a file that has been read before cannot block or fail. The clients of webhooks and
-    /// extension API servers are built on worker threads, from files that were read at the start.
+    /// Like [`Pem::inlined`], but a file that has been read before cannot fail, and is awaited only briefly. The clients
+    /// of webhooks and extension API servers are built on worker threads, from files that were read at the start.
     pub(crate) fn inlined_or_last(&self) -> Result<Pem, TrustError> {
         static FILES: Mutex<BTreeMap<PathBuf, Arc<Reloading<Pem>>>> = Mutex::new(BTreeMap::new());
         let Pem::File(path) = self else { return Ok(self.clone()) };

@@ -2,10 +2,8 @@
 //! Nothing here builds a value or knows a type.
 
 pub(crate) mod document;
-mod intern;
 pub(crate) mod reader;
 pub(crate) mod scan;
 pub(crate) mod skip;
 
-pub use document::{Document, Piece, Text, member};
-pub use intern::Interned;
+pub use document::{Document, Index, member};

@@ -112,7 +112,7 @@ impl Context<'_> {
     /// Returns the field set of the next stored entry, if `json` is its text.
     fn unchanged_field_set(&mut self, json: &[u8]) -> Option<Value> {
         let fields = &self.old_entries.split_off_first()?[name::FIELDS_V1];
-        (fields.stored_json()?.as_str()?.as_bytes() == json).then(|| fields.clone())
+        (fields.stored_json()?.as_bytes() == json).then(|| fields.clone())
     }
 }
 
@@ -412,7 +412,7 @@ fn decode_wrapped_list(
 fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
     match kind {
         ScalarKind::String => Ok(Value::String(utf8(bytes))),
-        ScalarKind::Bytes => Ok(base64::engine::general_purpose::STANDARD.encode(bytes).into()),
+        ScalarKind::Bytes => Ok(crate::text::BASE64.encode(bytes).into()),
         ScalarKind::Quantity => {
             let mut text = Str::const_new("0");
             for field in Reader(bytes, "Quantity") {

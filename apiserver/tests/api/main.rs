@@ -60,6 +60,7 @@ mod response_memory;
 mod restarts;
 mod services;
 mod serving;
+mod slow_paths;
 mod stalled_clients;
 mod startup;
 mod status_page;

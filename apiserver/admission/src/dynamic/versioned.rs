@@ -13,6 +13,7 @@ use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::authentication_v1::UserInfo;
 use kuorum_schema::api::meta_v1::{GroupVersionKind, GroupVersionResource, PartialObjectMetadata};
+use kuorum_schema::codec::stored;
 use kuorum_schema::fields::{ManagedFields, managed_fields_of, set_managed_fields, take_managed_fields};
 use kuorum_schema::{Schema, Value, codec, json, object};
 
@@ -127,9 +128,11 @@ impl VersionedRequest {
 
     fn normalize(&self, object: &Value) -> Value {
         let Some(schema) = self.schema.as_ref().filter(|_| !self.is_unstructured) else { return object.clone() };
-        let mut text = Vec::with_capacity(1024);
+        let mut text = Vec::with_capacity(8 << 10);
         codec::encode(object, schema, &mut text);
-        codec::parse(&text).unwrap_or_else(|_| object.clone())
+        // A policy reads few parts, and a webhook gets the text.
+        let parsed = String::from_utf8(text).ok().and_then(|text| stored::parse(&stored::Document::new(text)).ok());
+        parsed.unwrap_or_else(|| object.clone())
     }
 
     /// Decodes a patched object like a request body. Returns the object and its strict decoding errors.
@@ -151,11 +154,12 @@ impl VersionedRequest {
             )));
         }
         // Decode from text, because only that path enforces the nesting limit.
-        let text = patched.to_string();
-        let decoded = codec::decode_json(text.as_bytes(), schema).map_err(ApiError::internal)?;
+        let mut text = Vec::with_capacity(8 << 10);
+        codec::print_verbatim(&patched, &mut text);
+        let decoded = codec::decode_json(&text, schema).map_err(ApiError::internal)?;
         if self.version.is_unstructured() {
             // A part that the patch has moved must not pass for a stored one, which is already defaulted and pruned.
-            return Ok((codec::parse(text.as_bytes()).map_err(ApiError::internal)?, Vec::new()));
+            return Ok((codec::parse(&text).map_err(ApiError::internal)?, Vec::new()));
         }
         Ok((decoded.value, decoded.strict_errors))
     }

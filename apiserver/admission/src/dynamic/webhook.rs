@@ -12,14 +12,14 @@ use kuorum_kinds::descriptor::Backend;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_outbound::HostCredentials;
-use kuorum_schema::Value;
 use kuorum_schema::api::admission_v1::AdmissionRequest;
 use kuorum_schema::api::admissionregistration_v1::{MutatingWebhook, MutatingWebhookConfiguration};
 use kuorum_schema::api::meta_v1::Status;
 use kuorum_schema::features::Gate;
 use kuorum_schema::patch::JsonPatch;
 use kuorum_schema::request::GuardError;
-use serde::{Deserialize, Serialize};
+use kuorum_schema::{Value, codec};
+use serde::Deserialize;
 use tokio::time::Instant;
 
 use super::configuration::{ConfigurationCache, Index, Matched};
@@ -299,30 +299,15 @@ impl Hook {
 }
 
 fn admission_review(version: &str, uid: &str, versioned: &VersionedRequest) -> Vec<u8> {
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct AdmissionRequestBody<'a> {
-        #[serde(flatten)]
-        request: Value,
-        object: &'a Value,
-        old_object: &'a Value,
-    }
-    #[derive(Serialize)]
-    #[serde(rename_all = "camelCase")]
-    struct AdmissionReview<'a> {
-        kind: &'a str,
-        api_version: String,
-        request: AdmissionRequestBody<'a>,
-    }
     let mut request = versioned.request.clone();
     request.set_member(AdmissionRequest::UID, uid.into());
-    let request = AdmissionRequestBody { request, object: &versioned.object, old_object: &versioned.old };
-    serde_json::to_vec(&AdmissionReview {
-        kind: "AdmissionReview",
-        api_version: format!("admission.k8s.io/{version}"),
-        request,
-    })
-    .unwrap_or_default()
+    request["object"] = versioned.object.clone();
+    request["oldObject"] = versioned.old.clone();
+    let mut body =
+        format!(r#"{{"kind":"AdmissionReview","apiVersion":"admission.k8s.io/{version}","request":"#).into_bytes();
+    codec::print_verbatim(&request, &mut body);
+    body.push(b'}');
+    body
 }
 
 #[cfg(test)]

@@ -67,7 +67,7 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Opti
     if object.deleting() {
         return reject("the secret is being deleted");
     }
-    let secret: Secret = serde_json::from_slice(object.partial_json()).ok()?;
+    let secret: Secret = serde_json::from_slice(&object.json()).ok()?;
     if secret.kind != SECRET_TYPE {
         return reject("the secret has the wrong type");
     }

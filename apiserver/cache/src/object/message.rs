@@ -1,26 +1,31 @@
 //! The protobuf encoding of a cached object.
 //!
-//! Half of a typical object is the raw JSON of its managed fields, which protobuf embeds unchanged. A cached message
-//! refers to the same interned text as the object's JSON. Objects that consist of long strings are not cached,
-//! because encoding them is little more than a copy.
+//! A replica's message is cached as its difference from that of its template. Any other refers to the object's JSON for
+//! long strings and for the managed fields, which are half of a typical object and which protobuf embeds unchanged.
 
+use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, LazyLock};
 
-use kuorum_schema::codec::stored::{Document, Piece, Text};
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Value, catalog, protobuf};
 
-use super::Object;
 use super::budget::{Budget, Reservation};
+use super::delta::Delta;
+use super::template::Template;
+use super::{Object, Piece};
+use crate::slow_path::SlowPath;
 
 /// The memory of all cached messages of the process.
 pub(super) static BUDGET: Budget = Budget::new(384 << 20);
 
+/// A larger object whose message is not much smaller than its JSON consists of long strings, and is quick to encode.
+const COMPARED_BYTES_MAX: usize = 64 << 10;
+
 static OBJECT_META: LazyLock<Option<Arc<Schema>>> =
     LazyLock::new(|| catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"));
 
-/// Lets the budget grow with the JSON of all cached objects. A typical Pod's message takes less than a third of that.
+/// Lets the budget grow with the JSON of all cached objects. A typical object's message takes less than a third of that.
 pub(crate) fn scale_message_budget(json_bytes: usize) {
     BUDGET.raise_to(json_bytes / 3);
 }
@@ -29,19 +34,13 @@ pub(crate) fn scale_message_budget(json_bytes: usize) {
 pub struct Message<'o>(Repr<'o>);
 
 enum Repr<'o> {
-    /// The first `len` bytes of a cached message, with its gaps filled.
+    /// The first `len` bytes of a cached message.
     Cached {
+        object: &'o Object,
         cached: &'o CachedMessage,
         len: usize,
     },
     Encoded(Vec<u8>),
-}
-
-/// A part of a [`Message`].
-pub enum MessagePiece<'m> {
-    Own(&'m [u8]),
-    /// A field set, which many objects may share.
-    Interned(Piece<'m>),
 }
 
 /// The lengths of an object's messages, or 0 while unknown. A list begins with its total length, and finds these without
@@ -53,23 +52,17 @@ pub(super) struct MessageLengths {
 }
 
 pub(super) struct CachedMessage {
-    bytes: Box<[u8]>,
-    gaps: Box<[Gap]>,
+    delta: Delta,
     _reservation: Reservation,
-}
-
-/// An interned text that belongs at an offset of the cached bytes.
-struct Gap {
-    at: u32,
-    /// The length of `json`, without a cache miss.
-    len: u32,
-    json: Arc<Document>,
 }
 
 impl Object {
     /// Returns the protobuf message of the object, whose type is `schema`.
     pub fn message(&self, schema: &Arc<Schema>) -> Message<'_> {
-        self.message_after(None, schema)
+        self.cached_message(&self.message_lengths.whole).unwrap_or_else(|| {
+            SlowPath::ProtobufEncoding.count();
+            self.message_after(None, schema)
+        })
     }
 
     /// Like [`Object::message`], but reuses what is unchanged in the cached message of the `previous` version.
@@ -80,7 +73,7 @@ impl Object {
         let value = self.decoded(schema).unwrap_or_default();
         let mut message = Vec::with_capacity(self.json_len());
         match previous.and_then(|old| Some((old.cached_fields()?, old.decoded(schema).ok()?))) {
-            Some((old_fields, old)) => protobuf::encode_update(&value, schema, &old, old_fields, &mut message),
+            Some((old_fields, old)) => protobuf::encode_update(&value, schema, &old, &old_fields, &mut message),
             None => protobuf::encode(&value, schema, &mut message),
         }
         remember(&self.message_lengths.whole, message.len());
@@ -117,14 +110,15 @@ impl Object {
     }
 
     /// Returns the fields of the cached message that follow the metadata.
-    fn cached_fields(&self) -> Option<&[u8]> {
-        let bytes = &self.message.get()?.bytes;
-        let len = known(&self.message_lengths.whole)? - known(&self.message_lengths.metadata)?;
-        bytes.get(bytes.len().checked_sub(len)?..)
+    fn cached_fields(&self) -> Option<Vec<u8>> {
+        let fields = known(&self.message_lengths.metadata)?..known(&self.message_lengths.whole)?;
+        let mut bytes = Vec::with_capacity(fields.len());
+        self.message.get()?.for_each_piece(self, fields, |piece| bytes.extend_from_slice(piece.bytes));
+        Some(bytes)
     }
 
     fn cached_message(&self, len: &AtomicU32) -> Option<Message<'_>> {
-        Some(Message(Repr::Cached { cached: self.message.get()?, len: known(len)? }))
+        Some(Message(Repr::Cached { object: self, cached: self.message.get()?, len: known(len)? }))
     }
 }
 
@@ -140,7 +134,7 @@ fn remember(slot: &AtomicU32, len: usize) {
 impl Message<'_> {
     /// Encodes the PartialObjectMetadata with this `metadata`.
     pub fn of_metadata(metadata: &Value) -> Self {
-        let mut message = Vec::with_capacity(metadata.stored_json().map_or(0, Text::len));
+        let mut message = Vec::with_capacity(metadata.stored_json().map_or(0, str::len));
         if let Some(schema) = &*OBJECT_META {
             protobuf::write_nested(1, &mut message, |out| protobuf::encode(metadata, schema, out));
         }
@@ -156,27 +150,16 @@ impl Message<'_> {
     }
 
     pub fn write(&self, out: &mut Vec<u8>) {
-        self.for_each_piece(|piece| match piece {
-            MessagePiece::Own(bytes) => out.extend_from_slice(bytes),
-            MessagePiece::Interned(json) => out.extend_from_slice(json.as_bytes()),
-        });
+        self.for_each_piece(|piece| out.extend_from_slice(piece.bytes));
     }
 
     /// Calls `visit` with each piece, in order.
-    pub fn for_each_piece(&self, mut visit: impl FnMut(MessagePiece<'_>)) {
-        let (CachedMessage { bytes, gaps, .. }, len) = match &self.0 {
-            Repr::Cached { cached, len } => (cached, len),
-            Repr::Encoded(bytes) => return visit(MessagePiece::Own(bytes)),
-        };
-        // All gaps are within the metadata.
-        let bytes = &bytes[..len - gaps.iter().map(|gap| gap.len as usize).sum::<usize>()];
-        let mut at = 0;
-        for gap in gaps {
-            visit(MessagePiece::Own(&bytes[at..gap.at as usize]));
-            visit(MessagePiece::Interned(Piece { document: &gap.json, range: 0..gap.len as usize }));
-            at = gap.at as usize;
+    #[inline]
+    pub fn for_each_piece<'m>(&'m self, mut visit: impl FnMut(Piece<'m>)) {
+        match &self.0 {
+            Repr::Cached { object, cached, len } => cached.for_each_piece(object, 0..*len, visit),
+            Repr::Encoded(bytes) => visit(Piece { bytes, origin: None }),
         }
-        visit(MessagePiece::Own(&bytes[at..]));
     }
 }
 
@@ -189,28 +172,36 @@ impl From<Vec<u8>> for Message<'_> {
 impl CachedMessage {
     /// Returns `None` if the message would take more than two thirds of the size of the JSON, or exceed the budget.
     fn new(message: &[u8], object: &Object) -> Option<Self> {
-        let (mut metadata, rest) = message.split_at_checked(protobuf::first_field_len(message))?;
-        let text = object.metadata_json();
-        let (mut bytes, mut gaps) = (Vec::with_capacity(message.len()), Vec::with_capacity(text.interned().len()));
-        for json in text.interned() {
-            let json = json.piece();
-            let (at, len) = (find(metadata, json.as_bytes())?, json.range.len());
-            bytes.extend_from_slice(&metadata[..at]);
-            gaps.push(Gap { at: bytes.len().try_into().ok()?, len: len.try_into().ok()?, json: json.document.clone() });
-            metadata = &metadata[at + len..];
-        }
-        if 3 * (bytes.len() + metadata.len() + rest.len()) > 2 * object.json_len() {
+        let bytes_max = 2 * object.json_len() / 3;
+        if object.json_len() > COMPARED_BYTES_MAX && message.len() > bytes_max {
             return None;
         }
-        let bytes: Box<[u8]> = [&bytes, metadata, rest].concat().into();
-        let reservation = BUDGET.reserve(bytes.len() + size_of_val(&*gaps))?;
-        Some(CachedMessage { bytes, gaps: gaps.into(), _reservation: reservation })
+        let base = match object.json_line.shared_template() {
+            Some(template) => shared_message(template, message)?,
+            None => object.json_line.base().text().as_bytes(),
+        };
+        let delta = Delta::new(base, message, bytes_max)?;
+        let reservation = BUDGET.reserve(delta.memory_bytes())?;
+        Some(CachedMessage { delta, _reservation: reservation })
+    }
+
+    #[inline]
+    fn for_each_piece<'o>(&'o self, object: &'o Object, range: Range<usize>, mut visit: impl FnMut(Piece<'o>)) {
+        let shared = object.json_line.shared_template().and_then(|template| template.message.get());
+        match shared {
+            Some((message, _)) => self.delta.for_each_part(range, |part| visit(Piece::of(part, message))),
+            None => self.delta.for_each_part(range, |part| visit(Piece::of(part, object.json_line.base()))),
+        }
     }
 }
 
-/// Returns the position of `fields` in a message. They are a JSON object, so only few positions need a comparison.
-fn find(message: &[u8], fields: &[u8]) -> Option<usize> {
-    (0..message.len()).find(|at| message[*at] == b'{' && message[*at..].starts_with(fields))
+/// Returns the template's message, which is `message` if it had none.
+fn shared_message<'t>(template: &'t Template, message: &[u8]) -> Option<&'t [u8]> {
+    if template.message.get().is_none() {
+        let reservation = BUDGET.reserve(message.len())?;
+        template.message.get_or_init(|| (Arc::new(message.into()), reservation));
+    }
+    Some(template.message.get()?.0.as_slice())
 }
 
 #[cfg(test)]
@@ -282,9 +273,29 @@ mod tests {
     #[test]
     fn long_strings_are_not_held_twice() {
         let (object, schema) = config_map(&"v".repeat(8000));
-        assert!(object.message_len(&schema) > 8000);
-        let message = object.message(&schema);
-        assert!(!is_cached(&message));
-        assert_eq!(message.encoded_len(), object.message_len(&schema));
+        let encoded = bytes(&object.message(&schema));
+        assert!(encoded.len() > 8000 && object.message.get().unwrap().delta.memory_bytes() < 1500);
+        assert_eq!(bytes(&object.message(&schema)), encoded);
+        let (large, _) = config_map(&"v".repeat(COMPARED_BYTES_MAX));
+        assert!(large.message_len(&schema) > COMPARED_BYTES_MAX && !is_cached(&large.message(&schema)));
+    }
+
+    #[test]
+    fn replicas_share_their_messages() {
+        let schema = catalog().kind("", "v1", "Pod").unwrap();
+        let pods = [(1, "a"), (2, "bb"), (3, "ccc")].map(|(revision, node)| {
+            let entry = json!({"manager": "m", "fieldsV1": {(format!("f:{}", "r".repeat(900))): {}}});
+            let env: Vec<_> = (0..50).map(|n| json!({"name": format!("NAME_{n}"), "value": "v"})).collect();
+            let spec = json!({"containers": [{"name": "c", "env": env}], "nodeName": node});
+            let pod = json!({"metadata": {"name": node, "managedFields": [entry]}, "spec": spec});
+            let mut json = Vec::new();
+            let offset = codec::encode_stored(&pod, &schema, &mut json);
+            Object::decode(node, &value::pack(&json, offset), revision, revision, &[]).unwrap()
+        });
+        for pod in &pods {
+            let encoded = [pod.metadata_message(), pod.message(&schema)].each_ref().map(bytes);
+            assert_eq!([pod.metadata_message(), pod.message(&schema)].each_ref().map(bytes), encoded);
+        }
+        assert!(pods[2].message.get().unwrap().delta.memory_bytes() < 200);
     }
 }

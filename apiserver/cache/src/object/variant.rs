@@ -30,7 +30,7 @@ impl CachedVariant {
 }
 
 impl Object {
-    /// Records that the form with this positive `id` needs no variant, which takes no memory.
+    /// Records that the form with this positive `id` needs no variant, which takes no memory. Only the latest is kept.
     pub fn set_unchanged_in(&self, id: u32) {
         self.unchanged_in.store(id, Relaxed);
     }

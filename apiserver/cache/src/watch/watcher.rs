@@ -47,7 +47,7 @@ impl Format for JsonLines {
             EventType::Deleted => b"{\"type\":\"DELETED\",\"object\":",
         };
         out.extend_from_slice(head);
-        object.json_text().write(out);
+        object.write_json(out);
         out.extend_from_slice(b"}\n");
     }
 }

@@ -48,7 +48,7 @@ impl OwnerReference {
 impl GcMetadata {
     /// Decodes an object's metadata. Absent fields are empty.
     pub fn from_object(object: &Object) -> Self {
-        Self::from_json(object.partial_json())
+        serde_json::from_str(object.document().member("metadata").unwrap_or_default()).unwrap_or_default()
     }
 
     pub fn from_json(json: &[u8]) -> Self {

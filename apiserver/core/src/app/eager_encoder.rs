@@ -9,15 +9,19 @@ use kuorum_schema::Schema;
 pub struct EagerEncoder(pub Arc<Schema>);
 
 impl Observer for EagerEncoder {
-    /// Encoding everything would delay the start of the front-end.
+    /// That would delay the start of the front-end, and is left to [`warm_up`](super::warm_up).
     fn replaced(&self, _: &[Arc<Object>]) {}
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
-        /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
-        const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
-        // The version with a deletion timestamp is often the last one, and then no list will read it.
-        if let Some(object) = after.filter(|object| SIZES.contains(&object.json_len()) && !object.deleting()) {
+        if let Some(object) = after.filter(|object| is_encoded_eagerly(object)) {
             object.message_after(before.map(Arc::as_ref), &self.0);
         }
     }
+}
+
+pub fn is_encoded_eagerly(object: &Object) -> bool {
+    /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
+    const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
+    // The version with a deletion timestamp is often the last one, and then no list will read it.
+    SIZES.contains(&object.json_len()) && !object.deleting()
 }

@@ -198,7 +198,8 @@ impl GraphObserver {
     fn references_may_differ(&self, before: Option<&Arc<Object>>, after: &Object) -> bool {
         let Some(before) = before else { return true };
         let has_mutable_references = |pod: &Object| {
-            MUTABLE_REFERENCES.iter().any(|field| memchr::memmem::find(pod.partial_json(), field).is_some())
+            let json = pod.json();
+            MUTABLE_REFERENCES.iter().any(|field| memchr::memmem::find(&json, field).is_some())
         };
         before.create_revision() != after.create_revision()
             || self.node_of(before) != self.node_of(after)

@@ -4,18 +4,16 @@
 use std::collections::VecDeque;
 use std::io::IoSlice;
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use kuorum_cache::{Message, MessagePiece};
-use kuorum_schema::codec::stored::{Document, Piece};
+use kuorum_cache::{Message, Piece, RetainedSource, Source};
 
 /// Smaller pieces of an object are copied, because each slice has a cost in HTTP and TLS.
 const SHARED_BYTES_MIN: usize = 1024;
 /// One huge object must not inflate the next part, whose spare capacity no budget counts.
 const RESERVED_BYTES_MAX: usize = 160 << 10;
 /// A document is not referenced again if it is among this many of the latest in its part. The objects of a list mostly
-/// have the same field sets, and concurrent lists would contend for their reference counts.
+/// have the same template, and concurrent lists would contend for their reference counts.
 const RECENT_DOCUMENTS: usize = 8;
 
 /// Data of one body frame.
@@ -28,7 +26,7 @@ pub enum BodyPart {
 #[derive(Default)]
 struct Sources {
     copied: Vec<u8>,
-    documents: Vec<Arc<Document>>,
+    documents: Vec<RetainedSource>,
 }
 
 type Slices<'a> = VecDeque<&'a [u8]>;
@@ -140,27 +138,29 @@ impl PartBuilder {
         &mut self.sources.copied
     }
 
-    /// Appends a piece of cached JSON.
+    /// Appends a piece of a cached object.
+    #[inline]
     pub fn push(&mut self, piece: Piece<'_>) {
-        let Sources { copied, documents } = &mut self.sources;
-        if piece.range.len() < SHARED_BYTES_MIN {
-            return copied.extend_from_slice(piece.as_bytes());
+        match piece.origin.filter(|_| piece.bytes.len() >= SHARED_BYTES_MIN) {
+            Some((source, start)) => self.share(source, start..start + piece.bytes.len()),
+            None => self.copied().extend_from_slice(piece.bytes),
         }
-        let mut recent = (0..documents.len()).rev().take(RECENT_DOCUMENTS);
-        let document = recent.find(|index| Arc::ptr_eq(&documents[*index], piece.document)).unwrap_or_else(|| {
-            documents.push(piece.document.clone());
-            documents.len() - 1
-        });
-        self.shared_bytes += piece.range.len();
-        self.shared.push(SharedPiece { at: copied.len(), document, range: piece.range });
     }
 
-    /// Appends a protobuf message, of which only the field sets are shared.
-    pub fn push_message(&mut self, message: &Message<'_>) {
-        message.for_each_piece(|piece| match piece {
-            MessagePiece::Own(bytes) => self.copied().extend_from_slice(bytes),
-            MessagePiece::Interned(json) => self.push(json),
+    fn share(&mut self, source: &dyn Source, range: Range<usize>) {
+        let Sources { copied, documents } = &mut self.sources;
+        let mut recent = (0..documents.len()).rev().take(RECENT_DOCUMENTS);
+        let is_source = |index: &usize| std::ptr::eq((*documents[*index]).as_ref(), source.bytes());
+        let document = recent.find(is_source).unwrap_or_else(|| {
+            documents.push(source.retain());
+            documents.len() - 1
         });
+        self.shared_bytes += range.len();
+        self.shared.push(SharedPiece { at: copied.len(), document, range });
+    }
+
+    pub fn push_message(&mut self, message: &Message<'_>) {
+        message.for_each_piece(|piece| self.push(piece));
     }
 
     pub fn finish(self) -> BodyPart {
@@ -177,7 +177,7 @@ impl Sources {
     fn interleave(&self, shared: Vec<SharedPiece>) -> Slices<'_> {
         let (mut slices, mut start) = (Vec::with_capacity(2 * shared.len() + 1), 0);
         for SharedPiece { at, document, range } in shared {
-            slices.extend([&self.copied[start..at], &self.documents[document].own_text().as_bytes()[range]]);
+            slices.extend([&self.copied[start..at], &(*self.documents[document]).as_ref()[range]]);
             start = at;
         }
         slices.push(&self.copied[start..]);
@@ -188,6 +188,10 @@ impl Sources {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
+    use kuorum_schema::codec::stored::Document;
+
     use super::*;
 
     fn part() -> BodyPart {
@@ -220,8 +224,8 @@ mod tests {
         let document = Document::new("0123456789".repeat(SHARED_BYTES_MIN));
         let (mut builder, mut expected) = (PartBuilder::default(), Vec::new());
         for range in [1..2000, 5..9, 3..1500, 7..3000] {
-            expected.extend_from_slice(&document.own_text().as_bytes()[range.clone()]);
-            builder.push(Piece { document: &document, range });
+            expected.extend_from_slice(&document.text().as_bytes()[range.clone()]);
+            builder.push(Piece::shared(&document, range));
         }
         assert_eq!((builder.bytes(), builder.copied().len()), (expected.len(), 4));
         assert_eq!(Arc::strong_count(&document), 2);

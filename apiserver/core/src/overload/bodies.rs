@@ -42,6 +42,8 @@ impl BodyMemory {
 /// Estimates the memory that a request takes: some copies of its body, and a node for each item. An item ends with a
 /// comma or a newline in text, and begins with a small length in protobuf, or is an empty map in CBOR.
 pub fn decoded_bytes(body: &[u8]) -> usize {
-    let items = body.iter().filter(|byte| matches!(byte, b',' | ..0x20 | 0xa0)).count();
+    // Sums of bytes without branches become vector instructions.
+    let is_item = |byte: &u8| u8::from((*byte == b',') | (*byte < 0x20) | (*byte == 0xa0));
+    let items: usize = body.chunks(128).map(|chunk| usize::from(chunk.iter().map(is_item).sum::<u8>())).sum();
     8 * body.len() + 256 * items
 }

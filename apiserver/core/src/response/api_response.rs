@@ -32,7 +32,7 @@ fn cached_protobuf(request: &ResourceRequest<'_>, json: &[u8]) -> Option<Vec<u8>
         name => name,
     };
     let object = resource.get(request.info.namespace, name)?;
-    if object.json_len() != json.len() || !object.json_text().is_prefix_of(json) {
+    if object.json_len() != json.len() || !object.json_starts_with(json.as_bytes()) {
         return None;
     }
     let mut body = Vec::new();

@@ -2,11 +2,11 @@
 //!
 //! A lazily generated body is compressed lazily, so a slow client holds only one chunk.
 
-use std::io::Write;
+mod base64_block;
+mod encoder;
 
 use bytes::Bytes;
 use flate2::Compression;
-use flate2::write::GzEncoder;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, VARY};
 use http::{HeaderMap, HeaderValue};
 
@@ -14,6 +14,7 @@ use crate::body::Body;
 use crate::body::delivery::SendLimits;
 use crate::context::Response;
 use crate::overload::cpu_isolation;
+use encoder::Encoder;
 
 /// Gives about the size of Go's level 1, which kube-apiserver uses. zlib-rs has only fixed Huffman codes at its level 1.
 pub const LEVEL: Compression = Compression::new(2);
@@ -53,7 +54,7 @@ pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
         current: Bytes::new(),
         input: head.into_iter(),
         rest: Some(body),
-        encoder: Some(GzEncoder::new(Vec::with_capacity(CHUNK_BYTES * 2), LEVEL)),
+        encoder: Some(Encoder::new(LEVEL)),
     });
     let headers = response.headers_mut();
     headers.remove(CONTENT_LENGTH);
@@ -76,7 +77,7 @@ struct Gzip {
     current: Bytes,
     input: std::vec::IntoIter<Bytes>,
     rest: Option<Body>,
-    encoder: Option<GzEncoder<Vec<u8>>>,
+    encoder: Option<Encoder>,
 }
 
 impl Gzip {
@@ -93,20 +94,11 @@ impl Iterator for Gzip {
 
     fn next(&mut self) -> Option<Bytes> {
         loop {
-            let part = self.next_input();
+            let Some(part) = self.next_input() else { return Some(self.encoder.take()?.finish().into()) };
             let encoder = self.encoder.as_mut()?;
-            // Writing to memory does not fail.
-            let done = match part {
-                Some(part) => encoder.write_all(&part).is_err(),
-                None => true,
-            };
-            if done {
-                let last = self.encoder.take()?.finish().ok()?;
-                return (!last.is_empty()).then(|| Bytes::from(last));
-            }
-            if encoder.get_ref().len() >= CHUNK_BYTES {
-                let chunk = std::mem::replace(encoder.get_mut(), Vec::with_capacity(CHUNK_BYTES * 2));
-                return Some(Bytes::from(chunk));
+            encoder.write(&part);
+            if encoder.output.len() >= CHUNK_BYTES {
+                return Some(std::mem::take(&mut encoder.output).into());
             }
             if cpu_isolation::should_yield() {
                 return Some(Bytes::new());

@@ -5,9 +5,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::StatusCode;
-use kuorum_cache::Object;
 use kuorum_kinds::kind::Kind;
-use kuorum_schema::codec::stored::{self, Text};
+use kuorum_schema::codec::stored::{self, Document};
 
 use crate::context::ResourceRequest;
 use crate::context::Response;
@@ -28,21 +27,24 @@ pub fn object(request: &ResourceRequest<'_>, code: StatusCode, json: &Bytes) -> 
 
 /// Appends the PartialObjectMetadata of an object.
 pub fn encode(kind: &Kind, json: &[u8], view_version: &str, out: &mut Vec<u8>) {
-    wrap((*metadata(kind, json)).into(), view_version, out);
+    wrap(&metadata(kind, json), view_version, out);
 }
 
 /// Appends the PartialObjectMetadata with this metadata.
-pub fn wrap(metadata: Text<'_>, view_version: &str, out: &mut Vec<u8>) {
+pub fn wrap(metadata: &str, view_version: &str, out: &mut Vec<u8>) {
     out.extend_from_slice(b"{\"kind\":\"PartialObjectMetadata\",\"apiVersion\":\"");
     out.extend_from_slice(api_version(view_version).as_bytes());
     out.extend_from_slice(b"\",\"metadata\":");
-    metadata.write(out);
+    out.extend_from_slice(metadata.as_bytes());
     out.push(b'}');
 }
 
 /// Returns the raw JSON of the `metadata` of an object of `kind`.
 pub fn metadata<'j>(kind: &Kind, json: &'j [u8]) -> Cow<'j, str> {
-    let metadata = stored_metadata(json);
+    without_hidden_annotation(kind, stored_metadata(json))
+}
+
+fn without_hidden_annotation<'j>(kind: &Kind, metadata: &'j str) -> Cow<'j, str> {
     if hides_annotation(kind) { without_annotation(metadata, TEMPLATE_GENERATION).into() } else { metadata.into() }
 }
 
@@ -50,12 +52,9 @@ fn stored_metadata(json: &[u8]) -> &str {
     str::from_utf8(json).ok().and_then(|json| stored::member(json, "metadata")).unwrap_or("{}")
 }
 
-/// Calls `read` with the [`metadata`] of a cached object of `kind`.
-pub fn with_cached_metadata<T>(kind: &Kind, object: &Object, read: impl FnOnce(Text<'_>) -> T) -> T {
-    match hides_annotation(kind) {
-        true => read(without_annotation(&object.metadata_json().to_str(), TEMPLATE_GENERATION).as_str().into()),
-        false => read(object.metadata_json()),
-    }
+/// Like [`metadata`], for a cached object.
+pub fn cached_metadata<'d>(kind: &Kind, document: &'d Document) -> Cow<'d, str> {
+    without_hidden_annotation(kind, document.member("metadata").unwrap_or("{}"))
 }
 
 /// Returns whether objects of `kind` may have an annotation that a PartialObjectMetadata lacks.

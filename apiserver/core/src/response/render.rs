@@ -6,9 +6,9 @@ use std::borrow::Cow;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 
-use kuorum_cache::{Message, Object};
+use kuorum_cache::{Message, Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
-use kuorum_schema::codec::stored::Text;
+use kuorum_schema::codec::stored;
 
 use crate::context::ResourceRequest;
 use crate::request::negotiate::{Format, View};
@@ -39,7 +39,7 @@ pub struct VerbatimItems {
     pub stored_prefix: String,
     /// A comma, and the beginning of an item.
     pub head: String,
-    /// Otherwise it is only for the objects of [`Renderer::is_as_stored`].
+    /// Otherwise it is only for the objects of [`Renderer::is_complete`].
     pub is_for_all: bool,
 }
 
@@ -109,21 +109,23 @@ impl Renderer {
 
     /// The object's JSON in the served version.
     pub fn json<'o>(&self, object: &'o Object) -> Cow<'o, [u8]> {
-        match self.convert.then(|| changed_json(&self.kind, object)).flatten() {
-            Some(changed) => Cow::Owned(changed.to_vec()),
-            None => object.json(),
-        }
+        self.changed_json(object).map_or_else(|| object.json(), |changed| changed.to_vec().into())
     }
 
-    /// Whether the object is known to need no conversion or defaulting.
-    pub fn is_as_stored(&self, object: &Object) -> bool {
-        !self.convert || object.is_unchanged_in(self.kind.id)
+    fn changed_json(&self, object: &Object) -> Option<Variant> {
+        self.convert.then(|| changed_json(&self.kind, object)).flatten()
+    }
+
+    /// Whether the object is known to need no pruning or defaulting.
+    pub fn is_complete(&self, object: &Object) -> bool {
+        object.is_unchanged_in(self.kind.schema_id())
     }
 
     /// Returns the protobuf message of the rendered object, without the envelope.
     pub fn message<'o>(&self, object: &'o Object) -> Message<'o> {
         match self.view {
             View::Object | View::Table if self.convert => {
+                SlowPath::Conversion.count();
                 let (mut value, mut out) = (object.value(), Vec::new());
                 self.kind.from_storage(&mut value);
                 kuorum_schema::protobuf::encode(&value, &self.kind.schema, &mut out);
@@ -131,9 +133,7 @@ impl Renderer {
             }
             View::Object | View::Table => object.message(&self.kind.schema),
             _ if partial::hides_annotation(&self.kind) => {
-                partial::with_cached_metadata(&self.kind, object, |metadata| {
-                    Message::of_metadata(&parse_own(metadata.to_str().as_bytes()))
-                })
+                Message::of_metadata(&parse_own(partial::cached_metadata(&self.kind, &object.document()).as_bytes()))
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message(),
         }
@@ -184,13 +184,15 @@ impl Renderer {
         if self.view != View::Object || self.format == Format::Protobuf {
             return None;
         }
-        if self.convert && self.kind.differs_only_in_api_version() {
-            let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);
-            let head = format!(",{}", prefix(&self.kind));
-            return Some(VerbatimItems { stored_prefix: prefix(&self.stored), head, is_for_all: true });
+        if !self.convert {
+            let stored_prefix = self.kind.prefix_omitted_in_lists();
+            return Some(VerbatimItems { stored_prefix, head: ",{".to_owned(), is_for_all: true });
         }
-        let stored_prefix = self.kind.prefix_omitted_in_lists();
-        Some(VerbatimItems { stored_prefix, head: ",{".to_owned(), is_for_all: !self.convert })
+        let prefix = |kind: &Kind| format!("{{\"apiVersion\":\"{}\",", kind.api_version);
+        let is_for_all = self.kind.differs_only_in_api_version();
+        // After a change of the storage version, objects are mostly still in the one that their clients use.
+        let stored_prefix = prefix(if is_for_all { &self.stored } else { &self.kind });
+        Some(VerbatimItems { stored_prefix, head: format!(",{}", prefix(&self.kind)), is_for_all })
     }
 
     /// Appends the object in the negotiated view, or as a Table row.
@@ -210,26 +212,24 @@ impl Renderer {
                     None => out.extend_from_slice(&json),
                 }
             }
-            View::Table if !self.is_as_stored(object) => {
-                partial::with_cached_metadata(&self.kind, object, |metadata| {
-                    self.write_row(&self.json(object), &object.json(), metadata, now_unix, out);
-                })
-            }
-            View::Table => {
-                partial::with_cached_metadata(&self.kind, object, |metadata| {
-                    let row = table::Row { printed: object.value(), served: object.json_text(), metadata };
-                    row.write(&self.kind, self.view_version, self.include, now_unix, out);
-                });
-            }
+            View::Table => self.write_cached_row(object, now_unix, out),
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {
-                partial::with_cached_metadata(&self.kind, object, |metadata| {
-                    partial::wrap(metadata, self.view_version, out);
-                });
+                partial::wrap(&partial::cached_metadata(&self.kind, &object.document()), self.view_version, out);
             }
         }
     }
 
-    fn write_row(&self, json: &[u8], stored: &[u8], metadata: Text<'_>, now_unix: i64, out: &mut Vec<u8>) {
+    fn write_cached_row(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
+        let document = object.document();
+        let (json, metadata) = (document.text().trim_ascii_end(), &partial::cached_metadata(&self.kind, &document));
+        if let Some(changed) = self.changed_json(object) {
+            return self.write_row(&changed, json.as_bytes(), metadata, now_unix, out);
+        }
+        let row = table::Row { printed: stored::parse(&document).unwrap_or_default(), served: json, metadata };
+        row.write(&self.kind, self.view_version, self.include, now_unix, out);
+    }
+
+    fn write_row(&self, json: &[u8], stored: &[u8], metadata: &str, now_unix: i64, out: &mut Vec<u8>) {
         // All versions of a built-in kind are printed from the storage version.
         let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() { stored } else { json });
         let row = table::Row { printed, served: own_text(json), metadata };
@@ -279,7 +279,7 @@ impl Renderer {
                     columns || self.kind.descriptor.hooks.table.is_some_and(|printer| printer.repeats_columns);
                 table::write_head(self.view_version, &revision, columns.then_some(&*self.kind), out);
                 let metadata = partial::metadata(&self.kind, stored);
-                self.write_row(json, stored, (*metadata).into(), now_unix, out);
+                self.write_row(json, stored, &metadata, now_unix, out);
                 out.extend_from_slice(table::TAIL);
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => {

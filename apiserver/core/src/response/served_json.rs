@@ -3,30 +3,41 @@
 
 use std::sync::Arc;
 
-use kuorum_cache::{Object, Variant};
+use kuorum_cache::{Object, SlowPath, Variant};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
-use kuorum_schema::codec;
+use kuorum_schema::codec::{self, stored};
 
 /// Returns the JSON in the version of `kind`, unless that equals the stored JSON.
 pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
-    if object.is_unchanged_in(kind.id) {
-        return None;
+    if object.is_unchanged_in(kind.schema_id()) {
+        return in_api_version(kind, object);
     }
     if let Some(converted) = object.variant(kind) {
         return Some(converted);
     }
-    metrics::counter!("kuorum_read_conversions_total").increment(1);
+    SlowPath::Conversion.count();
     let (mut value, mut json) = (object.value(), Vec::with_capacity(object.json_len() + 64));
     kind.from_storage(&mut value);
     codec::encode(&value, &kind.schema, &mut json);
-    if json.len() == object.json_len() && *json == *object.json() {
-        object.set_unchanged_in(kind.id);
-        return None;
+    let renamed = in_api_version(kind, object);
+    if renamed.as_ref().map_or_else(|| *json == *object.json(), |renamed| **renamed == json) {
+        object.set_unchanged_in(kind.schema_id());
+        return renamed;
     }
     // A variant must not stand in for a webhook's result.
     let is_kept = kind.custom.is_some() && !needs_webhook(kind, object);
     Some(if is_kept { object.cache_variant(kind, json.into_boxed_slice().into()) } else { Arc::new(json.into()) })
+}
+
+/// Replaces `apiVersion`, if the object has another one and its versions differ in nothing else.
+fn in_api_version(kind: &Kind, object: &Object) -> Option<Variant> {
+    let document = kind.has_equal_versions().then(|| object.document())?;
+    let json = &document.text()[..object.json_len()];
+    let version = stored::member(json, "apiVersion")?.trim_matches('"');
+    let start = version.as_ptr().addr() - json.as_ptr().addr();
+    let parts = [&json[..start], &kind.api_version, &json[start + version.len()..]];
+    (version != kind.api_version).then(|| Arc::new(parts.concat().into()))
 }
 
 pub(crate) fn needs_webhook(kind: &Kind, object: &Object) -> bool {

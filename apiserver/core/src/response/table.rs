@@ -5,7 +5,6 @@ use http::StatusCode;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::table::ColumnDefinition;
 use kuorum_schema::Value;
-use kuorum_schema::codec::stored::Text;
 use serde::Serialize;
 
 use super::partial;
@@ -113,7 +112,7 @@ pub fn write_row(
     let mut printed = super::parse_own(json);
     kind.to_storage(&mut printed);
     let metadata = partial::metadata(kind, json);
-    Row { printed, served: super::own_text(json), metadata: (*metadata).into() }.write(
+    Row { printed, served: super::own_text(json), metadata: &metadata }.write(
         kind,
         view_version,
         include,
@@ -127,9 +126,9 @@ pub struct Row<'a> {
     /// The object that the kind's printer reads.
     pub printed: Value,
     /// The JSON for `includeObject=Object`.
-    pub served: Text<'a>,
+    pub served: &'a str,
     /// The JSON of the metadata that the row carries otherwise.
-    pub metadata: Text<'a>,
+    pub metadata: &'a str,
 }
 
 impl Row<'_> {
@@ -143,7 +142,7 @@ impl Row<'_> {
         out.extend_from_slice(b",\"object\":");
         match include {
             IncludeObject::Metadata => partial::wrap(self.metadata, view_version, out),
-            IncludeObject::Object => self.served.write(out),
+            IncludeObject::Object => out.extend_from_slice(self.served.as_bytes()),
             IncludeObject::None => out.extend_from_slice(b"null"),
         }
         out.push(b'}');

@@ -60,6 +60,17 @@ impl Kind {
             .is_some_and(|version| version.conversion_webhook.is_none() && version.keeps_stored_fields())
     }
 
+    /// Returns whether an object is the same in all versions of its CRD, apart from `apiVersion`.
+    pub fn has_equal_versions(&self) -> bool {
+        self.custom.as_ref().is_some_and(|version| version.conversion_webhook.is_none() && version.has_one_schema())
+    }
+
+    /// Like [`Kind::id`], but shared by the versions of [`Kind::has_equal_versions`].
+    pub fn schema_id(&self) -> u32 {
+        let stored = self.custom.as_ref().and_then(|version| version.stored.as_ref());
+        stored.filter(|_| self.has_equal_versions()).map_or(self.id, |stored| stored.id)
+    }
+
     /// Returns the prefix of an object's JSON that is replaced by `{` in a list.
     pub fn prefix_omitted_in_lists(&self) -> String {
         if self.is_unstructured() {

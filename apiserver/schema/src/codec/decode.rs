@@ -172,7 +172,7 @@ impl<'s, 't> Decoder<'s, 't> {
         let Some(source) = old.source() else { return false };
         let keeps_zero_values = self.lenient || matches!(schema.node, Node::Any(_));
         let is_decoded = source.has_type(schema) || (source.is_untyped() && keeps_zero_values);
-        let unchanged = is_decoded && source.text().is_prefix_of(self.reader.rest());
+        let unchanged = is_decoded && self.reader.rest().starts_with(source.text());
         if unchanged {
             self.reader.advance_by(source.text().len());
         }

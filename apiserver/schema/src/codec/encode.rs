@@ -61,7 +61,7 @@ impl Encoder<'_> {
         if let Some(source) = value.source()
             && (source.has_type(schema) || matches!(schema.node, Node::Any(AnyKind::FieldsV1 | AnyKind::RawExtension)))
         {
-            return source.text().write(self.out);
+            return self.out.extend_from_slice(source.text().as_bytes());
         }
         match (&schema.node, value) {
             (Node::Object(object), Value::Object(members)) => {

@@ -1,5 +1,6 @@
 //! Schemaless JSON output that matches Go's `encoding/json` in escapes, floats and indentation.
 
+use crate::json_text::skip::plain_prefix_len;
 use crate::{Number, Value};
 
 /// Appends `value` as compact JSON, objects in the order of their keys.
@@ -14,7 +15,7 @@ pub fn print_verbatim(value: &Value, out: &mut Vec<u8>) {
 
 /// Appends the text of an unmodified part of a stored object, and returns whether `value` is one.
 pub(crate) fn copy_stored(value: &Value, out: &mut Vec<u8>) -> bool {
-    value.stored_json().inspect(|text| text.write(out)).is_some()
+    value.stored_json().inspect(|text| out.extend_from_slice(text.as_bytes())).is_some()
 }
 
 /// As [`print()`], except for the values that `special` prints, for which it returns true.
@@ -85,7 +86,8 @@ fn print_float(value: f64, out: &mut Vec<u8>) {
 pub(crate) fn print_string(text: &str, out: &mut Vec<u8>) {
     out.push(b'"');
     let bytes = text.as_bytes();
-    let special = |byte: u8| byte < 0x20 || matches!(byte, b'"' | b'\\' | b'<' | b'>' | b'&' | 0xe2);
+    // `"` and `&` differ in one bit, and so do `<` and `>`.
+    let special = |byte: u8| (byte < 0x20) | (byte | 4 == b'&') | (byte | 2 == b'>') | (byte == b'\\') | (byte == 0xe2);
     let plain = plain_prefix_len(bytes, special);
     let mut copied = 0;
     for (at, &byte) in bytes.iter().enumerate().skip(plain) {
@@ -212,14 +214,6 @@ fn new_line(depth: usize, out: &mut Vec<u8>) {
     out.resize(out.len() + 2 * depth, b' ');
 }
 
-/// Returns the length of a prefix without `special` bytes, in whole blocks so that the check vectorizes.
-#[inline]
-fn plain_prefix_len(bytes: &[u8], special: impl Fn(u8) -> bool) -> usize {
-    const BLOCK: usize = 16;
-    let blocks = bytes.chunks_exact(BLOCK);
-    BLOCK * blocks.take_while(|block| !block.iter().fold(false, |any, &byte| any | special(byte))).count()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -229,6 +223,15 @@ mod tests {
         let mut out = Vec::new();
         print(value, &mut out);
         String::from_utf8(out).unwrap()
+    }
+
+    #[test]
+    fn a_character_is_escaped_alike_within_a_long_string() {
+        for character in (0..128).map(char::from).chain(['\u{2028}']) {
+            let (alone, padding) = (printed(&character.to_string().into()), "a".repeat(20));
+            let expected = format!("\"{padding}{}{padding}\"", &alone[1..alone.len() - 1]);
+            assert_eq!(printed(&format!("{padding}{character}{padding}").into()), expected);
+        }
     }
 
     #[test]

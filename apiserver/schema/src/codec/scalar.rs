@@ -4,6 +4,7 @@ use std::borrow::Cow;
 
 use base64::Engine;
 
+use crate::json_text::skip::plain_prefix_len;
 use crate::quantity::Quantity;
 use crate::text::LENIENT;
 use crate::time::Timestamp;
@@ -43,7 +44,10 @@ fn check_base64(text: &[u8]) -> Result<Base64Form, usize> {
         _ => None,
     };
     let mut form = Base64Form::Canonical;
-    let mut at = 0;
+    // Whole groups of symbols need no further check. `/` precedes the digits.
+    let is_symbol =
+        |byte: u8| ((byte | 0x20).wrapping_sub(b'a') < 26) | (byte.wrapping_sub(b'/') < 11) | (byte == b'+');
+    let mut at = plain_prefix_len(text, |byte| !is_symbol(byte));
     let skip_breaks = |at: &mut usize, form: &mut Base64Form| {
         while matches!(text.get(*at), Some(b'\r' | b'\n')) {
             *at += 1;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use super::DecodeError;
 use crate::json_text::reader::NotJson;
-pub use crate::json_text::{Document, Interned, Piece, Text, member};
+pub use crate::json_text::{Document, Index, member};
 use crate::model::{Schema, lazy};
 use crate::value::Value;
 

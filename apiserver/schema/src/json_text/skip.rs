@@ -3,6 +3,8 @@
 use std::ops::Range;
 
 const ONES: u64 = 0x0101_0101_0101_0101;
+/// The rest of such a string is scanned in larger steps.
+const LONG_STRING_BYTES: usize = 128;
 
 /// Returns the length of the list or map at the start of `json`, or `None` if it does not end.
 pub(crate) fn container_len(json: &[u8]) -> Option<usize> {
@@ -83,15 +85,27 @@ fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Opti
 #[inline]
 pub(super) fn plain_string_len(bytes: &[u8]) -> usize {
     let mut len = 0;
-    for word in bytes.as_chunks().0 {
+    while let Some(word) = bytes[len..].first_chunk() {
         let word = u64::from_le_bytes(*word);
         let ends = bytes_equal(word, b'"') | bytes_equal(word, b'\\') | bytes_equal(word & (ONES * 0xe0), 0);
         if ends != 0 {
             return len + ends.trailing_zeros() as usize / 8;
         }
         len += 8;
+        if len == LONG_STRING_BYTES {
+            len += plain_prefix_len(&bytes[len..], |byte| (byte < 0x20) | (byte == b'"') | (byte == b'\\'));
+        }
     }
     len
+}
+
+/// Returns the length of a prefix without `special` bytes, in whole blocks. `special` must combine comparisons with `|`,
+/// because `||` and `matches!` become branches, which are 40 times slower on random text than vector instructions.
+#[inline]
+pub(crate) fn plain_prefix_len(bytes: &[u8], special: impl Fn(u8) -> bool) -> usize {
+    const BLOCK: usize = 16;
+    let blocks = bytes.as_chunks::<BLOCK>().0.iter();
+    BLOCK * blocks.take_while(|block| !block.iter().fold(false, |any, &byte| any | special(byte))).count()
 }
 
 /// Returns a word in which each byte is 1 if it equals `byte`, and otherwise 0.
@@ -143,8 +157,9 @@ mod tests {
     #[test]
     fn a_plain_string_ends_before_a_special_byte() {
         for special in [b'"', b'\\', 0, 0x1f] {
-            for len in 0..20 {
-                let bytes = [&b" !#\x7f\xc3\xa9[]\xa2\xdc\x80abcdefghi"[..len], &[special], b"12345678"].concat();
+            for len in 0..200 {
+                let bytes =
+                    [&b" !#\x7f\xc3\xa9[]\xa2\xdc\x80abcdefghi".repeat(10)[..len], &[special], b"12345678"].concat();
                 assert_eq!(plain_string_len(&bytes), len);
             }
         }

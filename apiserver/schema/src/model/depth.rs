@@ -39,10 +39,8 @@ pub(crate) fn too_deep(limit: usize) -> String {
 /// Returns the nesting depth of a value (0 for a scalar). Stops counting beyond [`DOCUMENT_DEPTH_MAX`].
 pub(crate) fn depth(value: &Value) -> usize {
     fn bounded_depth(value: &Value, limit: usize) -> usize {
-        if let Some(json) =
-            value.source().filter(|source| source.is_untyped()).and_then(|source| source.text().as_str())
-        {
-            return skip::depth(json.as_bytes()).min(limit);
+        if let Some(source) = value.source().filter(|source| source.is_untyped()) {
+            return skip::depth(source.text().as_bytes()).min(limit);
         }
         let Some(limit) = limit.checked_sub(1) else { return 0 };
         match value {

@@ -9,7 +9,7 @@ use super::depth::DOCUMENT_DEPTH_MAX;
 use super::unset::set_field;
 use super::value::{Array, Key, Map, Members, Number, Str, Value};
 use super::{Node, Object, Schema};
-use crate::json_text::document::{Document, LAZY_DEPTH_MAX, PLACEHOLDER, Text};
+use crate::json_text::document::{Document, LAZY_DEPTH_MAX};
 use crate::json_text::reader::{NotJson, Reader};
 
 /// The number of members of an untyped map is estimated from this, so that their vector seldom grows.
@@ -45,8 +45,8 @@ impl Source {
         Source { document: Document::new(json), start: 0, end, depth: 0, removed_bytes: 0, schema: None }
     }
 
-    pub fn text(&self) -> Text<'_> {
-        self.document.slice(self.range())
+    pub fn text(&self) -> &str {
+        &self.document.text()[self.range()]
     }
 
     /// Returns whether the text is what the encoder writes for a value of type `schema`.
@@ -91,7 +91,7 @@ impl PartialEq for Source {
     fn eq(&self, other: &Source) -> bool {
         let same_place = Arc::ptr_eq(&self.document, &other.document) && self.start == other.start;
         self.schema.as_ref().map(Arc::as_ptr) == other.schema.as_ref().map(Arc::as_ptr)
-            && (same_place || self.text().is_same(other.text()))
+            && (same_place || self.text() == other.text())
     }
 }
 
@@ -112,12 +112,12 @@ impl<'d> Parser<'d> {
             document,
             offset: range.start,
             is_verbatim: false,
-            reader: Reader::new(document.own_text().get(range).unwrap_or_default()),
+            reader: Reader::new(document.text().get(range).unwrap_or_default()),
         }
     }
 
     fn whole(document: &'d Arc<Document>) -> Self {
-        Parser::new(document, 0..document.own_text().len())
+        Parser::new(document, 0..document.text().len())
     }
 
     pub fn value(&mut self, schema: Type<'_>, depth: usize) -> Result<Value, NotJson> {
@@ -137,12 +137,6 @@ impl<'d> Parser<'d> {
         }
         if self.is_verbatim {
             return self.verbatim_container(open, depth);
-        }
-        if self.reader.rest().starts_with(PLACEHOLDER)
-            && let Some(interned) = self.document.interned_at(self.offset + self.reader.position())
-        {
-            self.reader.advance_by(PLACEHOLDER.len());
-            return Parser::whole(interned).container(open, schema, depth);
         }
         Ok(match (self.skip_container(schema, depth)?, open) {
             (Some(source), b'{') => Value::Object(Map::stored(source)),

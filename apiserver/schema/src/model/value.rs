@@ -25,7 +25,6 @@ pub use serde_json::Number;
 pub use serialization::{from_value, to_value};
 
 use super::lazy::Source;
-use crate::json_text::Text;
 
 /// A string value. Up to 24 bytes need no allocation.
 pub type Str = compact_str::CompactString;
@@ -126,7 +125,7 @@ impl Value {
     }
 
     /// Returns the JSON of a value that [`Value::is_stored`].
-    pub fn stored_json(&self) -> Option<Text<'_>> {
+    pub fn stored_json(&self) -> Option<&str> {
         self.source().map(Source::text)
     }
 

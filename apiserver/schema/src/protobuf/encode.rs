@@ -133,7 +133,7 @@ fn write_content(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
         (Node::Any(_), value) => match value.stored_json() {
             Some(json) => {
                 write_field_head(1, json.len(), out);
-                json.write(out);
+                out.extend_from_slice(json.as_bytes());
             }
             None => write_nested(1, out, |out| crate::codec::encode(value, schema, out)),
         },
@@ -231,7 +231,8 @@ fn write_scalar_content(value: &Value, kind: ScalarKind, out: &mut Vec<u8>) {
     let text_value = value.as_str().unwrap_or_default();
     match kind {
         ScalarKind::Bytes => {
-            out.extend_from_slice(&base64::engine::general_purpose::STANDARD.decode(text_value).unwrap_or_default());
+            let start = out.len();
+            crate::text::BASE64.decode_vec(text_value, out).unwrap_or_else(|_| out.truncate(start));
         }
         ScalarKind::Quantity => match value {
             Value::Number(number) => write_string(1, &number.to_string(), out),

@@ -150,8 +150,8 @@ impl ListEncoder {
             let opens_array = first && self.is_null_if_empty();
             let has_item = self.items.visit_next(|object| {
                 if let Some(VerbatimItems { stored_prefix, head, is_for_all }) = verbatim
-                    && (*is_for_all || renderer.is_as_stored(object))
-                    && object.partial_json().starts_with(stored_prefix.as_bytes())
+                    && (*is_for_all || renderer.is_complete(object))
+                    && object.json_starts_with(stored_prefix.as_bytes())
                 {
                     out.copied().extend_from_slice(&head.as_bytes()[usize::from(first)..]);
                     return object.for_each_json_piece(stored_prefix.len(), |piece| out.push(piece));

@@ -20,7 +20,7 @@ pub struct ProtobufList {
     /// Magic, envelope and metadata.
     head: Vec<u8>,
     items: Items,
-    /// Set if the cache has all messages, and their field sets are sent without a copy.
+    /// Set if the cache has all messages, so that none has to be encoded.
     is_shared: bool,
     /// The bytes that remain to be sent.
     bytes: usize,

@@ -107,7 +107,7 @@ fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
     let (mentions_pod, mut cursor) = (memchr::memmem::Finder::new(pod_uid), claims.snapshot().cursor(namespace, ""));
     while let Some(other) = cursor.next_object() {
         if other.create_revision() < created
-            && mentions_pod.find(other.partial_json()).is_some()
+            && mentions_pod.find(&other.json()).is_some()
             && owning_pod(&other.value()).is_some_and(|owner| owner.uid() == pod_uid)
         {
             return true;

@@ -82,7 +82,7 @@ async fn look_up(
 ) -> Result<(), AuthnError> {
     let (namespace, name) = (claims.legacy_namespace.as_str(), claims.legacy_name.as_str());
     let holds_token = |secret: &Object| {
-        let data = serde_json::from_slice::<Secret>(secret.partial_json()).unwrap_or_default().data;
+        let data = serde_json::from_slice::<Secret>(&secret.json()).unwrap_or_default().data;
         let text = STANDARD.decode(data.token).unwrap_or_default();
         crate::authn::constant_time_eq(&text, token.as_bytes())
     };
@@ -141,7 +141,7 @@ fn references_secret(account: &Object, secret: &str) -> bool {
         #[serde(default)]
         name: String,
     }
-    let account: Account = serde_json::from_slice(account.partial_json()).unwrap_or_default();
+    let account: Account = serde_json::from_slice(&account.json()).unwrap_or_default();
     account.secrets.iter().any(|s| s.name == secret)
 }
 

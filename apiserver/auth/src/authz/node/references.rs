@@ -146,7 +146,7 @@ impl PodReferences {
 /// containers are most of a Pod, and need not be parsed then.
 fn may_have_env_references(spec: &Value) -> bool {
     const FIELDS: [&str; 3] = ["secretRef", "configMapRef", "KeyRef"];
-    spec.stored_json().and_then(|json| json.as_str()).is_none_or(|json| FIELDS.iter().any(|name| json.contains(name)))
+    spec.stored_json().is_none_or(|json| FIELDS.iter().any(|name| json.contains(name)))
 }
 
 /// The objects that a PersistentVolume references.

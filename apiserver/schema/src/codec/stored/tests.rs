@@ -18,11 +18,11 @@ fn message(value: &Value, schema: &Schema) -> Vec<u8> {
 }
 
 fn decode(json: &str, schema: &Arc<Schema>) -> Result<Value, DecodeError> {
-    super::decode(&Document::interning(&[json]), schema)
+    super::decode(&Document::new(json), schema)
 }
 
 fn parse(json: &str) -> Result<Value, DecodeError> {
-    super::parse(&Document::interning(&[json]))
+    super::parse(&Document::new(json))
 }
 
 fn pod() -> (String, Arc<Schema>) {
@@ -58,26 +58,19 @@ fn every_kind_reads_as_the_decoder_reads_it() {
 }
 
 #[test]
-fn interned_field_sets_are_part_of_the_text_and_the_value() {
-    let (json, schema) = pod();
-    let (document, twin) = (Document::interning(&[&json[..20], &json[20..]]), Document::interning(&[&json]));
-    let text = document.text();
-    assert_eq!(text.interned().count(), 2, "the small field set stays");
-    assert!(document.own_text().len() < json.len() / 2 && codec::parse(document.own_text().as_bytes()).is_ok());
-    assert_eq!((text.len(), &*text.to_str()), (json.len(), &*json));
-    assert!(text.is_same(twin.text()) && text.is_prefix_of(&json) && !text.is_prefix_of(&json.replace("-29", "-30")));
-    assert_eq!(document.pieces().map(|piece| piece.as_bytes()).collect::<Vec<_>>().concat(), json.as_bytes());
-    assert_eq!(text.strip_suffix("}").unwrap().to_str(), json[..json.len() - 1]);
+fn members_and_field_sets_are_found_with_the_index() {
+    let (json, _) = pod();
+    let document = Document::new(&*json);
     for name in ["metadata", "spec"] {
-        assert_eq!(document.member(name).unwrap().to_str(), member(&json, name).unwrap());
+        assert_eq!(document.member(name).unwrap(), member(&json, name).unwrap());
     }
-    let value = super::decode(&document, &schema).unwrap();
-    assert_eq!(value, decode_json(json.as_bytes(), &schema).unwrap().value);
-    assert_eq!(stored(&value, &schema), json);
+    let entries = codec::parse(json.as_bytes()).unwrap()["metadata"]["managedFields"].clone();
+    let found: Vec<_> = document.field_sets().map(|text| codec::parse(text.as_bytes()).unwrap()).collect();
+    assert_eq!(found, [0, 1, 2].map(|entry| entries[entry]["fieldsV1"].clone()));
 }
 
 #[test]
-fn parts_that_differ_only_in_an_interned_field_set_are_not_equal() {
+fn parts_that_differ_only_in_a_field_set_are_not_equal() {
     let (json, schema) = pod();
     let (old, new) = (decode(&json, &schema).unwrap(), json.replace("-29", "-30"));
     assert_ne!(decode(&new, &schema).unwrap(), old);

@@ -1,0 +1,148 @@
+//! Keeps bytes as their difference from a similar text, the *base*.
+//!
+//! Unlike a compressed text, a delta is read in pieces, so long ones are sent without a copy. The search is fast because
+//! it expects the common parts to be in the same order, as they are in objects of one template.
+
+use std::ops::Range;
+
+use memchr::memmem;
+
+/// A shorter common part is not worth a run.
+const MATCH_BYTES_MIN: usize = 32;
+/// How far ahead in the base a match is sought, besides twice the bytes that have not matched.
+const WINDOW_BYTES: usize = 256;
+const HEADER_BYTES: usize = 3 * size_of::<u32>();
+
+/// A sequence of runs. Each has the length of a literal, the start and end of a range of the base, and the literal.
+pub(super) struct Delta(Box<[u8]>);
+
+/// A part of the bytes that a delta stands for.
+pub(super) enum Part<'d> {
+    Literal(&'d [u8]),
+    Base(Range<usize>),
+}
+
+impl Delta {
+    /// Returns `None` if the delta would take more than `bytes_max`.
+    pub fn new(base: &[u8], mut text: &[u8], bytes_max: usize) -> Option<Delta> {
+        let (mut runs, mut position) = (Vec::new(), 0);
+        while !text.is_empty() {
+            let room = bytes_max.checked_sub(runs.len() + HEADER_BYTES)?;
+            let (literal_len, skipped) = find_match(&base[position..], text, room).unwrap_or((text.len(), 0));
+            let (literal, rest) = (literal_len <= room).then(|| text.split_at(literal_len))?;
+            let start = position + skipped;
+            position = start + common_prefix_len(&base[start..], rest);
+            for number in [literal_len, start, position] {
+                runs.extend_from_slice(&u32::try_from(number).ok()?.to_le_bytes());
+            }
+            runs.extend_from_slice(literal);
+            text = &rest[position - start..];
+        }
+        Some(Delta(runs.as_slice().into()))
+    }
+
+    pub fn memory_bytes(&self) -> usize {
+        self.0.len()
+    }
+
+    /// Calls `visit` with the parts of a range of the text, in order. None is empty.
+    #[inline]
+    pub fn for_each_part<'d>(&'d self, wanted: Range<usize>, mut visit: impl FnMut(Part<'d>)) {
+        let (mut runs, mut offset) = (&*self.0, 0);
+        // Returns which of the next `len` bytes are wanted.
+        let mut advance = |len: usize| {
+            let [start, end] = [wanted.start, wanted.end].map(|bound| bound.clamp(offset, offset + len) - offset);
+            offset += len;
+            (start < end).then_some(start..end)
+        };
+        while let Some((header, rest)) = runs.split_first_chunk::<HEADER_BYTES>() {
+            let [literal_len, start, end] =
+                [0, 1, 2].map(|field| u32::from_le_bytes(header.as_chunks().0[field]) as usize);
+            if let Some(range) = advance(literal_len) {
+                visit(Part::Literal(&rest[range]));
+            }
+            if let Some(range) = advance(end - start) {
+                visit(Part::Base(start + range.start..start + range.end));
+            }
+            runs = &rest[literal_len..];
+        }
+    }
+}
+
+/// Returns where a common part begins in `text` and in `base`, after about `skipped_max` bytes of `text` at most. The
+/// steps grow with the distance, which keeps the time linear.
+fn find_match(base: &[u8], text: &[u8], skipped_max: usize) -> Option<(usize, usize)> {
+    let mut skipped = 0;
+    while skipped <= skipped_max {
+        let anchor = text.get(skipped..skipped + MATCH_BYTES_MIN)?;
+        let window = &base[..base.len().min(2 * skipped + WINDOW_BYTES)];
+        if let Some(found) = memmem::find(window, anchor) {
+            let preceding = text[..skipped].iter().rev().zip(base[..found].iter().rev());
+            let earlier = preceding.take_while(|(a, b)| a == b).count();
+            return Some((skipped - earlier, found - earlier));
+        }
+        skipped += MATCH_BYTES_MIN / 2 + skipped / 4;
+    }
+    None
+}
+
+fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
+    const CHUNK: usize = 32;
+    let chunks = a.as_chunks::<CHUNK>().0.iter().zip(b.as_chunks::<CHUNK>().0);
+    let len = CHUNK * chunks.take_while(|(a, b)| a == b).count();
+    len + a[len..].iter().zip(&b[len..]).take_while(|(a, b)| a == b).count()
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::rngs::StdRng;
+    use rand::{RngExt, SeedableRng};
+
+    use super::*;
+
+    fn read(delta: &Delta, base: &[u8], range: Range<usize>) -> Vec<u8> {
+        let mut text = Vec::new();
+        delta.for_each_part(range, |part| match part {
+            Part::Literal(bytes) => text.extend_from_slice(bytes),
+            Part::Base(range) => text.extend_from_slice(&base[range]),
+        });
+        text
+    }
+
+    fn noise(random: &mut StdRng, len: usize, letters: u8) -> Vec<u8> {
+        (0..len).map(|_| random.random_range(0..letters)).collect()
+    }
+
+    #[test]
+    fn any_range_of_an_edited_text_is_restored() {
+        let random = &mut StdRng::seed_from_u64(1);
+        for round in 0..600 {
+            // With few letters, parts match at the wrong place.
+            let letters = [1, 2, 64][round % 3];
+            let base = noise(random, 5 * round, letters);
+            let mut text = base.clone();
+            for _ in 0..round % 7 {
+                let start = random.random_range(0..=text.len());
+                let (end, len) = (text.len().min(start + random.random_range(0..600)), random.random_range(0..600));
+                text.splice(start..end, noise(random, len, letters));
+            }
+            let delta = Delta::new(&base, &text, usize::MAX).unwrap();
+            assert_eq!(read(&delta, &base, 0..text.len()), text);
+            let start = random.random_range(0..=text.len());
+            let end = random.random_range(start..=text.len());
+            assert_eq!(read(&delta, &base, start..end), text[start..end]);
+        }
+    }
+
+    #[test]
+    fn a_delta_holds_only_what_differs() {
+        let random = &mut StdRng::seed_from_u64(2);
+        let (base, other) = (noise(random, 9000, 255), noise(random, 9000, 255));
+        // A replacement, a long deletion and a long insertion.
+        let text =
+            [&base[..100], &other[..40], &base[140..1000], &base[3000..6000], &other[..1000], &base[6000..]].concat();
+        let bytes = Delta::new(&base, &text, usize::MAX).unwrap().memory_bytes();
+        assert!(bytes <= 1040 + 4 * HEADER_BYTES, "{bytes}");
+        assert!(Delta::new(&base, &text, 1000).is_none() && Delta::new(&base, &other, 8000).is_none());
+    }
+}

@@ -1,0 +1,93 @@
+//! The JSON of a cached object, which is either whole or the difference from a template.
+
+use std::borrow::Cow;
+use std::ops::Range;
+use std::sync::Arc;
+
+use kuorum_schema::codec::stored::{Document, Index};
+
+use super::delta::Delta;
+use super::piece::Piece;
+use super::template::Template;
+
+/// An object's JSON and a newline.
+pub(super) enum JsonLine {
+    Whole(Arc<Document>),
+    Template(Arc<Template>),
+    Replica(Box<Replica>),
+}
+
+pub(super) struct Replica {
+    template: Arc<Template>,
+    delta: Delta,
+    index: Index,
+    len: usize,
+}
+
+impl JsonLine {
+    /// Shares what the document has in common with that of another object.
+    pub fn sharing(document: Arc<Document>, create_revision: u64) -> Self {
+        match Template::find(&document, create_revision) {
+            None => JsonLine::Whole(document),
+            Some((template, None)) => JsonLine::Template(template),
+            Some((template, Some(delta))) => {
+                let (index, len) = (document.index().clone(), document.text().len());
+                JsonLine::Replica(Box::new(Replica { template, delta, index, len }))
+            }
+        }
+    }
+
+    /// Returns the object's own document, or that of its template.
+    #[inline]
+    pub fn base(&self) -> &Arc<Document> {
+        match self {
+            JsonLine::Whole(document) => document,
+            JsonLine::Template(template) => &template.document,
+            JsonLine::Replica(replica) => &replica.template.document,
+        }
+    }
+
+    /// Returns the template, if this is a replica.
+    pub fn shared_template(&self) -> Option<&Template> {
+        match self {
+            JsonLine::Replica(replica) => Some(&replica.template),
+            _ => None,
+        }
+    }
+
+    #[inline]
+    pub fn for_each_piece<'o>(&'o self, range: Range<usize>, mut visit: impl FnMut(Piece<'o>)) {
+        match (self, self.base()) {
+            (JsonLine::Replica(replica), base) => {
+                replica.delta.for_each_part(range, |part| visit(Piece::of(part, base)))
+            }
+            (_, document) => visit(Piece::shared(document, range)),
+        }
+    }
+
+    /// Returns the first `len` bytes, which for a replica are a copy.
+    pub fn bytes(&self, len: usize) -> Cow<'_, [u8]> {
+        if self.shared_template().is_none() {
+            return self.base().text().as_bytes()[..len].into();
+        }
+        let mut bytes = Vec::with_capacity(len);
+        self.for_each_piece(0..len, |piece| bytes.extend_from_slice(piece.bytes));
+        bytes.into()
+    }
+
+    pub fn document(&self) -> Cow<'_, Arc<Document>> {
+        let JsonLine::Replica(replica) = self else { return Cow::Borrowed(self.base()) };
+        // The bytes are those of a string.
+        let text = String::from_utf8(self.bytes(replica.len).into_owned()).unwrap_or_default();
+        Cow::Owned(Document::with_index(text.into(), replica.index.clone()))
+    }
+
+    /// Counts a template in full, since no other object may use it.
+    pub fn memory_bytes(&self) -> usize {
+        let own = match self {
+            JsonLine::Replica(replica) => replica.delta.memory_bytes() + replica.index.memory_bytes(),
+            _ => 0,
+        };
+        own + size_of::<Document>() + self.base().text().len() + self.base().index().memory_bytes()
+    }
+}

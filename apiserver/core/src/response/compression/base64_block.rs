@@ -1,0 +1,129 @@
+//! Encodes Base64 of compressed or encrypted data, such as Helm's releases, as a DEFLATE block (RFC 1951).
+//!
+//! zlib is slowest on such data, because it seeks a repetition at every byte and finds none. The only gain is a code of six
+//! bits for each character, and that code is known beforehand.
+
+use std::sync::LazyLock;
+
+/// The input is first judged by this many bytes. A much shorter one would not repay the header of a block.
+const SAMPLE_BYTES: usize = 1024;
+const END_OF_BLOCK: usize = 256;
+
+/// The Huffman code of each byte and of the end of a block.
+static CODES: LazyLock<[Code; 257]> = LazyLock::new(canonical_codes);
+/// The codes of any two bytes, by their little-endian value. This halves the shifts, which take most of the time.
+static PAIRS: LazyLock<Box<[Code]>> = LazyLock::new(|| {
+    let pairs = (0..=u16::MAX).map(|pair| pair.to_le_bytes().map(|byte| CODES[usize::from(byte)]));
+    pairs
+        .map(|[first, second]| Code::new(first.bits() | second.bits() << first.len(), first.len() + second.len()))
+        .collect()
+});
+
+/// Up to 27 bits, which are written from the lowest, and their number.
+#[derive(Clone, Copy, Default)]
+struct Code(u32);
+
+impl Code {
+    fn new(bits: u32, len: u32) -> Self {
+        Code(bits << 5 | len)
+    }
+
+    /// Huffman codes are written from their highest bit.
+    fn huffman(code: u32, len: u32) -> Self {
+        Code::new(code.reverse_bits() >> (32 - len), len)
+    }
+
+    fn bits(self) -> u32 {
+        self.0 >> 5
+    }
+
+    fn len(self) -> u32 {
+        self.0 & 31
+    }
+}
+
+/// Returns a block that ends at a byte boundary and is not the last one, or `None` if zlib would do better.
+pub fn encode(input: &[u8]) -> Option<Vec<u8>> {
+    if !is_random_base64(input) {
+        return None;
+    }
+    let (pairs, mut bytes) = (PAIRS.first_chunk::<{ 1 << 16 }>()?, vec![0; input.len() / 5 * 4]);
+    let mut out = BitWriter { bytes: &mut bytes, end: 0, pending: 0, len: 0 };
+    write_header(&mut out)?;
+    let (groups, rest) = input.as_chunks();
+    for &[a, b, c, d] in groups {
+        out.write([[a, b], [c, d]].map(|pair| pairs[usize::from(u16::from_le_bytes(pair))]))?;
+    }
+    rest.iter().try_for_each(|byte| out.write([CODES[usize::from(*byte)]]))?;
+    // An empty stored block leads to the byte boundary.
+    out.write([CODES[END_OF_BLOCK], Code::new(0, 3)])?;
+    out.write([Code::new(0, (8 - out.len) % 8), Code::new(0, 16), Code::new(0xffff, 16)])?;
+    let end = out.end;
+    bytes.truncate(end);
+    Some(bytes)
+}
+
+fn is_random_base64(input: &[u8]) -> bool {
+    // The beginning is often an object's metadata.
+    let Some(sample) = input[input.len() / 2..].first_chunk::<SAMPLE_BYTES>() else { return false };
+    let share =
+        |is_counted: fn(&u8) -> bool| 100 * sample.iter().filter(|byte| is_counted(byte)).count() / SAMPLE_BYTES;
+    let has_repetitions = || lz4_flex::block::compress(input).len() < input.len() - input.len() / 32;
+    share(u8::is_ascii_alphanumeric) >= 90 && (25..75).contains(&share(u8::is_ascii_uppercase)) && !has_repetitions()
+}
+
+/// The lengths use all codes, which decoders require: 60 of 6 bits, 4 of 7, 63 of 12 and 130 of 13.
+fn canonical_codes() -> [Code; 257] {
+    let mut others = 0;
+    let lengths: [u32; 257] = std::array::from_fn(|symbol| match u8::try_from(symbol) {
+        Ok(b'8' | b'9' | b'+' | b'/') => 7,
+        Ok(byte) if byte.is_ascii_alphanumeric() => 6,
+        _ => {
+            others += 1;
+            if others <= 63 { 12 } else { 13 }
+        }
+    });
+    let (mut codes, mut next) = ([Code::default(); 257], 0);
+    for len in 1..=13 {
+        next <<= 1;
+        for symbol in (0..codes.len()).filter(|symbol| lengths[*symbol] == len) {
+            codes[symbol] = Code::huffman(next, len);
+            next += 1;
+        }
+    }
+    codes
+}
+
+fn write_header(out: &mut BitWriter<'_>) -> Option<()> {
+    // Dynamic codes: 257 for literals, one for distances, and 19 for the lengths of both.
+    out.write([Code::new(0b100, 3), Code::new(0, 5), Code::new(0, 5), Code::new(15, 4)])?;
+    // The three repetitions are not used, and the 16 lengths have four bits each.
+    (0..19).try_for_each(|position| out.write([Code::new(if position < 3 { 0 } else { 4 }, 3)]))?;
+    CODES.iter().map(|code| code.len()).chain([1]).try_for_each(|len| out.write([Code::huffman(len, 4)]))
+}
+
+struct BitWriter<'b> {
+    bytes: &'b mut [u8],
+    /// The number of complete bytes.
+    end: usize,
+    /// Fewer than eight further bits, and their number.
+    pending: u64,
+    len: u32,
+}
+
+impl BitWriter<'_> {
+    /// Writes at most 56 bits. Returns `None` if the buffer is full.
+    #[inline]
+    fn write<const N: usize>(&mut self, codes: [Code; N]) -> Option<()> {
+        for code in codes {
+            self.pending |= u64::from(code.bits()) << self.len;
+            self.len += code.len();
+        }
+        // Storing all eight bytes is faster than a copy of varying length.
+        self.bytes.get_mut(self.end..self.end + 8)?.copy_from_slice(&self.pending.to_le_bytes());
+        self.end += self.len as usize / 8;
+        self.pending >>= self.len & !7;
+        self.len %= 8;
+        Some(())
+    }
+}
