@@ -16,7 +16,18 @@ from collections.abc import Iterable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 
-from servers import COMMON_FLAGS, KUORUM, PORT_SHARING, Server, free_ports, rsa_serving_flags, run, token_flag
+from servers import (
+    KUORUM,
+    PLAIN_FLAGS,
+    PORT_SHARING,
+    OwnServer,
+    Profile,
+    free_ports,
+    plain,
+    rsa_serving_flags,
+    run,
+    token_flag,
+)
 
 APISERVER = os.environ.get("PEER_APISERVER", "kube-apiserver")
 ETCD = os.environ.get("PEER_ETCD", "etcd")
@@ -118,18 +129,20 @@ class Etcd:
         return self.processes.wait_for(name, self.urls[name] + path, tls)
 
 
-class Peer(Server):
+class Peer(OwnServer):
     """Has the files and ports of a `Cluster`, and kube-apiserver comes first in `pids`."""
 
-    def __init__(self, processes: Processes, rsa: bool, port_sharing: bool) -> None:
+    def __init__(self, processes: Processes, rsa: bool, port_sharing: bool, profile: Profile) -> None:
         self.processes, self.directory, self.etcd = processes, processes.directory, Etcd(processes)
         self.base_port, self.pki = processes.base_port, self.directory / "pki"
         self.tls = ssl.create_default_context(cafile=self.pki / "ca.crt")
         serving = [f"--tls-cert-file={self.pki}/apiserver.crt", f"--tls-private-key-file={self.pki}/apiserver.key"]
-        flags = [*standalone_flags(self.pki, self.base_port + 1), *cluster_flags(self.pki, self.etcd.urls.values())]
+        self.url = f"https://127.0.0.1:{self.base_port + 1}"
+        flags = standalone_flags(self.pki, self.base_port + 1)
+        flags += cluster_flags(self.pki, self.etcd.urls.values(), profile(self.directory))
         flags += [token_flag(self.directory), *(rsa_serving_flags(self.pki) if rsa else serving)]
-        flags += [PORT_SHARING] * port_sharing
-        pids = [processes.start("kube-apiserver", APISERVER, *flags), *self.etcd.pids]
+        self.flags = flags + [PORT_SHARING] * port_sharing
+        pids = [processes.start("kube-apiserver", APISERVER, *self.flags), *self.etcd.pids]
         # `measure` names a column after the kubeconfig.
         super().__init__(self.directory / "kube-apiserver", pids)
         self.connect("kube-apiserver", self.base_port + 1, self.kubeconfig)
@@ -142,14 +155,21 @@ class Peer(Server):
         self.processes.wait_for(name, f"{url}/readyz", self.tls)
         run(KUORUM, "kubeconfig", "--pki-dir", self.pki, "--server", url, "--output", kubeconfig)
 
+    def restart_front_end(self) -> float:
+        self.processes.started["kube-apiserver"].kill()
+        self.processes.started["kube-apiserver"].wait()
+        self.pids[0], began = self.processes.start("kube-apiserver", APISERVER, *self.flags), time.monotonic()
+        self.processes.wait_for("kube-apiserver", f"{self.url}/readyz", self.tls)
+        return time.monotonic() - began
+
     def leader(self) -> int:
         leaders = (name for name in self.etcd.urls if b"\netcd_server_is_leader 1" in self.etcd.get(name, "/metrics"))
         return self.processes.pid(next(leaders))
 
 
-def cluster_flags(pki: Path, member_urls: Iterable[str]) -> list[str]:
+def cluster_flags(pki: Path, member_urls: Iterable[str], profile_flags: Iterable[str] = PLAIN_FLAGS) -> list[str]:
     return [
-        *COMMON_FLAGS,
+        *profile_flags,
         "--authorization-mode=Node,RBAC",
         "--enable-admission-plugins=NodeRestriction",
         f"--etcd-servers={','.join(member_urls)}",
@@ -175,6 +195,6 @@ def standalone_flags(pki: Path, port: int, address: str = "127.0.0.1") -> list[s
 
 
 @contextmanager
-def running_peer(*, rsa: bool = False, port_sharing: bool = False) -> Iterator[Peer]:
+def running_peer(*, rsa: bool = False, port_sharing: bool = False, profile: Profile = plain) -> Iterator[Peer]:
     with Processes() as processes:
-        yield Peer(processes, rsa, port_sharing)
+        yield Peer(processes, rsa, port_sharing, profile)

@@ -15,6 +15,7 @@ import tempfile
 import time
 import urllib.error
 import urllib.request
+from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from pathlib import Path
@@ -28,8 +29,15 @@ KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
 LOAD = Path(os.environ.get("KUORUM_LOAD", RELEASE / "kuorum-load"))
 PORT_SHARING = "--permit-port-sharing"
 TOKEN = "measure"
-COMMON_FLAGS = ["--disable-admission-plugins=ServiceAccount", "--service-cluster-ip-range=10.0.0.0/16"]
+SERVICE_RANGE = "--service-cluster-ip-range=10.0.0.0/16"
+PLAIN_FLAGS = ["--disable-admission-plugins=ServiceAccount", SERVICE_RANGE]
+# Returns the flags of a configuration, whose files it may write into a server's directory.
+Profile = Callable[[Path], list[str]]
 ENVIRONMENT = {"KUORUM_BIN": str(KUORUM), "KUORUM_CONTROLLERS": "-*"}
+
+
+def plain(_: Path) -> list[str]:
+    return PLAIN_FLAGS
 
 
 def run(*command: object) -> str:
@@ -83,12 +91,14 @@ class Figures:
     cpu: float
     p50: float
     p99: float
+    response_bytes: float = 0
 
     @staticmethod
     def of(report: Any) -> "Figures":
         """Reads the JSON report of a load generator."""
         micros = report["server_cpu_us_each"] or 0, report["latency_us"]["p50"], report["latency_us"]["p99"]
-        return Figures(report["per_second"], *(time / 1e6 for time in micros))
+        cpu, p50, p99 = (time / 1e6 for time in micros)
+        return Figures(report["per_second"], cpu, p50, p99, report["bytes"] / max(report["done"], 1))
 
     def __str__(self) -> str:
         return f"{self.rate:,.{int(self.rate < 100)}f} /s" + (f", {duration(self.cpu)}" if self.cpu else "")
@@ -144,6 +154,10 @@ class Server:
         stats = (Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split() for pid in self.pids)
         return [(int(stat[11]) + int(stat[12])) / os.sysconf("SC_CLK_TCK") for stat in stats]
 
+    def written_bytes(self) -> int:
+        """What all processes have written to disk."""
+        return sum(int(re.findall(r"\nwrite_bytes: (\d+)", Path(f"/proc/{pid}/io").read_text())[0]) for pid in self.pids)
+
     def memory_mb(self) -> list[float]:
         """What each process holds now; pages that several share are divided among them."""
         return self.megabytes("smaps_rollup", "Pss")
@@ -172,21 +186,43 @@ def rsa_serving_flags(pki: Path) -> list[str]:
     return [f"--tls-cert-file={pki}/rsa.crt", f"--tls-private-key-file={pki}/rsa.key"]
 
 
-class Cluster(Server):
+class OwnServer(Server):
+    """A server that these scripts have started, and that takes TOKEN."""
+
+    directory: Path
+    url: str
+    tls: ssl.SSLContext
+
+    def request(self, path: str, body: Any = None, method: str | None = None) -> bytes:
+        """By default a POST if there is a body. A PATCH is a merge patch."""
+        kind = "application/merge-patch+json" if method == "PATCH" else "application/json"
+        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": kind}
+        request = urllib.request.Request(self.url + path, body and json.dumps(body).encode(), headers, method=method)
+        with urllib.request.urlopen(request, context=self.tls) as answer:
+            return answer.read()
+
+    def restart_front_end(self) -> float:
+        """Returns the seconds from its start until it is ready."""
+        raise NotImplementedError
+
+
+class Cluster(OwnServer):
     """Front-ends without controllers and three members, for a `with` block. The front-ends come first in `pids`."""
 
-    def __init__(self, front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False) -> None:
+    def __init__(self, front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False, profile: Profile = plain,
+                 binary: Path = KUORUM) -> None:
         """`rsa` chooses the serving key. `port_sharing` applies if this release of kuorum has it."""
         self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
         port = self.base_port = free_ports()
         self.url = f"https://127.0.0.1:{port + 1}"
         self.tls = ssl._create_unverified_context()
-        flags = [token_flag(self.directory), *COMMON_FLAGS]
+        flags = [token_flag(self.directory), *profile(self.directory)]
         if rsa:
             flags += rsa_serving_flags(self.directory / "pki")
         if port_sharing and PORT_SHARING in run(KUORUM, "apiserver", "--help"):
             flags.append(f"{PORT_SHARING}=true")
-        self.processes = LocalCluster(self.directory, base_port=port, front_ends=front_ends, flags=flags, environment=ENVIRONMENT)
+        self.processes = LocalCluster(self.directory, base_port=port, front_ends=front_ends, flags=flags,
+                                      environment=ENVIRONMENT | {"KUORUM_BIN": str(binary)})
         files = sorted(self.directory.glob("*-[0-9].pid"))
         super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
 
@@ -224,13 +260,6 @@ class Cluster(Server):
         members = (entry["Status"] for entry in json.loads(statuses))
         name = next(status["member"]["name"] for status in members if status["member"]["ID"] == status["leader"])
         return self.processes.pid(name)
-
-    def request(self, path: str, body: Any = None, method: str | None = None) -> bytes:
-        """By default a POST if there is a body."""
-        headers = {"Authorization": f"Bearer {TOKEN}", "Content-Type": "application/json"}
-        request = urllib.request.Request(self.url + path, body and json.dumps(body).encode(), headers, method=method)
-        with urllib.request.urlopen(request, context=self.tls) as answer:
-            return answer.read()
 
     def wait_until_served(self, path: str) -> None:
         """A CRD is established after its creation has returned."""

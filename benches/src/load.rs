@@ -3,6 +3,7 @@
 
 pub mod args;
 pub mod client;
+pub mod client_ca;
 pub mod counters;
 pub mod events;
 pub mod fairness;

@@ -14,8 +14,8 @@ class Panel(NamedTuple):
 
 
 PANELS = {
-    "cpu": Panel("CPU time per request", "traffic", "geometric mean"),
-    "memory": Panel("Memory after those requests", "traffic", "memory afterwards (PSS), all processes"),
+    "cpu": Panel("CPU time per request, production profile", "production", "geometric mean"),
+    "memory": Panel("Memory after those requests", "production", "memory afterwards (PSS), all processes"),
     "start": Panel("Start time in a test suite", "start", "median"),
     "crds": Panel("Memory with a Crossplane provider's CRDs", "crds", "memory (PSS) after reading OpenAPI v2"),
 }
@@ -43,8 +43,11 @@ def magnitude(cell: str) -> float:
 
 def measured_with(results: Results) -> str:
     """Names the binary and the peer of the panels, which are also the README's headlines."""
-    setups = (results.outcome(panel.step).setup for panel in PANELS.values())
-    return "; ".join(dict.fromkeys(setup.binary + setup.beside() for setup in setups))
+    setups = [results.outcome(panel.step).setup for panel in PANELS.values()]
+    binaries, peers = (
+        dict.fromkeys(names) for names in zip(*((setup.binary, setup.beside()) for setup in setups), strict=True)
+    )
+    return " or ".join(binaries) + " or".join(peers)
 
 
 def text(x: float, y: float, words: str, style: str = "label") -> str:
@@ -78,6 +81,6 @@ def svg(results: Results) -> str:
     for index, panel in enumerate(PANELS.values()):
         row, column = divmod(index, 2)
         lines += draw(results, panel, MARGIN + column * (PANEL_WIDTH + MARGIN // 2), MARGIN + row * PANEL_HEIGHT)
-    binaries = f"Without audit or encryption at rest; {measured_with(results).replace('`', '')}."
+    binaries = f"{measured_with(results).replace('`', '')}."
     lines += text(MARGIN, HEIGHT - MARGIN - 18, CAPTION, "note"), text(MARGIN, HEIGHT - MARGIN, binaries, "note")
     return "\n".join([*lines, "</svg>\n"])

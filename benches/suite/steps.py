@@ -54,6 +54,7 @@ BESIDE_PEER = [*SERVERS, "kuorum-load"]
 TOOLS = "`benches/build-tools`"
 STEPS = {
     "start": Step(benchmark("start"), [*SERVERS]),
+    "production": Step(benchmark("measure --production --peer --rows traffic"), BESIDE_PEER),
     "traffic": Step(benchmark("measure --peer --rows traffic"), BESIDE_PEER),
     "crds": Step(lambda runner: runner.benchmark("crds", runner.options.crds), [*SERVERS, "--crds"]),
     "failover": Step(reliability.failover, ["kuorum", "torture"]),
@@ -64,7 +65,10 @@ STEPS = {
     "fuzz": Step(reliability.fuzz, ["fuzz", "corpus"], TOOLS),
     "stages": Step(benchmark("stages"), ALONE),
     "limits": Step(lambda runner: performance.limits(runner, runner.options.nodes), ALONE),
-    "latency": Step(benchmark("measure --peer --rows latency"), BESIDE_PEER),
+    "latency": Step(benchmark("measure --production --peer --rows latency"), BESIDE_PEER),
+    "pod-memory": Step(benchmark("measure --production --rows pod-memory"), ALONE),
+    "secret-writes": Step(benchmark("measure --production --peer --rows secret-writes"), BESIDE_PEER),
+    "memory": Step(benchmark("memory"), ["kuorum"]),
     "throughput": Step(benchmark("measure --peer --rows throughput --rounds 1"), BESIDE_PEER),
     "etcd": Step(benchmark("compare-etcd"), ["kuorum", "etcd", "kuorum-store-load"]),
     "peer-limits": Step(lambda runner: performance.limits(runner, runner.options.peer_nodes, "--peer"), BESIDE_PEER),

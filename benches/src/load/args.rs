@@ -41,7 +41,7 @@ pub struct Args {
     /// The kind of object that the scenarios create, get and list.
     #[arg(long, value_enum, default_value_t = ObjectKind::Configmap)]
     pub kind: ObjectKind,
-    /// Bytes of payload in one ConfigMap.
+    /// Bytes of payload in one ConfigMap or Helm release.
     #[arg(long, default_value_t = 1024)]
     pub size: usize,
     /// Objects that must exist before `get`, `list`, `list-paged`, `fairness` and `mixed` begin; missing ones are created.
@@ -68,6 +68,10 @@ pub struct Args {
     /// The request of `traffic`.
     #[arg(long, value_enum, required_if_eq("scenario", "traffic"))]
     pub row: Option<Row>,
+    /// The requests of `traffic` come from nodes and from the ServiceAccount `controller`, and its Pods from 500
+    /// templates. `benches/measure --production` creates what they need.
+    #[arg(long, requires = "ca_cert")]
+    pub production: bool,
     /// Nodes of `kubelets`.
     #[arg(long, default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     pub nodes: u32,
@@ -81,7 +85,7 @@ pub struct Args {
     /// server is in 127.0.0.0/8.
     #[arg(long)]
     pub one_address: bool,
-    /// The server's client CA (PEM), to issue certificates to the clients of `kubelets`. As kubeadm does, it then binds
+    /// The server's client CA (PEM), to issue certificates to simulated clients. As kubeadm does, `kubelets` then binds
     /// the group kubeadm:cluster-admins to cluster-admin. Without it, they act as the kubeconfig's user.
     #[arg(long, requires = "ca_key")]
     pub ca_cert: Option<PathBuf>,

@@ -34,6 +34,7 @@ use tokio::task::{JoinSet, spawn_blocking};
 use tokio::time::{sleep, timeout};
 
 use super::client::Client;
+use super::client_ca::ClientCa;
 use super::counters::Counters;
 use super::kubeconfig::Target;
 use super::lease::Lease;
@@ -43,7 +44,7 @@ use super::run::Run;
 use cluster::Cluster;
 use controller::Controller;
 use heartbeat::Heartbeat;
-use identity::{ADMINISTRATORS, CONTROLLERS, ClientCa, Users};
+use identity::{ADMINISTRATORS, CONTROLLERS, Users};
 use kubelet::Kubelet;
 use phase::{Operation, Role};
 use rest::Rest;

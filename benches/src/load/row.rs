@@ -38,6 +38,14 @@ pub enum Row {
     RequestToken,
     /// POST of a Service, which allocates a cluster IP.
     CreateService,
+    /// POST of an Event in protobuf.
+    CreateEvent,
+    /// SubjectAccessReview in protobuf, as a kubelet sends it for a request to its metrics.
+    ReviewAccess,
+    /// The five requests by which Helm replaces the oldest revision of a release of --size, counted as one.
+    HelmUpgrade,
+    /// LIST of the 100 Secrets of 20 Helm releases of --size, in protobuf with gzip.
+    HelmList,
     /// GET of a Pod in protobuf.
     GetPod,
     /// LIST of 2,000 Pods in protobuf.
@@ -67,9 +75,18 @@ pub enum Row {
 }
 
 impl Row {
+    /// Returns whether kubelets send this request.
+    pub(super) fn is_from_node(self) -> bool {
+        use Row::*;
+        matches!(self, PatchStatus | PatchStatusWatched | PatchStatusWatchedByNode | RequestToken | CreateEvent)
+            || matches!(self, ReviewAccess | GetPod | ListByNode | InformerByNode)
+    }
+
     pub(super) fn with_headers(self, client: Client) -> Client {
         let client = match self {
-            Row::ListGzip | Row::ListJsonGzip | Row::ListTable => client.with_header("accept-encoding", "gzip"),
+            Row::ListGzip | Row::ListJsonGzip | Row::ListTable | Row::HelmUpgrade | Row::HelmList => {
+                client.with_header("accept-encoding", "gzip")
+            }
             _ => client,
         };
         match self {

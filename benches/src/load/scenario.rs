@@ -31,6 +31,7 @@ impl Requests for Run {
 pub async fn run(args: Args, target: Target) -> Result<Report> {
     ensure!(!args.phases || args.scenario == Scenario::Kubelets, "only kubelets has --phases");
     ensure!(!args.kube_proxy || args.scenario == Scenario::Kubelets, "only kubelets has --kube-proxy");
+    ensure!(!args.production || args.scenario == Scenario::Traffic, "only traffic has --production");
     ensure!(
         !args.poisson || (args.scenario == Scenario::Traffic && args.rate > 0.0),
         "--poisson needs traffic at a --rate"

@@ -4,6 +4,8 @@
 //! earlier row has not left.
 
 mod fixtures;
+mod helm;
+mod senders;
 mod watchers;
 
 use std::collections::VecDeque;
@@ -11,37 +13,44 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
+use futures_util::future::try_join_all;
 use http::Method;
 use memchr::memmem;
 use parking_lot::Mutex;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::client::Client;
 use super::counters::Counters;
 use super::kubeconfig::Target;
 use super::lease::Lease;
 use super::meter::Meter;
-use super::protobuf::MEDIA_TYPE;
+use super::protobuf::{self, MEDIA_TYPE};
 use super::row::Row;
 use super::run::{Requests, Run, drive};
-use super::workloads::{FIRST_IMAGE, patch_pod_status};
+use super::workloads::{self, FIRST_IMAGE, patch_pod_status};
 use fixtures::{APPS, CUSTOM_RESOURCES, DEPLOYMENTS, FIRST_TAG, Fixtures, INFORMER_PODS, NODES, PODS};
+use senders::Senders;
 
 pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Counters> {
     let (row, count) = (run.args.row.context("traffic needs --row")?, run.args.requests);
     ensure!(count > 0, "traffic needs --requests");
-    let fixtures = Fixtures::new(&run.args.namespace);
+    let (fixtures, administrator) = (Fixtures::new(&run.args), &mut clients[0].clone());
     fixtures.prepare(run, clients, row).await?;
-    let watchers = watchers::start(target, &mut clients[0].clone(), &fixtures, row, count).await?;
-    let clients: Vec<_> = clients.iter().cloned().map(|client| row.with_headers(client)).collect();
-    let mut leases = VecDeque::new();
-    if matches!(row, Row::RenewLease | Row::GetLease) {
-        for n in 0..run.args.concurrency {
-            let holder = format!("holder-{}-{n}", run.tag);
-            leases.push_back(Lease::create(&mut clients[0].clone(), &run.args.namespace, &holder).await?);
-        }
+    let senders = Senders::new(&run.args, row, target, administrator).await?;
+    let watchers = watchers::start(&senders, administrator, &fixtures, row, count).await?;
+    let clients = try_join_all(clients.iter().map(|_| senders.controller())).await?;
+    let mut nodes = Vec::new();
+    for node in (0..NODES).filter(|_| row.is_from_node()) {
+        nodes.extend(senders.node(&fixtures.node(node)).await?);
     }
-    let traffic = Arc::new(Traffic { row, count, fixtures, salt: rand::random(), leases: Mutex::new(leases) });
+    let leases = match row {
+        Row::RenewLease | Row::GetLease => create_leases(run, &senders, &clients[0]).await?,
+        _ => VecDeque::new(),
+    };
+    let token_requests =
+        if row == Row::RequestToken { fixtures.token_requests(administrator).await? } else { Vec::new() };
+    let (salt, leases) = (rand::random(), Mutex::new(leases));
+    let traffic = Arc::new(Traffic { row, count, fixtures, salt, nodes, token_requests, leases });
 
     meter.restart()?;
     let counters = drive(run, &clients, run.args.concurrency, &traffic).await?;
@@ -51,19 +60,38 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     Ok(counters)
 }
 
+/// Creates a Lease for each worker. A node may renew only its own.
+async fn create_leases(run: &Run, senders: &Senders, client: &Client) -> Result<VecDeque<(Lease, Option<Client>)>> {
+    let mut leases = VecDeque::new();
+    for n in 0..run.args.concurrency {
+        let holder = format!("holder-{}-{n}", run.tag);
+        let node = senders.node(&holder).await?;
+        let namespace = if node.is_some() { "kube-node-lease" } else { &run.args.namespace };
+        leases
+            .push_back((Lease::create(&mut node.as_ref().unwrap_or(client).clone(), namespace, &holder).await?, node));
+    }
+    Ok(leases)
+}
+
 struct Traffic {
     row: Row,
     count: u64,
     fixtures: Fixtures,
     /// Makes this run's writes differ from those of earlier runs, so that each is a change.
     salt: u32,
-    /// The Leases that no worker is using.
-    leases: Mutex<VecDeque<Lease>>,
+    /// The connection of each node, if nodes send the requests.
+    nodes: Vec<Client>,
+    /// The body of each node's TokenRequest.
+    token_requests: Vec<Value>,
+    /// The Leases that no worker is using, with the connections of their nodes.
+    leases: Mutex<VecDeque<(Lease, Option<Client>)>>,
 }
 
 impl Requests for Traffic {
     async fn send(&self, client: &mut Client, n: u64, _conflicts: &mut u64) -> Result<u64> {
-        let fixtures = &self.fixtures;
+        let (fixtures, node) = (&self.fixtures, (n % NODES) as usize);
+        let mut own = self.nodes.get(node).cloned();
+        let client = own.as_mut().unwrap_or(client);
         let change = self.salt.wrapping_add(n as u32);
         let tag = format!("{change:08x}");
         match self.row {
@@ -84,14 +112,21 @@ impl Requests for Traffic {
             Row::ApplyNewCustom => fixtures.apply_custom(client, n, FIRST_TAG).await,
             Row::ApplyChangedCustom => fixtures.apply_custom(client, n % CUSTOM_RESOURCES, &tag).await,
             Row::RequestToken => {
-                let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
-                fixtures::post(client, &fixtures.core("serviceaccounts/default/token"), &request).await
+                fixtures::post(client, &fixtures.core("serviceaccounts/default/token"), &self.token_requests[node])
+                    .await
             }
             Row::CreateService => {
                 let service =
                     json!({"metadata": {"name": format!("service-{tag}")}, "spec": {"ports": [{"port": 443}]}});
                 fixtures::post(client, &fixtures.core("services"), &service).await
             }
+            Row::CreateEvent => post(client, &fixtures.core("events"), &fixtures.event(n % PODS, &tag)).await,
+            Row::ReviewAccess => {
+                let review = workloads::access_review(&fixtures.node(n % NODES));
+                post(client, "/apis/authorization.k8s.io/v1/subjectaccessreviews", &review).await
+            }
+            Row::HelmUpgrade => fixtures.releases.upgrade(client, n).await,
+            Row::HelmList => fixtures.releases.list(client).await,
             Row::GetPod => client.get(&fixtures.pod(n % PODS)).await,
             Row::List | Row::ListGzip | Row::ListJsonGzip | Row::ListTable | Row::ListMetadata => {
                 client.get(&fixtures.core("pods")).await
@@ -108,11 +143,17 @@ impl Requests for Traffic {
 
 impl Traffic {
     async fn use_lease(&self, client: &mut Client) -> Result<u64> {
-        let mut lease = self.leases.lock().pop_front().context("each worker has a Lease")?;
+        let (mut lease, mut node) = self.leases.lock().pop_front().context("each worker has a Lease")?;
+        let client = node.as_mut().unwrap_or(client);
         let result = if self.row == Row::GetLease { client.get(&lease.path).await } else { lease.renew(client).await };
-        self.leases.lock().push_back(lease);
+        self.leases.lock().push_back((lease, node));
         result
     }
+}
+
+/// Creates an object in protobuf.
+async fn post(client: &mut Client, path: &str, object: &Value) -> Result<u64> {
+    Ok(client.fetch(Method::POST, path, MEDIA_TYPE, protobuf::encode(object)?).await?.len() as u64)
 }
 
 /// Reads a Pod and writes it back with another image tag. Tags have one length, so the protobuf stays valid.

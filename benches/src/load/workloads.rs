@@ -67,6 +67,34 @@ impl PodSpec<'_> {
     }
 }
 
+/// Gives a Pod the owner, the label and the settings of one of many ReplicaSets.
+pub fn make_replica(pod: &mut Value, template: u64) {
+    let hash = format!("{:010x}", template.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24);
+    let (owner, uid) = (format!("app-{hash}"), format!("00000000-0000-4000-8000-00{hash}"));
+    pod["metadata"]["labels"]["pod-template-hash"] = hash.as_str().into();
+    pod["metadata"]["generateName"] = format!("{owner}-").into();
+    pod["metadata"]["ownerReferences"] = json!([
+        {"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner, "uid": uid, "controller": true, "blockOwnerDeletion": true},
+    ]);
+    for container in pod["spec"]["containers"].as_array_mut().into_iter().flatten() {
+        for (number, variable) in container["env"].as_array_mut().into_iter().flatten().enumerate() {
+            *variable = json!({"name": format!("OPTION_{template}_{number}"), "value": format!("{hash}-{number}")});
+        }
+    }
+}
+
+/// Returns the SubjectAccessReview by which a kubelet authorizes a request for its metrics.
+pub fn access_review(node: &str) -> Value {
+    json!({
+        "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
+        "spec": {
+            "user": "system:serviceaccount:monitoring:prometheus",
+            "groups": ["system:serviceaccounts", "system:serviceaccounts:monitoring", "system:authenticated"],
+            "resourceAttributes": {"verb": "get", "version": "v1", "resource": "nodes", "subresource": "metrics", "name": node},
+        },
+    })
+}
+
 /// Returns the strategic merge patch by which a kubelet reports that a Pod's first containers run. Each `change` gives
 /// another status.
 pub fn pod_status(containers: usize, change: u64) -> Bytes {

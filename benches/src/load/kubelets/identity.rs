@@ -1,12 +1,9 @@
 //! The users of a simulated cluster, with the names that authorization and the default FlowSchemas know.
 
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use http::Method;
-use rcgen::{CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, Issuer, KeyPair};
-use rustls_pki_types::PrivatePkcs8KeyDer;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
@@ -16,7 +13,8 @@ use super::rest::Rest;
 use super::statistics::Statistics;
 use super::transport::Transport;
 use crate::load::client::Client;
-use crate::load::kubeconfig::{Identity, Target};
+use crate::load::client_ca::ClientCa;
+use crate::load::kubeconfig::Target;
 
 /// The group of kubeadm's `admin.conf`. Unlike `system:masters`, it has its permissions from RBAC.
 pub const ADMINISTRATORS: &str = "kubeadm:cluster-admins";
@@ -91,28 +89,4 @@ async fn bind(client: &mut Client, name: &str, role: &str, subjects: Value) -> R
     let role = json!({"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role});
     let binding = json!({"metadata": {"name": name}, "roleRef": role, "subjects": subjects});
     client.create_if_absent(&format!("{RBAC}/clusterrolebindings"), &binding).await
-}
-
-pub struct ClientCa(Issuer<'static, KeyPair>);
-
-impl ClientCa {
-    pub fn read(cert: &Path, key: &Path) -> Result<Self> {
-        let read =
-            |path: &Path| std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()));
-        let key = KeyPair::from_pem(&read(key)?).context("--ca-key")?;
-        Ok(ClientCa(Issuer::from_ca_cert_pem(&read(cert)?, key).context("--ca-cert")?))
-    }
-
-    /// Returns a certificate with a new P-256 key, which never leaves this process.
-    fn issue(&self, name: &str, group: Option<&str>) -> Result<Identity> {
-        let (key, mut params) = (KeyPair::generate()?, CertificateParams::default());
-        params.distinguished_name = DistinguishedName::new();
-        if let Some(group) = group {
-            params.distinguished_name.push(DnType::OrganizationName, group);
-        }
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = params.signed_by(&key, &self.0)?;
-        Ok((vec![certificate.der().clone()], PrivatePkcs8KeyDer::from(key.serialize_der()).into()))
-    }
 }

@@ -2,11 +2,13 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use http::Method;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::helm::Releases;
+use crate::load::args::Args;
 use crate::load::client::Client;
 use crate::load::row::Row;
 use crate::load::run::{Run, create_namespace};
@@ -16,6 +18,8 @@ pub const PODS: u64 = 2_000;
 pub const NODES: u64 = 100;
 /// The number of values of the Pods' label.
 pub const APPS: u64 = 200;
+/// The number of ReplicaSets that own the Pods of `--production`.
+const TEMPLATES: u64 = 500;
 pub const INFORMER_PODS: u64 = 6_000;
 pub const DEPLOYMENTS: u64 = 200;
 pub const CUSTOM_RESOURCES: u64 = 1_000;
@@ -29,12 +33,16 @@ pub struct Fixtures {
     overflow: String,
     /// Holds the Pods of [`Row::Informer`].
     informer: String,
+    is_production: bool,
+    pub releases: Releases,
 }
 
 impl Fixtures {
-    pub fn new(namespace: &str) -> Self {
+    pub fn new(args: &Args) -> Self {
+        let namespace = args.namespace.clone();
         let (overflow, informer) = (format!("{namespace}-overflow"), format!("{namespace}-informer"));
-        Fixtures { namespace: namespace.to_owned(), overflow, informer }
+        let releases = Releases { secrets: format!("/api/v1/namespaces/{namespace}/secrets"), size: args.size };
+        Fixtures { namespace, overflow, informer, is_production: args.production, releases }
     }
 
     /// Creates what `row` needs.
@@ -46,8 +54,11 @@ impl Fixtures {
             | Row::RenewLease
             | Row::GetLease
             | Row::ApplyNewDeployment
-            | Row::RequestToken
+            | Row::CreateEvent
+            | Row::ReviewAccess
             | Row::CreateService => Ok(()),
+            Row::RequestToken if !self.is_production => Ok(()),
+            Row::HelmUpgrade | Row::HelmList => self.releases.prepare(run, clients).await,
             Row::PatchStatus => self.prepare_pods(run, clients, PODS).await,
             Row::DeletePod => self.prepare_running_pods(run, clients, run.args.requests.max(PODS)).await,
             Row::ApplyChangedDeployment | Row::ApplyUnchangedDeployment => {
@@ -69,7 +80,7 @@ impl Fixtures {
         }
         run.populate("Pods", clients, count, async |client, n| {
             let namespace = self.namespace_of(n, PODS);
-            client.create_if_absent(&pods(namespace), &pod(namespace, n, 2)).await
+            client.create_if_absent(&pods(namespace), &self.new_pod(namespace, n, 2)).await
         })
         .await
     }
@@ -90,8 +101,9 @@ impl Fixtures {
             return Ok(());
         }
         create_namespace(&mut clients[0].clone(), &self.informer).await?;
-        let create =
-            async |client: &mut Client, n| client.create_if_absent(&collection, &pod(&self.informer, n, 3)).await;
+        let create = async |client: &mut Client, n| {
+            client.create_if_absent(&collection, &self.new_pod(&self.informer, n, 3)).await
+        };
         run.populate("Pods", clients, INFORMER_PODS, create).await
     }
 
@@ -120,7 +132,7 @@ impl Fixtures {
 
     pub async fn create_pod(&self, client: &mut Client, n: u64) -> Result<u64> {
         let namespace = self.namespace_of(n, PODS);
-        post(client, &pods(namespace), &pod(namespace, n, 2)).await
+        post(client, &pods(namespace), &self.new_pod(namespace, n, 2)).await
     }
 
     pub async fn apply_deployment(&self, client: &mut Client, n: u64, tag: &str) -> Result<u64> {
@@ -133,6 +145,44 @@ impl Fixtures {
         let (name, namespace) = (format!("pool-{n}"), self.namespace_of(n, CUSTOM_RESOURCES));
         let path = format!("/apis/{CUSTOM_GROUP}/v1/namespaces/{namespace}/pools/{name}");
         apply(client, &path, &workloads::custom_resource(&name, &format!("{tag}.test"))).await
+    }
+
+    /// Nodes are named after the namespace, so that a node has the Pods of one namespace only.
+    fn new_pod(&self, namespace: &str, n: u64, containers: usize) -> Value {
+        let (app, node) = (format!("app-{}", n % APPS), format!("{namespace}-{}", n % NODES));
+        let mut pod = spec(containers, FIRST_TAG).pod(&format!("pod-{n}"), &app, &node);
+        if self.is_production {
+            workloads::make_replica(&mut pod, n % TEMPLATES);
+        }
+        pod
+    }
+
+    /// Returns the TokenRequest of each node. A kubelet may ask only for a token that is bound to one of its Pods.
+    pub async fn token_requests(&self, client: &mut Client) -> Result<Vec<Value>> {
+        let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
+        let mut requests = vec![request; NODES as usize];
+        for (n, request) in (0..).zip(&mut requests).filter(|_| self.is_production) {
+            let pod = find(std::slice::from_ref(client), &self.pod(n)).await?.context("a Pod is missing")?;
+            let (name, uid) = (&pod["metadata"]["name"], &pod["metadata"]["uid"]);
+            request["spec"]["boundObjectRef"] = json!({"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid});
+        }
+        Ok(requests)
+    }
+
+    /// Returns an Event about the n-th Pod.
+    pub fn event(&self, n: u64, tag: &str) -> Value {
+        let (pod, now) = (format!("pod-{n}"), workloads::now().to_rfc3339());
+        json!({
+            "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{pod}.{tag}")},
+            "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": self.namespace, "name": pod},
+            "type": "Normal", "reason": "Pulled", "message": "The image is already present on this machine",
+            "source": {"component": "kubelet", "host": self.node(n % NODES)},
+            "firstTimestamp": now, "lastTimestamp": now, "count": 1,
+        })
+    }
+
+    pub fn node(&self, node: u64) -> String {
+        format!("{}-{node}", self.namespace)
     }
 
     /// Returns the path of a resource of the core group.
@@ -149,7 +199,7 @@ impl Fixtures {
     }
 
     pub fn pods_of_node(&self, node: u64) -> String {
-        format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}-{node}", self.namespace)
+        format!("/api/v1/pods?fieldSelector=spec.nodeName%3D{}", self.node(node))
     }
 
     pub fn informer_pods(&self) -> String {
@@ -171,12 +221,6 @@ fn pods(namespace: &str) -> String {
 
 fn spec(containers: usize, image_tag: &str) -> PodSpec<'_> {
     PodSpec { containers, image_tag, config_map: "settings", secret: "keys" }
-}
-
-/// Nodes are named after the namespace, so that a node has the Pods of one namespace only.
-fn pod(namespace: &str, n: u64, containers: usize) -> Value {
-    let (app, node) = (format!("app-{}", n % APPS), format!("{namespace}-{}", n % NODES));
-    spec(containers, FIRST_TAG).pod(&format!("pod-{n}"), &app, &node)
 }
 
 async fn find(clients: &[Client], path: &str) -> Result<Option<Value>> {

@@ -8,9 +8,9 @@ use http::Method;
 use tokio::task::JoinSet;
 
 use super::fixtures::{Fixtures, NODES};
+use super::senders::Senders;
 use crate::load::client::Client;
 use crate::load::events::{Events, INITIAL_EVENTS, watch_path};
-use crate::load::kubeconfig::Target;
 use crate::load::row::Row;
 
 const WATCHERS_OF_ALL: usize = 10;
@@ -20,7 +20,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Opens the watches that see the `count` writes of `row`, each on its own connection.
 pub async fn start(
-    target: &Target,
+    senders: &Senders,
     client: &mut Client,
     fixtures: &Fixtures,
     row: Row,
@@ -37,14 +37,26 @@ pub async fn start(
     };
     let list = client.expect(Method::GET, &fixtures.core("pods?limit=1"), Bytes::new(), &[200]).await?;
     let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
-    for (path, events) in watches {
-        let mut client = row.with_headers(Client::connect(target).await?);
+    for (number, (path, events)) in (0..).zip(watches) {
+        let node =
+            if row == Row::PatchStatusWatchedByNode { senders.node(&fixtures.node(number)).await? } else { None };
+        let mut client = match node {
+            Some(node) => node,
+            None => senders.controller().await?,
+        };
         let mut watch = open(&mut client, &path, &format!("resourceVersion={version}")).await?;
+        let mut version = version.to_owned();
         watchers.spawn(async move {
             let mut missing = events;
             while missing > 0 {
-                let event = watch.next().await?.with_context(|| format!("a watch ended {missing} events early"))?;
-                missing -= u64::from(!event.is_bookmark);
+                match watch.next().await? {
+                    Some(event) => {
+                        missing -= u64::from(!event.is_bookmark);
+                        version = event.metadata.resource_version;
+                    }
+                    // kube-apiserver ends a watch that it cannot feed in time, and an informer then resumes.
+                    None => watch = open(&mut client, &path, &format!("resourceVersion={version}")).await?,
+                }
             }
             Ok(())
         });

@@ -1,0 +1,1 @@
+"""The configuration of `measure --production`, which is equal for all servers."""
