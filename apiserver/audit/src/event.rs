@@ -5,6 +5,7 @@ use std::fmt::Write;
 use std::time::SystemTime;
 
 use kuorum_schema::Value;
+use kuorum_schema::time::Timestamp;
 use serde::{Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -155,16 +156,19 @@ fn stage<S: Serializer>(stage: &Stage, serializer: S) -> Result<S::Ok, S::Error>
 }
 
 fn micro_time<S: Serializer>(time: &SystemTime, serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.serialize_str(&timestamp(*time, 6))
+    serializer.serialize_str(&to_timestamp(*time).to_rfc3339_micro())
 }
 
 /// Formats a time as RFC 3339 in UTC, with `digits` fractional digits.
 pub(crate) fn timestamp(time: SystemTime, digits: usize) -> String {
+    let time = to_timestamp(time);
+    let fraction = format!("{:09}", time.nanos);
+    format!("{}.{}Z", time.to_rfc3339().trim_end_matches('Z'), fraction.get(..digits.min(9)).unwrap_or_default())
+}
+
+fn to_timestamp(time: SystemTime) -> Timestamp {
     let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    let seconds = i64::try_from(since.as_secs()).unwrap_or(i64::MAX);
-    let without_fraction = kuorum_schema::time::Timestamp { seconds, nanos: 0 }.to_rfc3339();
-    let fraction = format!("{:09}", since.subsec_nanos());
-    format!("{}.{}Z", without_fraction.trim_end_matches('Z'), fraction.get(..digits.min(9)).unwrap_or_default())
+    Timestamp { seconds: i64::try_from(since.as_secs()).unwrap_or(i64::MAX), nanos: since.subsec_nanos() }
 }
 
 impl Event {

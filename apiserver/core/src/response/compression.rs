@@ -20,10 +20,12 @@ use encoder::Encoder;
 pub const LEVEL: Compression = Compression::new(2);
 /// Smaller bodies are not worth the CPU.
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
-/// Size of the input chunks, and the amount of compressed data that is buffered before it is sent.
+/// Size of the input chunks.
 const CHUNK_BYTES: usize = 32 * 1024;
+/// Compressed data is sent in parts of this size, each of which may cost two thread switches.
+const PART_BYTES: usize = 96 * 1024;
 /// Approximate memory use of an encoder.
-const ENCODER_BYTES: usize = 320 << 10;
+const ENCODER_BYTES: usize = 400 << 10;
 
 /// Compresses the response if it is large enough and the client accepts gzip. A watch compresses its own events.
 pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
@@ -97,7 +99,7 @@ impl Iterator for Gzip {
             let Some(part) = self.next_input() else { return Some(self.encoder.take()?.finish().into()) };
             let encoder = self.encoder.as_mut()?;
             encoder.write(&part);
-            if encoder.output.len() >= CHUNK_BYTES {
+            if encoder.output.len() >= PART_BYTES {
                 return Some(std::mem::take(&mut encoder.output).into());
             }
             if cpu_isolation::should_yield() {

@@ -105,7 +105,7 @@ pub(super) fn plain_string_len(bytes: &[u8]) -> usize {
 pub(crate) fn plain_prefix_len(bytes: &[u8], special: impl Fn(u8) -> bool) -> usize {
     const BLOCK: usize = 16;
     let blocks = bytes.as_chunks::<BLOCK>().0.iter();
-    BLOCK * blocks.take_while(|block| !block.iter().fold(false, |any, &byte| any | special(byte))).count()
+    BLOCK * blocks.take_while(|block| block.map(|byte| u8::from(special(byte))) == [0; BLOCK]).count()
 }
 
 /// Returns a word in which each byte is 1 if it equals `byte`, and otherwise 0.

@@ -7,6 +7,8 @@ use std::sync::LazyLock;
 
 /// The input is first judged by this many bytes. A much shorter one would not repay the header of a block.
 const SAMPLE_BYTES: usize = 1024;
+/// Repetitions are sought in this many, which hold several copies of a certificate or a key.
+const SEARCHED_BYTES: usize = 16 << 10;
 const END_OF_BLOCK: usize = 256;
 
 /// The Huffman code of each byte and of the end of a block.
@@ -68,7 +70,8 @@ fn is_random_base64(input: &[u8]) -> bool {
     let Some(sample) = input[input.len() / 2..].first_chunk::<SAMPLE_BYTES>() else { return false };
     let share =
         |is_counted: fn(&u8) -> bool| 100 * sample.iter().filter(|byte| is_counted(byte)).count() / SAMPLE_BYTES;
-    let has_repetitions = || lz4_flex::block::compress(input).len() < input.len() - input.len() / 32;
+    let searched = &input[input.len().saturating_sub(SEARCHED_BYTES)..];
+    let has_repetitions = || lz4_flex::block::compress(searched).len() < searched.len() - searched.len() / 32;
     share(u8::is_ascii_alphanumeric) >= 90 && (25..75).contains(&share(u8::is_ascii_uppercase)) && !has_repetitions()
 }
 
