@@ -99,7 +99,7 @@ class Command(unittest.TestCase):
         self.assertEqual([name for name in after if after[name] != before[name]], ["start"])
         caption = "<sub>`make it` at abc beside kube-apiserver 1.2.3 with etcd 1.2.3; "
         self.assertIn(f"{START}\n\n{caption}", self.read("docs/performance.md"))
-        self.assertIn("; make it beside kube-apiserver 1.2.3", self.read(pages.CHART))
+        self.assertRegex(self.read(pages.CHART), " or make it .*beside kube-apiserver 1.2.3")
 
     def test_the_commit_is_that_of_the_checkout(self):
         def git(*arguments):

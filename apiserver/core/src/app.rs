@@ -4,7 +4,7 @@ pub mod background;
 pub mod caching;
 pub mod charges;
 pub mod crds;
-mod eager_encoder;
+pub(crate) mod eager_encoder;
 pub mod epoch_key;
 pub mod extensions;
 pub mod health;
@@ -12,7 +12,6 @@ pub mod key_locks;
 mod loading;
 pub mod node_clients;
 pub mod release;
-pub mod warm_up;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};

@@ -35,3 +35,4 @@ pub mod conversion;
 pub mod custom;
 pub mod objects;
 pub mod response;
+pub mod warm_up;

@@ -1,7 +1,6 @@
 //! Work is proportional to changes, also after a CRD was updated, and beside many Pods or stuck objects.
 
-use kuorum_apiserver_core::app::warm_up;
-use kuorum_apiserver_core::monitoring;
+use kuorum_apiserver_core::{monitoring, warm_up};
 use kuorum_schema::json;
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};

@@ -9,7 +9,7 @@ use kuorum_schema::Schema;
 pub struct EagerEncoder(pub Arc<Schema>);
 
 impl Observer for EagerEncoder {
-    /// That would delay the start of the front-end, and is left to [`warm_up`](super::warm_up).
+    /// That would delay the start of the front-end, and is left to the module `warm_up`.
     fn replaced(&self, _: &[Arc<Object>]) {}
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {

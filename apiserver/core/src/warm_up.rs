@@ -8,8 +8,8 @@ use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use tokio::time::Instant;
 
-use super::App;
-use super::eager_encoder::is_encoded_eagerly;
+use crate::app::App;
+use crate::app::eager_encoder::is_encoded_eagerly;
 use crate::response::served_json::{changed_json, needs_webhook};
 
 /// The JSON of the objects between two pauses, which takes a few milliseconds.
