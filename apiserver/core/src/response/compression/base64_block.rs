@@ -5,7 +5,7 @@
 
 use std::sync::LazyLock;
 
-/// The input is first judged by this many bytes. A much shorter one would not repay the header of a block.
+/// The size of the sample that is tested for Base64. In a much shorter input, the block header outweighs the saving.
 const SAMPLE_BYTES: usize = 1024;
 /// Repetitions are sought in this many, which hold several copies of a certificate or a key.
 const SEARCHED_BYTES: usize = 16 << 10;
