@@ -2,7 +2,7 @@
 //!
 //! Segments are zero-filled at creation and recycled once their entries are purged. An fsync therefore writes no file
 //! system metadata, which halves its latency and saves far more next to other writers
-//! (`docs/decisions/consensus.md`).
+//! (`docs/decisions/consensus.md`). While writes are large, new segments are only allocated.
 //!
 //! Writes are atomic across a crash. A log that silently lost its tail must not be used, because the member would vote
 //! as if it had never seen entries that it acknowledged. Every record has a checksum, entries must be contiguous, and
@@ -44,6 +44,8 @@ mod watermark;
 const FILE_BYTES: usize = 4 << 20;
 /// Maximum segments kept for reuse. A snapshot frees as many as were written since the previous one.
 const SPARE_FILES_MAX: usize = 16;
+/// After a segment that took at most this many writes, zero-filling the next would cost more than it saves in fsyncs.
+const FEW_WRITES: u64 = 64;
 /// Capacity that the write buffer shrinks back to after a large batch.
 const BUFFER_BYTES: usize = 256 << 10;
 const IN_USE: &str = "log";
@@ -78,6 +80,8 @@ pub struct RaftLog {
     /// The number of the last write, and of the last one that is durable.
     written: u64,
     durable: u64,
+    /// The number of the last write before the last segment, if this process has created it.
+    segment_start: Option<u64>,
     spares: Vec<PathBuf>,
     watermark: Watermark,
     buffer: Vec<u8>,
@@ -238,6 +242,7 @@ impl RaftLog {
             end: 0,
             written: 0,
             durable: 0,
+            segment_start: None,
             spares,
             watermark: Watermark::open(&directory.join("WATERMARK"))?,
             buffer: Vec::new(),
@@ -326,6 +331,7 @@ impl RaftLog {
         record::finalize(&mut begin, self.stamp(&file), false);
         file.write(&begin, 0)?;
         self.end = begin.len() as u64;
+        self.segment_start = Some(self.written);
         self.contents.write().files.insert(number, file.clone());
         Ok(file)
     }
@@ -358,8 +364,10 @@ impl RaftLog {
         let standard_size = size == self.tuning.file_bytes;
         let prepared =
             || standard_size && size == FILE_BYTES && fs::rename(self.directory.join(PREPARED), &path).is_ok();
+        let has_large_writes = self.segment_start.is_some_and(|start| self.written - start <= FEW_WRITES);
         match self.spares.pop_if(|_| standard_size) {
             Some(spare) => fs::rename(&spare, &path).map_err(Error::io("rename", &spare))?,
+            None if has_large_writes && allocate(&path, size, self.tuning.fsync).is_ok() => {}
             None if prepared() => {}
             None => {
                 let created = zero_fill(&path, size, self.tuning.fsync);
@@ -459,6 +467,13 @@ impl RaftLog {
 fn zero_fill(path: &Path, size: usize, fsync: bool) -> io::Result<()> {
     let mut file = File::create(path)?;
     io::copy(&mut io::repeat(0).take(size as u64), &mut file)?;
+    if fsync { file.sync_all() } else { Ok(()) }
+}
+
+/// Creates a file that reads as zeros without writing them, and syncs it if `fsync` is set.
+fn allocate(path: &Path, size: usize, fsync: bool) -> io::Result<()> {
+    let file = File::create(path)?;
+    kuorum_platform::preallocate(&file, size as u64)?;
     if fsync { file.sync_all() } else { Ok(()) }
 }
 

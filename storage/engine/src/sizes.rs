@@ -8,6 +8,7 @@ const LARGE_BYTES_MAX: u64 = 1 << 30;
 /// Pods shrink to about one part in this many. Data that shrinks less, such as encrypted Secrets or Helm's releases,
 /// gives compactions as much to rewrite at a smaller size.
 const COMPRESSION_RATIO: u64 = 16;
+const MEMTABLE_PART: u64 = 32;
 /// A large database is compacted in large steps, whose output must fit on the disk.
 const FREE_SPACE_PART: u64 = 4;
 
@@ -18,7 +19,8 @@ pub(super) struct Sizes {
     /// How many flushed files are merged at once. Objects compress well, so with RocksDB's default of 4, a merge rewrites
     /// much more than it adds.
     pub files_per_merge: i32,
-    /// Flushed files span all keys, so every merge of them rewrites this whole level.
+    /// Flushed files span all keys, so every merge of them rewrites this whole level. They are also merged once they
+    /// have its size.
     pub base_level: u64,
     /// A file of the base level.
     pub file: u64,
@@ -46,9 +48,9 @@ impl Sizes {
         }
         let data = 1 << data_bytes.min(LARGE_BYTES_MAX).ilog2();
         Self {
-            memtable: data / 32,
+            memtable: data / MEMTABLE_PART,
             files_per_merge: 24,
-            base_level: data / 16,
+            base_level: data / COMPRESSION_RATIO,
             file: data / 64,
             block: 64 << 10,
             block_cache: data / 64,
@@ -60,7 +62,14 @@ impl Sizes {
     pub fn adjusted(self, data_bytes: u64, file_bytes: u64, free_disk_bytes: u64) -> Self {
         let bytes = data_bytes.max(LARGE_BYTES_MIN.min(COMPRESSION_RATIO * file_bytes.min(data_bytes)));
         let bytes = bytes.min(free_disk_bytes / FREE_SPACE_PART);
-        self.clamp(Self::of(bytes), Self::of(2 * bytes))
+        let sizes = self.clamp(Self::of(bytes), Self::of(2 * bytes));
+        if sizes.memtable == Self::SMALL.memtable {
+            return Self::SMALL;
+        }
+        // The base level holds about the rows of 32 memtables, however well they compress.
+        let ratio = (data_bytes / file_bytes.max(1)).clamp(2, COMPRESSION_RATIO).next_power_of_two();
+        let base_level = MEMTABLE_PART * sizes.memtable / ratio;
+        Self { base_level: self.base_level.clamp(base_level, 2 * base_level), ..sizes }
     }
 
     /// Returns the arguments of RocksDB's `SetOptions`.
@@ -96,6 +105,16 @@ mod tests {
         let memtable = |data: u64, files: u64| Sizes::SMALL.adjusted(data << 20, files << 20, u64::MAX).memtable >> 20;
         assert_eq!([memtable(31, 31), memtable(32, 32), memtable(500, 500), memtable(500, 30)], [3, 16, 16, 3]);
         assert_eq!(memtable(10, 500), 3, "the files hold deleted rows");
+    }
+
+    #[test]
+    fn the_base_level_grows_as_the_data_compresses_less() {
+        let mut sizes = Sizes::SMALL;
+        let levels = [30, 150, 600, 150, 30].map(|files: u64| {
+            sizes = sizes.adjusted(600 << 20, files << 20, u64::MAX);
+            sizes.base_level >> 20
+        });
+        assert_eq!(levels, [32, 128, 256, 256, 64]);
     }
 
     #[test]

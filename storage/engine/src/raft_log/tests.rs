@@ -384,3 +384,18 @@ fn apply(op: &LogOp, state: &mut LogDiskState, entries: &mut Vec<LogEntry>) {
         LogOp::SaveCommitted(id) => state.committed = *id,
     }
 }
+
+#[test]
+fn large_writes_get_allocated_segments_and_leave_the_spare() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut log, _) = open(directory.path()).unwrap();
+    log.write(&[entries(0..1)], true).unwrap();
+    prepare_spare(directory.path()).unwrap();
+    let large = |index| LogEntry { id: log_id(1, index), payload: Payload::Command(vec![7; FILE_BYTES / 3].into()) };
+    (1..9).for_each(|index| log.write(&[LogOp::Append(vec![large(index)])], true).unwrap());
+    assert_eq!(log.contents.read().files.len(), 4);
+    assert_eq!(directory.path().join(PREPARED).exists(), cfg!(target_os = "linux"));
+    drop(log);
+    let (log, _) = open(directory.path()).unwrap();
+    assert_eq!(log.reader().read(8, 9, usize::MAX).unwrap(), [large(8)]);
+}
