@@ -12,9 +12,9 @@ use kuorum_cache::{Message, Piece, RetainedSource, Source};
 const SHARED_BYTES_MIN: usize = 1024;
 /// One huge object must not inflate the next part, whose spare capacity no budget counts.
 const RESERVED_BYTES_MAX: usize = 160 << 10;
-/// A document is not referenced again if it is among this many of the latest in its part. The objects of a list mostly
+/// A source is not referenced again if it is among this many of the latest in its part. The objects of a list mostly
 /// have the same template, and concurrent lists would contend for their reference counts.
-const RECENT_DOCUMENTS: usize = 8;
+const RECENT_SOURCES: usize = 8;
 
 /// Data of one body frame.
 pub enum BodyPart {
@@ -26,7 +26,7 @@ pub enum BodyPart {
 #[derive(Default)]
 struct Sources {
     copied: Vec<u8>,
-    documents: Vec<RetainedSource>,
+    retained: Vec<RetainedSource>,
 }
 
 type Slices<'a> = VecDeque<&'a [u8]>;
@@ -112,11 +112,11 @@ pub struct PartBuilder {
     shared_bytes: usize,
 }
 
-/// A range of one of a part's documents.
+/// A range of one of a part's retained sources.
 struct SharedPiece {
     /// The offset in the copied bytes at which it belongs.
     at: usize,
-    document: usize,
+    source: usize,
     range: Range<usize>,
 }
 
@@ -148,15 +148,15 @@ impl PartBuilder {
     }
 
     fn share(&mut self, source: &dyn Source, range: Range<usize>) {
-        let Sources { copied, documents } = &mut self.sources;
-        let mut recent = (0..documents.len()).rev().take(RECENT_DOCUMENTS);
-        let is_source = |index: &usize| std::ptr::eq((*documents[*index]).as_ref(), source.bytes());
-        let document = recent.find(is_source).unwrap_or_else(|| {
-            documents.push(source.retain());
-            documents.len() - 1
+        let Sources { copied, retained } = &mut self.sources;
+        let mut recent = (0..retained.len()).rev().take(RECENT_SOURCES);
+        let is_source = |index: &usize| std::ptr::eq((*retained[*index]).as_ref(), source.bytes());
+        let source = recent.find(is_source).unwrap_or_else(|| {
+            retained.push(source.retain());
+            retained.len() - 1
         });
         self.shared_bytes += range.len();
-        self.shared.push(SharedPiece { at: copied.len(), document, range });
+        self.shared.push(SharedPiece { at: copied.len(), source, range });
     }
 
     pub fn push_message(&mut self, message: &Message<'_>) {
@@ -176,8 +176,8 @@ impl Sources {
     /// Returns the copied bytes with the `shared` pieces between them.
     fn interleave(&self, shared: Vec<SharedPiece>) -> Slices<'_> {
         let (mut slices, mut start) = (Vec::with_capacity(2 * shared.len() + 1), 0);
-        for SharedPiece { at, document, range } in shared {
-            slices.extend([&self.copied[start..at], &(*self.documents[document]).as_ref()[range]]);
+        for SharedPiece { at, source, range } in shared {
+            slices.extend([&self.copied[start..at], &(*self.retained[source]).as_ref()[range]]);
             start = at;
         }
         slices.push(&self.copied[start..]);

@@ -100,7 +100,8 @@ impl Iterator for Gzip {
             let encoder = self.encoder.as_mut()?;
             encoder.write(&part);
             if encoder.output.len() >= PART_BYTES {
-                return Some(std::mem::take(&mut encoder.output).into());
+                let next = Vec::with_capacity(PART_BYTES + CHUNK_BYTES);
+                return Some(std::mem::replace(&mut encoder.output, next).into());
             }
             if cpu_isolation::should_yield() {
                 return Some(Bytes::new());

@@ -13,21 +13,25 @@ const END_OF_BLOCK: usize = 256;
 
 /// The Huffman code of each byte and of the end of a block.
 static CODES: LazyLock<[Code; 257]> = LazyLock::new(canonical_codes);
-/// The codes of any two bytes, by their little-endian value. This halves the shifts, which take most of the time.
-static PAIRS: LazyLock<Box<[Code]>> = LazyLock::new(|| {
+/// The packed codes of any two bytes, by their little-endian value. This halves the shifts, which take most of the time.
+static PAIRS: LazyLock<Box<[u32]>> = LazyLock::new(|| {
     let pairs = (0..=u16::MAX).map(|pair| pair.to_le_bytes().map(|byte| CODES[usize::from(byte)]));
-    pairs
-        .map(|[first, second]| Code::new(first.bits() | second.bits() << first.len(), first.len() + second.len()))
-        .collect()
+    pairs.map(|[first, second]| first.then(second).pack()).collect()
 });
 
-/// Up to 27 bits, which are written from the lowest, and their number.
+/// Bits that are written from the lowest, and their number.
 #[derive(Clone, Copy, Default)]
-struct Code(u32);
+struct Code {
+    bits: u64,
+    len: u32,
+}
 
 impl Code {
+    /// What a [`BitWriter`] takes at once.
+    const LEN_MAX: u32 = 56;
+
     fn new(bits: u32, len: u32) -> Self {
-        Code(bits << 5 | len)
+        Code { bits: bits.into(), len }
     }
 
     /// Huffman codes are written from their highest bit.
@@ -35,37 +39,56 @@ impl Code {
         Code::new(code.reverse_bits() >> (32 - len), len)
     }
 
-    fn bits(self) -> u32 {
-        self.0 >> 5
+    fn then(self, next: Code) -> Self {
+        Code { bits: self.bits | next.bits << self.len, len: self.len + next.len }
     }
 
-    fn len(self) -> u32 {
-        self.0 & 31
+    /// Fits a code of up to 27 bits into less cache.
+    fn pack(self) -> u32 {
+        (self.bits as u32) << 5 | self.len
+    }
+
+    fn unpack(packed: u32) -> Self {
+        Code::new(packed >> 5, packed & 31)
     }
 }
 
-/// Returns a block that ends at a byte boundary and is not the last one, or `None` if zlib would do better.
-pub fn encode(input: &[u8]) -> Option<Vec<u8>> {
-    if !is_random_base64(input) {
-        return None;
-    }
-    let (pairs, mut bytes) = (PAIRS.first_chunk::<{ 1 << 16 }>()?, vec![0; input.len() / 5 * 4]);
-    let mut out = BitWriter { bytes: &mut bytes, end: 0, pending: 0, len: 0 };
+/// Appends a block that ends at a byte boundary and is not the last one. Returns false, and appends nothing, if the
+/// block would not be a fifth smaller than its input.
+pub fn append(input: &[u8], output: &mut Vec<u8>) -> bool {
+    let start = output.len();
+    output.resize(start + input.len() / 5 * 4, 0);
+    let len = encode(input, &mut output[start..]);
+    output.truncate(start + len.unwrap_or(0));
+    len.is_some()
+}
+
+/// Returns the length of the block, if it fits.
+fn encode(input: &[u8], buffer: &mut [u8]) -> Option<usize> {
+    let pairs = PAIRS.first_chunk::<{ 1 << 16 }>()?;
+    let pair = |bytes| Code::unpack(pairs[usize::from(u16::from_le_bytes(bytes))]);
+    let mut out = BitWriter { bytes: buffer, end: 0, pending: Code::default() };
     write_header(&mut out)?;
     let (groups, rest) = input.as_chunks();
-    for &[a, b, c, d] in groups {
-        out.write([[a, b], [c, d]].map(|pair| pairs[usize::from(u16::from_le_bytes(pair))]))?;
+    for &[a, b, c, d, e, f, g, h] in groups {
+        let (first, second) = (pair([a, b]).then(pair([c, d])), pair([e, f]).then(pair([g, h])));
+        // Each write waits for the previous one, and eight characters of Base64 need only one.
+        if first.len + second.len <= Code::LEN_MAX {
+            out.write(first.then(second))?;
+        } else {
+            out.write(first)?;
+            out.write(second)?;
+        }
     }
-    rest.iter().try_for_each(|byte| out.write([CODES[usize::from(*byte)]]))?;
+    rest.iter().try_for_each(|byte| out.write(CODES[usize::from(*byte)]))?;
     // An empty stored block leads to the byte boundary.
-    out.write([CODES[END_OF_BLOCK], Code::new(0, 3)])?;
-    out.write([Code::new(0, (8 - out.len) % 8), Code::new(0, 16), Code::new(0xffff, 16)])?;
-    let end = out.end;
-    bytes.truncate(end);
-    Some(bytes)
+    out.write(CODES[END_OF_BLOCK].then(Code::new(0, 3)))?;
+    out.write(Code::new(0, (8 - out.pending.len) % 8).then(Code::new(0xffff_0000, 32)))?;
+    Some(out.end)
 }
 
-fn is_random_base64(input: &[u8]) -> bool {
+/// Whether zlib would find nothing to gain.
+pub fn is_random_base64(input: &[u8]) -> bool {
     // The beginning is often an object's metadata.
     let Some(sample) = input[input.len() / 2..].first_chunk::<SAMPLE_BYTES>() else { return false };
     let share =
@@ -99,34 +122,29 @@ fn canonical_codes() -> [Code; 257] {
 
 fn write_header(out: &mut BitWriter<'_>) -> Option<()> {
     // Dynamic codes: 257 for literals, one for distances, and 19 for the lengths of both.
-    out.write([Code::new(0b100, 3), Code::new(0, 5), Code::new(0, 5), Code::new(15, 4)])?;
+    out.write(Code::new(0b100, 3).then(Code::new(0, 10)).then(Code::new(15, 4)))?;
     // The three repetitions are not used, and the 16 lengths have four bits each.
-    (0..19).try_for_each(|position| out.write([Code::new(if position < 3 { 0 } else { 4 }, 3)]))?;
-    CODES.iter().map(|code| code.len()).chain([1]).try_for_each(|len| out.write([Code::huffman(len, 4)]))
+    (0..19).try_for_each(|position| out.write(Code::new(if position < 3 { 0 } else { 4 }, 3)))?;
+    CODES.iter().map(|code| code.len).chain([1]).try_for_each(|len| out.write(Code::huffman(len, 4)))
 }
 
 struct BitWriter<'b> {
     bytes: &'b mut [u8],
     /// The number of complete bytes.
     end: usize,
-    /// Fewer than eight further bits, and their number.
-    pending: u64,
-    len: u32,
+    /// Fewer than eight further bits.
+    pending: Code,
 }
 
 impl BitWriter<'_> {
-    /// Writes at most 56 bits. Returns `None` if the buffer is full.
+    /// Returns `None` if the buffer is full.
     #[inline]
-    fn write<const N: usize>(&mut self, codes: [Code; N]) -> Option<()> {
-        for code in codes {
-            self.pending |= u64::from(code.bits()) << self.len;
-            self.len += code.len();
-        }
+    fn write(&mut self, code: Code) -> Option<()> {
+        let Code { bits, len } = self.pending.then(code);
         // Storing all eight bytes is faster than a copy of varying length.
-        self.bytes.get_mut(self.end..self.end + 8)?.copy_from_slice(&self.pending.to_le_bytes());
-        self.end += self.len as usize / 8;
-        self.pending >>= self.len & !7;
-        self.len %= 8;
+        self.bytes.get_mut(self.end..self.end + 8)?.copy_from_slice(&bits.to_le_bytes());
+        self.end += len as usize / 8;
+        self.pending = Code { bits: bits >> (len & !7), len: len % 8 };
         Some(())
     }
 }

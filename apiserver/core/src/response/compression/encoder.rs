@@ -25,15 +25,17 @@ impl Encoder {
 
     pub fn write(&mut self, input: &[u8]) {
         self.crc.update(input);
-        let Some(block) = base64_block::encode(input) else {
-            self.has_open_block = true;
-            return self.deflate(input, FlushCompress::None);
-        };
-        if std::mem::take(&mut self.has_open_block) {
-            // This also keeps zlib from referring to earlier bytes, whose distance it would misjudge.
-            self.deflate(&[], FlushCompress::Full);
+        if base64_block::is_random_base64(input) {
+            if std::mem::take(&mut self.has_open_block) {
+                // This also keeps zlib from referring to earlier bytes, whose distance it would misjudge.
+                self.deflate(&[], FlushCompress::Full);
+            }
+            if base64_block::append(input, &mut self.output) {
+                return;
+            }
         }
-        self.output.extend_from_slice(&block);
+        self.has_open_block = true;
+        self.deflate(input, FlushCompress::None);
     }
 
     pub fn finish(mut self) -> Vec<u8> {
@@ -95,11 +97,15 @@ mod tests {
         let random = &mut StdRng::seed_from_u64(2);
         let noise: Vec<u8> = (0..24_000).map(|_| random.random()).collect();
         let text = BASE64_STANDARD.encode(&noise);
-        assert!(base64_block::encode(text.as_bytes()).unwrap().len() < noise.len() + noise.len() / 40);
+        let encode = |input: &[u8]| {
+            let mut block = Vec::new();
+            (base64_block::is_random_base64(input) && base64_block::append(input, &mut block)).then_some(block)
+        };
+        assert!(encode(text.as_bytes()).unwrap().len() < noise.len() + noise.len() / 40);
         let hex: String = noise.iter().map(|byte| format!("{byte:02x}")).collect();
         let half_binary = [&noise[..15_000], &text.as_bytes()[..17_000]].concat();
         for other in [text[..2000].repeat(16).as_bytes(), hex.as_bytes(), &noise, &half_binary] {
-            assert!(base64_block::encode(other).is_none());
+            assert!(encode(other).is_none());
         }
     }
 }
