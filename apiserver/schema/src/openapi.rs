@@ -8,6 +8,7 @@ mod descriptions;
 mod document;
 mod extensions;
 mod gnostic;
+mod media_types;
 mod operations;
 mod render;
 mod writer;

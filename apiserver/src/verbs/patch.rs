@@ -62,7 +62,10 @@ fn patch_type(request: &ResourceRequest<'_>) -> Result<PatchType, ApiError> {
         "application/strategic-merge-patch+json" if !custom => Ok(PatchType::Strategic),
         "application/apply-patch+yaml" => Ok(PatchType::Apply(Format::Yaml)),
         "application/apply-patch+cbor" if request.offer.cbor => Ok(PatchType::Apply(Format::Cbor)),
-        _ if custom => Err(ApiError::unsupported_media_type(CUSTOM_TYPES)),
+        _ if custom => {
+            let cbor = if request.offer.cbor { ", application/apply-patch+cbor" } else { "" };
+            Err(ApiError::unsupported_media_type(format!("{CUSTOM_TYPES}{cbor}")))
+        }
         _ => Err(ApiError::unsupported_media_type("415: Unsupported Media Type").with_details(Default::default())),
     }
 }

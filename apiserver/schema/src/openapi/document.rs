@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use super::definitions::{Definitions, META};
 use super::descriptions::Descriptions;
+use super::media_types::{Handler, JSON};
 use super::operations::{self, Operation, Path, ResponseBody};
 use super::render::path_item;
 use super::writer::{Writer, frame};
@@ -179,6 +180,12 @@ fn discovery_path(document: &str) -> Option<Path> {
         ),
         _ => return None,
     };
+    let handler = match parts.as_slice() {
+        ["api", _] | ["apis", _, _] => Handler::Resources,
+        ["api" | "apis", ..] => Handler::Groups,
+        ["openid", ..] => Handler::Fixed("application/jwk-set+json"),
+        _ => Handler::Fixed(JSON),
+    };
     let operation = Operation {
         method: "get",
         action: "",
@@ -189,7 +196,7 @@ fn discovery_path(document: &str) -> Option<Path> {
         response,
         codes: &[],
         kind: Default::default(),
-        custom: false,
+        handler,
     };
     Some(Path { path, parameters: Vec::new(), operations: vec![operation] })
 }

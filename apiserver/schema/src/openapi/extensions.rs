@@ -5,20 +5,25 @@ use crate::model::Object;
 use crate::{Map as JsonMap, Value, json};
 
 /// The structs that are unions, each with its discriminator. All other fields are the members.
-const UNIONS: [(&str, Option<&str>); 8] = [
+const UNIONS: [(&str, Option<&str>); 6] = [
     ("io.k8s.api.core.v1.AppArmorProfile", Some("type")),
     ("io.k8s.api.core.v1.PodSchedulingGroup", None),
     ("io.k8s.api.core.v1.SeccompProfile", Some("type")),
     ("io.k8s.api.flowcontrol.v1.LimitResponse", Some("type")),
     ("io.k8s.api.flowcontrol.v1.PriorityLevelConfigurationSpec", Some("type")),
     ("io.k8s.api.flowcontrol.v1.Subject", Some("kind")),
-    ("io.k8s.api.scheduling.v1alpha3.WorkloadPodGroupDisruptionMode", None),
-    ("io.k8s.api.scheduling.v1alpha3.WorkloadPodGroupSchedulingPolicy", None),
 ];
+
+/// In every version of `scheduling.k8s.io`, the structs whose names end like this are unions without a discriminator.
+const SCHEDULING_UNIONS: [&str; 3] = ["PodGroupSchedulingPolicy", "DisruptionMode", "PodGroupTemplateReference"];
 
 /// Returns the `x-kubernetes-unions` of a struct.
 pub(super) fn unions(object: &Object) -> Option<Value> {
-    let (_, discriminator) = UNIONS.into_iter().find(|(name, _)| *name == object.name())?;
+    let name = object.name();
+    let discriminator = match name.strip_prefix("io.k8s.api.scheduling.") {
+        Some(name) => SCHEDULING_UNIONS.iter().any(|end| name.ends_with(end)).then_some(None)?,
+        None => UNIONS.into_iter().find(|(union, _)| *union == name)?.1,
+    };
     let mut members = JsonMap::new();
     for field in object.fields().iter().filter(|field| Some(field.name()) != discriminator) {
         let mut go_name = String::new();

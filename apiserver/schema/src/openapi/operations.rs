@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use super::definitions::META;
+use super::media_types::{ANY, Handler};
 use super::{Resource, Subresource};
 use crate::Verb;
 use crate::catalog::catalog;
@@ -130,9 +131,7 @@ fn connect_methods(name: &str) -> &'static [&'static str] {
 pub(super) enum Body {
     /// A definition name, and whether the body is required.
     Object(String, bool),
-    Patch {
-        strategic: bool,
-    },
+    Patch,
 }
 
 /// The body of a successful response.
@@ -157,8 +156,7 @@ pub(super) struct Operation {
     pub codes: &'static [u16],
     /// `x-kubernetes-group-version-kind`.
     pub kind: (String, String, String),
-    /// Set for custom resources, which support fewer media types.
-    pub custom: bool,
+    pub handler: Handler,
 }
 
 pub(super) struct Path {
@@ -285,7 +283,7 @@ impl Builder<'_> {
             response: ResponseBody::Object(resource.definition()),
             codes: &[],
             kind: (resource.group.clone(), resource.version.clone(), resource.kind.clone()),
-            custom: resource.is_custom(),
+            handler: if resource.is_custom() { Handler::Custom } else { Handler::BuiltIn },
         }
     }
 
@@ -388,10 +386,9 @@ impl Builder<'_> {
 
     fn patch(&self, id: String, text: String) -> Operation {
         let mut patch = self.operation("patch", "patch", id, text);
-        let strategic = !self.resource.is_custom();
         patch.parameters = PATCH.to_vec();
-        patch.body = Some(Body::Patch { strategic });
-        patch.codes = if strategic { &[201] } else { &[] };
+        patch.body = Some(Body::Patch);
+        patch.codes = if self.resource.is_custom() { &[] } else { &[201] };
         patch
     }
 
@@ -437,8 +434,10 @@ impl Builder<'_> {
             Verb::Patch => self.patch(self.id("patch", title), text("partially update")),
             _ => return None,
         };
-        let response = if name == "log" { ResponseBody::Stream } else { ResponseBody::Object(definition) };
-        Some(Operation { response, ..operation })
+        Some(match name.as_str() {
+            "log" => Operation { response: ResponseBody::Stream, handler: Handler::Log, ..operation },
+            _ => Operation { response: ResponseBody::Object(definition), ..operation },
+        })
     }
 
     fn connect(&self, method: &'static str, name: &str, title: &str) -> Operation {
@@ -446,7 +445,8 @@ impl Builder<'_> {
         capitalize(method, &mut with_method);
         let id = self.id("connect", title).replacen(&self.title, &with_method, 1);
         let text = format!("connect {} requests to {name} of {}", method.to_ascii_uppercase(), self.resource.kind);
-        Operation { response: ResponseBody::Stream, ..self.operation(method, "connect", id, text) }
+        let operation = self.operation(method, "connect", id, text);
+        Operation { response: ResponseBody::Stream, handler: Handler::Fixed(ANY), ..operation }
     }
 
     /// Describes a deprecated `/watch/` path.

@@ -4,11 +4,8 @@ use crate::{Map as JsonMap, Value, json};
 
 use super::OpenApiVersion;
 use super::definitions::{Definitions, META};
+use super::media_types::{consumes, produces};
 use super::operations::{Body, Operation, Parameter, Path, ResponseBody};
-
-const JSON: &str = "application/json";
-const YAML: &str = "application/yaml";
-const PROTOBUF: &str = "application/vnd.kubernetes.protobuf";
 
 /// A path item: the operations by method, and the parameters that they share.
 pub(super) fn path_item(path: &Path, tag: &str, definitions: &mut Definitions<'_>, dialect: OpenApiVersion) -> Value {
@@ -60,32 +57,6 @@ fn common_members(operation: &Operation, tag: &str) -> JsonMap {
     out
 }
 
-fn patch_types(strategic: bool) -> Vec<&'static str> {
-    let mut types = vec!["application/json-patch+json", "application/merge-patch+json"];
-    if strategic {
-        types.push("application/strategic-merge-patch+json");
-    }
-    types.push("application/apply-patch+yaml");
-    types
-}
-
-/// Returns the media types of the response.
-fn response_types(operation: &Operation) -> &'static [&'static str] {
-    match operation.response {
-        ResponseBody::Stream => &["*/*"],
-        _ if operation.custom => &[JSON, YAML],
-        ResponseBody::Object(_) => &[JSON, YAML, PROTOBUF],
-        ResponseBody::Collection(_) => {
-            &[JSON, YAML, PROTOBUF, "application/json;stream=watch", "application/vnd.kubernetes.protobuf;stream=watch"]
-        }
-    }
-}
-
-/// Returns the media types of the request body.
-fn body_types(operation: &Operation) -> &'static [&'static str] {
-    if operation.custom { &[JSON, YAML] } else { &["*/*"] }
-}
-
 fn response_schema(response: &ResponseBody, definitions: &mut Definitions<'_>) -> Value {
     match response {
         ResponseBody::Object(name) | ResponseBody::Collection(name) => definitions.reference(name),
@@ -111,25 +82,26 @@ fn operation_v2(operation: &Operation, tag: &str, definitions: &mut Definitions<
     responses.insert("401", json!({"description": "Unauthorized"}));
     out.insert("responses", responses.into());
     out.insert("schemes", json!(["https"]));
-    out.insert("produces", json!(response_types(operation)));
+    out.insert("produces", json!(produces(operation, definitions.features)));
     let mut all_parameters = Vec::new();
-    let consumes = match &operation.body {
+    match &operation.body {
         Some(Body::Object(name, required)) => {
             let mut body = json!({"name": "body", "in": "body", "schema": definitions.reference(name)});
             if *required {
                 body["required"] = true.into();
             }
             all_parameters.push(body);
-            json!(body_types(operation))
         }
-        Some(Body::Patch { strategic }) => {
+        Some(Body::Patch) => {
             let schema = definitions.reference(&format!("{META}Patch"));
             all_parameters.push(json!({"name": "body", "in": "body", "required": true, "schema": schema}));
-            json!(patch_types(*strategic))
         }
-        None => json!(["*/*"]),
-    };
-    out.insert("consumes", consumes);
+        None => {}
+    }
+    let consumed = consumes(operation, definitions.features);
+    if !consumed.is_empty() {
+        out.insert("consumes", json!(consumed));
+    }
     all_parameters.extend(parameters(&operation.parameters, OpenApiVersion::V2));
     if !all_parameters.is_empty() {
         out.insert("parameters", all_parameters.into());
@@ -143,7 +115,7 @@ fn operation_v3(operation: &Operation, tag: &str, definitions: &mut Definitions<
     let content_for = |types: &[&str], schema: &Value| -> Value {
         types.iter().map(|media| ((*media).to_owned(), json!({"schema": schema}))).collect()
     };
-    let content = content_for(response_types(operation), &schema);
+    let content = content_for(&produces(operation, definitions.features), &schema);
     let mut responses = JsonMap::new();
     for code in [200].iter().chain(operation.codes) {
         responses.insert(code.to_string(), json!({"description": reason_phrase(*code), "content": content}));
@@ -153,17 +125,18 @@ fn operation_v3(operation: &Operation, tag: &str, definitions: &mut Definitions<
     if !operation.parameters.is_empty() {
         out.insert("parameters", parameters(&operation.parameters, OpenApiVersion::V3).into());
     }
+    let consumed = consumes(operation, definitions.features);
     match &operation.body {
         Some(Body::Object(name, required)) => {
-            let mut body = json!({"content": content_for(body_types(operation), &definitions.reference(name))});
+            let mut body = json!({"content": content_for(&consumed, &definitions.reference(name))});
             if *required {
                 body["required"] = true.into();
             }
             out.insert("requestBody", body);
         }
-        Some(Body::Patch { strategic }) => {
+        Some(Body::Patch) => {
             let schema = definitions.reference(&format!("{META}Patch"));
-            let content = content_for(&patch_types(*strategic), &schema);
+            let content = content_for(&consumed, &schema);
             out.insert("requestBody", json!({"content": content, "required": true}));
         }
         None => {}
