@@ -82,6 +82,7 @@ x-apiserver: &apiserver
     KUORUM_STORAGE_CERTFILE: /certs/front-end.crt
     KUORUM_STORAGE_KEYFILE: /certs/front-end.key
     KUORUM_CLIENT_CA_FILE: /certs/ca.crt
+    KUORUM_CLIENT_CA_CRL_FILE: /certs/ca.crl
     KUORUM_TLS_CERT_FILE: /certs/apiserver.crt
     KUORUM_TLS_PRIVATE_KEY_FILE: /certs/apiserver.key
     KUORUM_SERVICE_ACCOUNT_KEY_FILE: /certs/sa.pub

@@ -15,6 +15,7 @@ pub mod log_context;
 mod overload;
 mod panic_guard;
 mod path;
+mod read_only;
 mod request_metrics;
 mod router;
 pub mod stack;

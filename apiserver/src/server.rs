@@ -1,5 +1,6 @@
 //! Server startup. [`serving`] accepts connections, and [`crate::connection`] handles each.
 
+pub mod check;
 mod memory;
 mod reload;
 mod serving;
@@ -108,12 +109,9 @@ async fn start_and_serve(
     ready: Option<ReadyCallback>,
 ) -> Result<(), ServeError> {
     config.validate()?;
-    let selection =
-        Selection::parse(&config.controllers).map_err(|reason| ConfigError::Invalid { flag: "controllers", reason })?;
+    let selection = controllers(&config)?;
     monitoring::start();
-    if let Some(path) = &config.backends.egress_selector_config_file {
-        kuorum_outbound::egress::configure(path).map_err(ConfigError::load("egress-selector-config-file"))?;
-    }
+    configure_egress(&config)?;
     let certificates = Arc::new(load_certificates(&config)?);
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     let port = bind(&config)?;
@@ -130,7 +128,7 @@ async fn start_and_serve(
 
     let external = config.external_address(address.port());
     let auditor = audit::setup::open(&config.audit)?;
-    let encryption = encryption::load(&config.serving, &store).await?;
+    let encryption = encryption::load(&config, &store).await?;
     let app = assemble(config, store, authentication.authenticator, external)?;
     app.shares_port.store(port.has_other_listener(), Ordering::Release);
     auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
@@ -182,6 +180,19 @@ async fn start_and_serve(
         tracer.shutdown().await;
     }
     result
+}
+
+fn controllers(config: &Config) -> Result<Selection, ConfigError> {
+    Selection::parse(&config.controllers).map_err(|reason| ConfigError::Invalid { flag: "controllers", reason })
+}
+
+fn configure_egress(config: &Config) -> Result<(), ConfigError> {
+    let configured = match &config.backends.egress_selector_config_file {
+        _ if config.is_read_only() => kuorum_outbound::egress::isolate(),
+        Some(path) => kuorum_outbound::egress::configure(path),
+        None => Ok(()),
+    };
+    configured.map_err(ConfigError::load("egress-selector-config-file"))
 }
 
 fn bind(config: &Config) -> Result<Port, ServeError> {

@@ -74,6 +74,12 @@ groups:
     annotations:
       summary: The resources that must be cached are outgrowing a front-end's memory.
       description: Front-end {{ $labels.instance }} will soon reject new objects. Add memory, or see `kuorum ctl usage`.
+  - alert: KuorumFeatureGateNotBuilt
+    expr: kuorum_feature_gate_not_built == 1
+    labels: {severity: warning}
+    annotations:
+      summary: A feature gate is turned on, but has no effect.
+      description: Front-end {{ $labels.instance }} does not implement {{ $labels.name }}. Turn it off in all components.
   - alert: KuorumCertificateExpiresSoon
     expr: kuorum_certificate_expiration_timestamp_seconds - time() < 30 * 86400
     for: 5m

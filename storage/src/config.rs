@@ -98,6 +98,9 @@ pub struct Config {
     #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = parse_interval)]
     #[arg(alias = "experimental-corrupt-check-time", help_heading = "Disk and history")]
     pub corrupt_check_time: Duration,
+    /// Whether keys outlive their time to live, as in a copy for inspection.
+    #[arg(skip)]
+    pub keeps_expired_keys: bool,
     /// Serving certificate (PEM) for the client URLs
     #[arg(long, help_heading = "TLS")]
     pub cert_file: Option<PathBuf>,

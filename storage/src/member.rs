@@ -135,6 +135,7 @@ impl Member {
             },
             retention: config.retention(),
             corrupt_check: config.corrupt_check_time,
+            keeps_expired_keys: config.keeps_expired_keys,
         }
         .start(&stop);
         spawn_until(&stop, metrics::run_upkeep(node.status()));

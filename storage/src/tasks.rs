@@ -36,12 +36,15 @@ pub struct Housekeeping {
     pub retention: Retention,
     /// Interval between corruption checks. Zero disables them.
     pub corrupt_check: Duration,
+    pub keeps_expired_keys: bool,
 }
 
 impl Housekeeping {
     /// Starts the tasks; they end with `stop`.
     pub fn start(self, stop: &CancellationToken) {
-        spawn_until(stop, self.clone().expire());
+        if !self.keeps_expired_keys {
+            spawn_until(stop, self.clone().expire());
+        }
         spawn_until(stop, self.clone().compact());
         spawn_until(stop, self.clone().evict_idle_clients());
         spawn_until(stop, self.clone().delete_compacted_rows());

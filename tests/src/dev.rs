@@ -28,7 +28,7 @@ impl Dev {
         let dir = tempfile::Builder::new().prefix("kuorum-dev-").tempdir()?;
         let flags: Vec<String> = flags.iter().map(|flag| flag.as_ref().to_owned()).collect();
         let server = Self::launch(dir, flags)?;
-        if !server.flags.iter().any(|flag| flag.starts_with("--controllers")) {
+        if !server.flags.iter().any(|flag| flag.starts_with("--controllers") || flag == "--from") {
             Admin { url: server.endpoint.clone(), pki: server.data_dir().join("pki") }.wait_for_default_account()?;
         }
         Ok(server)
@@ -38,6 +38,11 @@ impl Dev {
     pub fn restart(mut self) -> Result<Self> {
         self.process.terminate()?;
         Self::launch(self.dir, self.flags)
+    }
+
+    /// Like [`Self::restart`], with other flags.
+    pub fn restart_with(self, flags: &[&str]) -> Result<Self> {
+        Self { flags: flags.iter().map(|flag| (*flag).to_owned()).collect(), ..self }.restart()
     }
 
     /// Kills the server and restarts it on the same data.

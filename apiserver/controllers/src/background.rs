@@ -26,6 +26,10 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     }
     let custom_resources = run_once("custom-resources", custom::run(app.clone()));
     tasks.spawn_until_drain(Box::pin(app.executor.background("custom-resources", custom_resources)));
+    if app.config.is_read_only() {
+        app.drain.run_until_cancelled(app.wait_deferred()).await;
+        return app.bootstrapped.store(true, Ordering::Release);
+    }
     tasks.spawn_supervised("crds", app, crds::run);
     tasks.spawn_supervised("flow-control", app, flow_control::run);
     tasks.spawn_supervised("api-services", app, api_services::run);

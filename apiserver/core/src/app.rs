@@ -174,7 +174,9 @@ impl App {
         let crds = registry.known_resource("apiextensions.k8s.io", "v1", "customresourcedefinitions");
         let crds = crds.map(|kind| CrdTracker::observe(&store.register(resource_spec(kind))));
         let extensions = Arc::<Extensions>::default();
-        if let Some(kind) = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices") {
+        // A copy of a cluster cannot reach extension API servers, and clients fail on groups that are unavailable.
+        let api_services = registry.known_resource("apiregistration.k8s.io", "v1", "apiservices");
+        if let Some(kind) = api_services.filter(|_| !config.is_read_only()) {
             store.register(resource_spec(kind)).observe(extensions.clone());
         }
         let cores = kuorum_platform::cores::count();
@@ -246,11 +248,12 @@ impl App {
 
     /// Whether clients can reach the resource in any version.
     pub fn serves(&self, group: &str, plural: &str) -> bool {
-        let served = self.kinds.load();
-        served
-            .registry
-            .group(group)
-            .is_some_and(|group| group.kinds().iter().any(|kind| kind.descriptor.plural == plural))
+        self.served_kind(group, plural).is_some()
+    }
+
+    /// Returns the most stable version in which a built-in resource is served.
+    pub fn served_kind(&self, group: &str, plural: &str) -> Option<Arc<Kind>> {
+        self.kinds.load().registry.group(group)?.kinds().iter().find(|kind| kind.descriptor.plural == plural).cloned()
     }
 
     /// Handles one request. Errors are returned as responses.

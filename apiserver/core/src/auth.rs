@@ -10,6 +10,7 @@ pub mod client_cas;
 mod client_expiry;
 mod configuration;
 pub mod credentials;
+mod revocation;
 pub mod setup;
 mod verification;
 mod watched_file;
@@ -33,6 +34,7 @@ use auth_metrics::{Attempt, AuthenticationMetrics};
 use certificate::Subject;
 use configuration::AuthenticationFile;
 use credentials::Credentials;
+use revocation::{LastCheck, Revocations};
 use verification::CachedVerification;
 
 pub use kuorum_schema::request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
@@ -58,6 +60,7 @@ enum PeerCredentials {
         chain: Vec<CertificateDer<'static>>,
         user: CachedVerification<CertificateUser>,
         proxy: CachedVerification<()>,
+        revocation: LastCheck,
     },
 }
 
@@ -78,6 +81,7 @@ impl Peer {
                 chain,
                 user: CachedVerification::default(),
                 proxy: CachedVerification::default(),
+                revocation: LastCheck::default(),
             }
         };
         Self::with_credentials(address, credentials)
@@ -166,6 +170,7 @@ pub struct Authenticator {
     /// Whether the UID in a client certificate is read, or ignored.
     pub reads_certificate_uids: bool,
     pub front_proxy: Option<FrontProxy>,
+    pub revocations: Option<Revocations>,
     pub tokens: TokenChain,
     pub anonymous: Anonymous,
     /// The source of the OIDC issuers, if they are reloaded.
@@ -210,6 +215,22 @@ impl Authenticator {
         identity?.ok_or_else(ApiError::unauthorized)
     }
 
+    /// Returns `None` without a certificate, or without a revocation list.
+    pub fn is_revoked(&self, peer: &Peer) -> Option<bool> {
+        let PeerCredentials::Certificate { chain, revocation, .. } = &peer.credentials else { return None };
+        Some(self.revocations.as_ref()?.revokes(chain, revocation))
+    }
+
+    /// Resolves once the peer's certificate is revoked.
+    pub async fn revoked(&self, peer: &Peer) {
+        match (&self.revocations, &peer.credentials) {
+            (Some(list), PeerCredentials::Certificate { chain, revocation, .. }) => {
+                list.revoked(chain, revocation).await
+            }
+            _ => std::future::pending().await,
+        }
+    }
+
     /// Runs the authenticators. Returns `None` if the request has no credentials and anonymous access is not allowed.
     async fn identify(
         &self,
@@ -225,7 +246,10 @@ impl Authenticator {
         match &peer.credentials {
             PeerCredentials::Internal(user) => return Ok(Some(user.clone())),
             PeerCredentials::None => {}
-            PeerCredentials::Certificate { chain, user, proxy } => {
+            PeerCredentials::Certificate { .. } if self.is_revoked(peer) == Some(true) => {
+                reject("the certificate is revoked");
+            }
+            PeerCredentials::Certificate { chain, user, proxy, .. } => {
                 match self.proxied_user(chain, proxy, credentials) {
                     Ok(Some(user)) => return Ok(Some(user)),
                     Ok(None) => {}

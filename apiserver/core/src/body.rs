@@ -115,6 +115,14 @@ impl Body {
         };
     }
 
+    /// Ends an open-ended stream once `end` has resolved.
+    pub fn end_after(&mut self, end: impl Future<Output = ()> + Send + 'static) {
+        self.0 = match std::mem::replace(&mut self.0, Inner::Empty) {
+            Inner::Stream(parts) => Inner::Stream(Box::pin(parts.take_until(end))),
+            finite => finite,
+        };
+    }
+
     /// Whether the body is an open-ended stream, such as a watch.
     pub fn is_open_ended(&self) -> bool {
         matches!(self.0, Inner::Stream(_))

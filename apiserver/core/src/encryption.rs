@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use kuorum_apiserver_options::ServingOptions;
+use kuorum_apiserver_options::Config;
 use kuorum_cache::{KeyTag, Store, TransformerError, ValueTransformer};
-use kuorum_encryption::{ConfigError, Encryption};
+use kuorum_encryption::{ConfigError, ENCRYPTED_PREFIX, Encryption, describe};
 
 /// Encrypts the values that the store writes and decrypts those that it reads.
 struct Transformer(Arc<Encryption>);
@@ -31,13 +31,47 @@ impl ValueTransformer for Transformer {
     }
 }
 
+/// Adds the encryption key of a value to the error about it. A running cluster's errors are upstream's, which lack it.
+struct NamingKeys(Option<Transformer>);
+
+impl ValueTransformer for NamingKeys {
+    fn encrypt(&self, _: &str, _: &[u8], _: &[u8]) -> Result<Option<Vec<u8>>, TransformerError> {
+        Ok(None)
+    }
+
+    fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<(Option<Vec<u8>>, KeyTag), TransformerError> {
+        let decrypted = match &self.0 {
+            Some(transformer) => transformer.decrypt(prefix, key, stored),
+            None if stored.starts_with(ENCRYPTED_PREFIX) => {
+                Err("give that key with --encryption-provider-config".into())
+            }
+            None => Ok((None, 0)),
+        };
+        decrypted.map_err(|error| format!("it is {}: {error}", describe(stored)).into())
+    }
+
+    fn is_stale(&self, _: &str, _: KeyTag) -> bool {
+        false
+    }
+
+    fn prepare(&self, prefix: &str, stored: &Bytes, timeout: Duration) -> Option<BoxFuture<'static, ()>> {
+        self.0.as_ref()?.prepare(prefix, stored, timeout)
+    }
+}
+
 /// Loads the EncryptionConfiguration, if any, and installs the transformer. Must be called before [`Store::start`].
-pub async fn load(options: &ServingOptions, store: &Store) -> Result<Option<Arc<Encryption>>, ConfigError> {
-    let Some(path) = &options.encryption_provider_config else { return Ok(None) };
-    let reload = options.encryption_provider_config_automatic_reload;
-    let encryption = Arc::new(Encryption::load(path, reload).await?);
-    store.set_transformer(Arc::new(Transformer(encryption.clone())));
-    Ok(Some(encryption))
+pub async fn load(config: &Config, store: &Store) -> Result<Option<Arc<Encryption>>, ConfigError> {
+    let reload = config.serving.encryption_provider_config_automatic_reload;
+    let encryption = match &config.serving.encryption_provider_config {
+        Some(path) => Some(Arc::new(Encryption::load(path, reload).await?)),
+        None => None,
+    };
+    match encryption.clone().map(Transformer) {
+        transformer if config.is_read_only() => store.set_transformer(Arc::new(NamingKeys(transformer))),
+        Some(transformer) => store.set_transformer(Arc::new(transformer)),
+        None => {}
+    }
+    Ok(encryption)
 }
 
 /// Has the store try the values that it could not decrypt again, whenever a key has arrived.

@@ -34,6 +34,6 @@ pub use config::ConfigError;
 pub use encryption::Encryption;
 pub use error::{CallError, TransformError};
 pub use key_tag::KeyTag;
-pub use reencryptor::{ReencryptError, Reencryptor};
+pub use reencryptor::{ReencryptError, Reencryptor, describe};
 pub use transformers::{Decrypted, ENCRYPTED_PREFIX, IDENTITY};
 pub use write_keys::{WriteKey, WriteKeys};

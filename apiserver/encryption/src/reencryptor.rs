@@ -197,7 +197,7 @@ impl Reencryptor {
 }
 
 /// Names the provider and key of a value from its prefix, such as `k8s:enc:aescbc:v1:key1:`.
-fn describe(stored: &[u8]) -> String {
+pub fn describe(stored: &[u8]) -> String {
     /// Bounds what is quoted of a damaged value.
     const PREFIX_LEN_MAX: usize = 128;
     let Some(rest) = stored.strip_prefix(ENCRYPTED_PREFIX) else { return "not encrypted".to_owned() };

@@ -41,8 +41,17 @@ pub struct Options {
     /// The cluster's prefix, in the source and in the result.
     pub prefix: Prefix,
     pub encryption: Reencryptor,
-    /// Reports unreadable values and leaves them out, instead of stopping at the first.
-    pub skip_unreadable: bool,
+    pub on_unreadable: OnUnreadable,
+}
+
+/// What becomes of a value that cannot be decrypted or decoded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnUnreadable {
+    Stop,
+    /// It is reported and left out.
+    Skip,
+    /// It is reported, and an import copies it to its object's key, where reading it fails.
+    Keep,
 }
 
 /// Why an import or export stopped.
@@ -72,6 +81,12 @@ pub(crate) enum Outcome {
     LeftOut {
         key: Bytes,
         reason: Reason,
+    },
+    /// `record` has the source's value under the object's new key.
+    Undecoded {
+        key: Bytes,
+        record: Record,
+        cause: String,
     },
     Failed {
         key: Bytes,
@@ -131,7 +146,13 @@ impl Output<'_> {
                 self.report.kept.add(reason, &self.options.prefix, &key);
             }
             Outcome::LeftOut { key, reason } => self.report.left_out.add(reason, &self.options.prefix, &key),
-            Outcome::Failed { key, cause: ReencryptError::Value(cause) } if self.options.skip_unreadable => {
+            Outcome::Undecoded { key, record, cause } => {
+                self.sink.put(&record)?;
+                self.report.add_unreadable(&key, cause);
+            }
+            Outcome::Failed { key, cause: ReencryptError::Value(cause) }
+                if self.options.on_unreadable != OnUnreadable::Stop =>
+            {
                 self.report.add_unreadable(&key, cause);
             }
             Outcome::Failed { key, cause } => return Err(Error::at(&key, cause)),
@@ -155,12 +176,12 @@ impl Output<'_> {
     /// Turns a record that the sink cannot hold into a failure.
     fn check(&self, outcome: Outcome) -> Outcome {
         match &outcome {
-            Outcome::Converted(Converted { source_key: key, record, .. }) | Outcome::Kept { key, record, .. } => {
-                match self.sink.check(record) {
-                    Ok(()) => outcome,
-                    Err(cause) => Outcome::Failed { key: key.clone(), cause: unreadable(cause) },
-                }
-            }
+            Outcome::Converted(Converted { source_key: key, record, .. })
+            | Outcome::Kept { key, record, .. }
+            | Outcome::Undecoded { key, record, .. } => match self.sink.check(record) {
+                Ok(()) => outcome,
+                Err(cause) => Outcome::Failed { key: key.clone(), cause: unreadable(cause) },
+            },
             _ => outcome,
         }
     }

@@ -12,7 +12,7 @@ use kuorum_proto::Record;
 use kuorum_schema::Value;
 use kuorum_schema::api::apiextensions_v1::CustomResourceDefinition;
 
-use crate::conversion::{Converted, Error, Options, Outcome, Output, Sink, Source, unreadable};
+use crate::conversion::{Converted, Error, OnUnreadable, Options, Outcome, Output, Sink, Source, unreadable};
 use crate::keys::{self, ObjectKey, Resource, ResourceName};
 use crate::object::Decoder;
 use crate::parallel::convert_in_order;
@@ -61,7 +61,7 @@ impl Import<'_> {
                 match &outcome {
                     Outcome::Converted(converted) => allocations.observe(converted, service),
                     Outcome::Kept { key, .. } => output.report.add_other_cluster(keys::etcd_cluster_identified_by(key)),
-                    Outcome::LeftOut { .. } | Outcome::Failed { .. } => {}
+                    Outcome::LeftOut { .. } | Outcome::Undecoded { .. } | Outcome::Failed { .. } => {}
                 }
                 output.accept(outcome)
             };
@@ -188,6 +188,11 @@ impl Converter<'_> {
         match self.convert_object(&object_key, &record) {
             Ok((converted, object)) => (Outcome::Converted(converted), resource.is("", "services").then_some(object)),
             Err(ReencryptError::Value(_)) if self.is_foreign(resource, &record) => (self.keep(record), None),
+            Err(ReencryptError::Value(cause)) if self.options.on_unreadable == OnUnreadable::Keep => {
+                let record =
+                    Record { key: keys::store_key(&self.options.prefix, &object_key.registry_key()), ..record };
+                (Outcome::Undecoded { key, record, cause }, None)
+            }
             Err(cause) => (Outcome::Failed { key, cause }, None),
         }
     }

@@ -17,7 +17,7 @@ pub mod report;
 mod tests;
 mod untyped;
 
-pub use conversion::{Error, Options, Records, Sink, Source};
+pub use conversion::{Error, OnUnreadable, Options, Records, Sink, Source};
 pub use export::export;
 pub use import::{Import, Override};
 pub use keys::ResourceName;

@@ -12,6 +12,10 @@ use crate::{ConfigError, parse_duration};
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Authentication")]
 pub struct AuthenticationOptions {
+    /// Certificate revocation lists (PEM) for --client-ca-file and --requestheader-client-ca-file. Reloaded when the
+    /// file changes. A revoked certificate gets 401, and its watches and streams end.
+    #[arg(long, value_name = "FILE")]
+    pub client_ca_crl_file: Option<PathBuf>,
     /// Maximum lifetime of a token issued through TokenRequest, at least 1h; 0 grants the requested lifetime.
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = parse_duration, help_heading = "Service account tokens")]
     pub service_account_max_token_expiration: Duration,

@@ -61,6 +61,13 @@ impl FeatureGates {
         unknown.chain(known).map(|(name, problem)| format!("feature gate {name} {problem}")).collect()
     }
 
+    /// Returns the gates that are turned on by name, but are not built.
+    pub fn unbuilt(&self, release: Release) -> Vec<Gate> {
+        let can_be_on = |gate: &Gate| gate.spec(release).is_some_and(|spec| !spec.locked);
+        let unbuilt = Gate::all().filter(|gate| gate.support() == Support::Always(false)).filter(can_be_on);
+        unbuilt.filter(|gate| self.0.get(gate.name()) == Some(&true)).collect()
+    }
+
     /// Returns the reasons for which kube-apiserver would refuse these settings.
     pub(crate) fn tolerated_errors(&self, release: Release) -> Vec<String> {
         let is_on =
@@ -155,8 +162,8 @@ mod tests {
             ("Teleport=true", "Teleport is unknown"),
             ("HPAGeneration=true", "HPAGeneration does not exist in Kubernetes 1.36"),
             ("CRDValidationRatcheting=false", "CRDValidationRatcheting is locked to true in Kubernetes 1.36"),
-            ("GenericWorkload=true", "GenericWorkload is always false in kuorum"),
-            ("AllAlpha=true", "GenericWorkload is always false in kuorum"),
+            ("ShardedListAndWatch=true", "ShardedListAndWatch is always false in kuorum"),
+            ("AllAlpha=true", "ShardedListAndWatch is always false in kuorum"),
             ("AtomicFIFO=false", "AtomicFIFO has no effect"),
             ("ClusterTrustBundleProjection=true", "Projection is false, because it requires ClusterTrustBundle"),
         ] {

@@ -11,6 +11,7 @@ pub mod features;
 pub mod memory;
 pub mod observability;
 pub mod ranges;
+mod read_only;
 pub mod reported_version;
 pub mod runtime_config;
 pub mod serving;
@@ -22,7 +23,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kuorum_schema::features::{Features, Release};
+use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::messages::with_causes;
 
 use backends::BackendOptions;
@@ -285,6 +286,11 @@ impl Config {
             .map_err(|reason| ConfigError::Invalid { flag: "feature-gates", reason })
     }
 
+    /// Returns the gates that `--feature-gates` turns on by name, but that are not built.
+    pub fn unbuilt_gates(&self, release: Release) -> Vec<Gate> {
+        self.gates().map(|gates| gates.unbuilt(release)).unwrap_or_default()
+    }
+
     pub fn apis(&self) -> Result<RuntimeConfig, ConfigError> {
         RuntimeConfig::parse(&self.runtime_config)
             .map_err(|reason| ConfigError::Invalid { flag: "runtime-config", reason })
@@ -316,6 +322,10 @@ impl Config {
         }
         self.audit.validate()?;
         self.authentication.validate()?;
+        let has_client_ca = self.client_ca_file.is_some() || self.authentication.requestheader_client_ca_file.is_some();
+        if self.authentication.client_ca_crl_file.is_some() && !has_client_ca {
+            return invalid("client-ca-crl-file", "needs --client-ca-file or --requestheader-client-ca-file".into());
+        }
         let has_keys = self.service_account_signing_key_file.is_some() || !self.service_account_key_file.is_empty();
         if has_keys && self.authentication.service_account_signing_endpoint.is_some() {
             let reason = "cannot be used with --service-account-signing-key-file and --service-account-key-file";

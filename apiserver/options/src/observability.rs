@@ -34,6 +34,8 @@ pub struct Process {
     pub has_member: bool,
     /// Whether it replaces another front-end, which goes on serving if this one exits.
     pub is_replacement: bool,
+    /// Whether it serves a copy of a cluster for inspection. See [`Config::restrict_to_reading`](crate::Config::restrict_to_reading).
+    pub is_read_only: bool,
 }
 
 impl Default for Process {
@@ -45,6 +47,7 @@ impl Default for Process {
             set_verbosity: None,
             has_member: false,
             is_replacement: false,
+            is_read_only: false,
         }
     }
 }

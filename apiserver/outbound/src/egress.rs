@@ -31,6 +31,8 @@ pub(crate) enum Tunnel {
     Connect(Uri, Arc<ClientConfig>),
     ConnectOverSocket(String),
     Konnectivity(String),
+    /// Leads nowhere.
+    Closed,
 }
 
 /// Tunnels apply to the whole process, like proxies from the environment.
@@ -40,6 +42,13 @@ static TUNNELS: OnceLock<Vec<(Network, Tunnel)>> = OnceLock::new();
 pub fn configure(path: &Path) -> anyhow::Result<()> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
     TUNNELS.set(parse(&text)?).map_err(|_| anyhow!("egress selector is already configured"))
+}
+
+/// Makes every connection to a webhook, Service, pod or kubelet fail, without a lookup of its name. Call it in place of
+/// [`configure`].
+pub fn isolate() -> anyhow::Result<()> {
+    let closed = [Network::ControlPlane, Network::Cluster].map(|network| (network, Tunnel::Closed));
+    TUNNELS.set(closed.into()).map_err(|_| anyhow!("egress selector is already configured"))
 }
 
 pub(crate) fn tunnel(network: Network) -> Option<Tunnel> {
@@ -158,6 +167,7 @@ impl Tunnel {
     /// Opens a connection through the tunnel. `to` must include a port.
     pub async fn dial(self, to: Uri) -> Result<Stream, BoxError> {
         Ok(match self {
+            Tunnel::Closed => return Err("a read-only copy of a cluster connects to no other server".into()),
             Tunnel::Connect(proxy, tls) => {
                 let builder = hyper_rustls::HttpsConnectorBuilder::new().with_tls_config((*tls).clone());
                 let connector = builder.https_or_http().enable_http1().wrap_connector(tcp_connector(Route::DIRECT));

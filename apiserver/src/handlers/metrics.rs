@@ -30,6 +30,9 @@ pub async fn scrape(request: Request) -> HandlerResponse {
         record_memory(app);
         resources.into_iter().for_each(record_objects);
         record_release(app.features());
+        for gate in app.config.unbuilt_gates(app.features().release()) {
+            gauge!("kuorum_feature_gate_not_built", "name" => gate.name()).set(1.0);
+        }
         if app.features().enabled(Gate::StructuredAuthenticationConfigurationJWKSMetrics) {
             app.authenticator.tokens.oidc.load().iter().for_each(|issuer| issuer.record_metrics());
         }

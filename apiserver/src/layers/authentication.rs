@@ -1,4 +1,5 @@
-//! Authentication stage: determines the user and the deadline of a request.
+//! Authentication stage: determines the user and the deadline of a request, and ends its stream if the client certificate
+//! is revoked.
 
 use std::sync::Arc;
 
@@ -13,8 +14,18 @@ pub struct Authentication<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> StageResult {
+        // If the certificate is revoked already, only a token can authenticate the request.
+        let is_revocable =
+            request.info().is_long_running() && request.app.authenticator.is_revoked(&request.peer) == Some(false);
         match authenticate(request).await {
-            Ok(request) => self.0.run(&request, payload).await,
+            Ok(request) => {
+                let mut response = self.0.run(&request, payload).await?;
+                if is_revocable {
+                    let (app, peer) = (request.app.clone(), request.peer.clone());
+                    response.body_mut().end_after(async move { app.authenticator.revoked(&peer).await });
+                }
+                Ok(response)
+            }
             Err(error) => {
                 traces::start(request, None);
                 Box::pin(overload::pace_rejection(request)).await;

@@ -31,6 +31,7 @@ use super::log_context::LogContext;
 use super::overload::Overload;
 use super::panic_guard::PanicGuard;
 use super::path::CheckPath;
+use super::read_only::ReadOnly;
 use super::request_metrics::RequestMetrics;
 
 /// Wraps `router` in the stages. A request passes them from top to bottom, and its response from bottom to top.
@@ -52,6 +53,7 @@ pub fn build_handler_chain(router: Router, config: &Config) -> Box<dyn HandlerCh
         .layer_fn(Overload)
         .layer_fn(CpuIsolation)
         .layer_fn(Authorization)
+        .layer_fn(ReadOnly)
         .layer_fn(Deadline)
         .layer_fn(Aggregation)
         .service(router);

@@ -19,6 +19,11 @@ pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
         async move { app.expiries.monitor(&app.config, &certificates).await }
     });
     tasks.spawn_blocking("client-ca", app, |app| async move { client_cas::watch_files(&app.authenticator).await });
+    tasks.spawn_blocking("revocation-list", app, |app| async move {
+        if let Some(revocations) = &app.authenticator.revocations {
+            revocations.watch_file().await;
+        }
+    });
     if let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) {
         tasks.spawn_supervised("signer-keys", signer, |signer| async move { signer.run_key_refresh().await });
     }

@@ -50,10 +50,11 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
         ..ServingOptions::default()
     };
     let store = Store::memory();
-    let transformer = encryption::load(&serving, &store).await.unwrap().unwrap();
     let feature_gates = vec!["AllowUnsafeMalformedObjectDeletion=true".to_owned()];
     let config = Config { emulated_version: Some(release), leader_elect: false, ..Config::default() };
-    let server = Server::on_store(Config { serving, feature_gates, ..config }, store);
+    let config = Config { serving, feature_gates, ..config };
+    let transformer = encryption::load(&config, &store).await.unwrap().unwrap();
+    let server = Server::on_store(config, store);
     assert!(server.app.encryption.set(transformer.clone()).is_ok());
     kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
     EncryptedServer { server, transformer, file }

@@ -79,6 +79,16 @@ async fn each_page_follows_its_gate() {
 }
 
 #[tokio::test]
+async fn a_gate_that_is_not_built_shows_in_the_metrics_and_on_the_status_page() {
+    let feature_gates = ["ShardedListAndWatch=true", "GenericWorkload=true"].map(str::to_owned).into();
+    let server = Server::with_config(Config { feature_gates, ..Config::default() }).await;
+    let metrics = text(server.get("/metrics").await.is(200));
+    let series: Vec<_> = metrics.lines().filter(|line| line.starts_with("kuorum_feature_gate_not_built")).collect();
+    assert_eq!(series, [r#"kuorum_feature_gate_not_built{name="ShardedListAndWatch"} 1"#]);
+    assert!(text(server.get("/ui/state").await.is(200)).contains(r#""unbuiltGates":["ShardedListAndWatch"]"#));
+}
+
+#[tokio::test]
 async fn slis_are_the_health_checks() {
     let server = Server::start().await;
     server.get("/readyz").await.is(200);

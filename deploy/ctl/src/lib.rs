@@ -29,7 +29,10 @@ use clap::{Args, Subcommand, ValueEnum};
 use kuorum_proto::v1::MemberAddRequest;
 
 use self::connection::ConnectionArgs;
-pub use self::local::STORE_SOCKET;
+pub use self::local::{COPY_DIRECTORY, STORE_SOCKET};
+pub use self::snapshot::MomentArgs;
+pub use self::snapshot::inspection::{ClusterData, Survey};
+pub use self::status::format_bytes;
 
 /// Arguments of `kuorum ctl`.
 #[derive(Debug, Args)]
@@ -45,7 +48,7 @@ pub struct CtlArgs {
 
 /// The output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Output {
+pub enum Output {
     /// Human-readable table.
     Table,
     /// Machine-readable JSON.

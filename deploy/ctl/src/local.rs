@@ -14,8 +14,10 @@ use super::target::{Credentials, Target, Transport};
 
 /// The name of the socket in the data directory of `kuorum dev` that leads to its store.
 pub const STORE_SOCKET: &str = "store.sock";
-/// Where the three ways to run kuorum locally keep their files by default.
-const DEFAULT_DIRECTORIES: [&str; 3] = ["kuorum-data", "kuorum-cluster", "deploy/out"];
+/// The default directory of `kuorum dev --from`.
+pub const COPY_DIRECTORY: &str = "kuorum-copy";
+/// Where the ways to run kuorum locally keep their files by default.
+const DEFAULT_DIRECTORIES: [&str; 4] = ["kuorum-data", "kuorum-cluster", "deploy/out", COPY_DIRECTORY];
 /// The file in which `deploy/local/up` lists the members' client URLs.
 const ENDPOINTS_FILE: &str = "endpoints";
 const COMPOSE_MEMBERS: [&str; 3] = ["store-1", "store-2", "store-3"];
@@ -130,7 +132,7 @@ mod tests {
     fn the_kubeconfig_or_else_the_only_running_cluster_decides() {
         let root = tempfile::tempdir().unwrap();
         let defaults = DEFAULT_DIRECTORIES.map(|name| root.path().join(name));
-        let [dev, processes, compose] = &defaults;
+        let [dev, processes, compose, _] = &defaults;
         assert_eq!(choose(Some(root.path().into()), &defaults).unwrap(), None);
 
         for file in [dev.join("store/FORMAT"), dev.join("kubeconfig"), compose.join("operator/operator.crt")] {

@@ -4,6 +4,7 @@ mod conversion;
 mod etcd;
 mod export;
 mod import;
+pub mod inspection;
 mod loss;
 mod moment;
 mod report;
@@ -21,7 +22,7 @@ use serde_json::json;
 
 pub(super) use self::conversion::progress_bar;
 pub(super) use self::etcd::is_etcd_file;
-pub(super) use self::moment::MomentArgs;
+pub use self::moment::MomentArgs;
 use super::cluster::print_json;
 use super::status::format_bytes;
 use super::{ConnectionArgs, Output};

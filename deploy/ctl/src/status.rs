@@ -131,7 +131,7 @@ fn status_json(endpoint: &str, status: &StatusResponse) -> Value {
 }
 
 /// Formats a size as etcdctl does, with decimal units and at least two significant digits.
-pub(super) fn format_bytes(size: u64) -> String {
+pub fn format_bytes(size: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
     let (mut value, mut unit) = (size as f64, 0);
     while value >= 1000.0 && unit + 1 < UNITS.len() {

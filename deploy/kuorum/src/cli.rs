@@ -13,7 +13,7 @@ use kuorum_schema::features::Release;
 use crate::drop_in::{self, Program, assets, tables, unsupported};
 use crate::runtime::{self, install_crypto, serve};
 use crate::settings::Environment;
-use crate::{completion, dev, kubeconfig, logging, manual, pki, probe, servers, settings, standalone};
+use crate::{check, completion, dev, kubeconfig, logging, manual, pki, probe, servers, settings, standalone};
 
 /// A Kubernetes API server: stateless front-ends and a Raft store in one binary
 ///
@@ -42,7 +42,9 @@ pub enum Command {
     Storage(Box<servers::StorageArgs>),
     /// Inspect and maintain the store: members, leadership, alarms and snapshots
     Ctl(Box<kuorum_ctl::CtlArgs>),
-    /// Create, list and rotate certificates
+    /// Report what would not work, or would differ, if a cluster on etcd ran on kuorum
+    Check(check::CheckArgs),
+    /// Create, list, rotate and revoke certificates
     Pki(pki::PkiArgs),
     /// Write a kubeconfig file, or merge into an existing one
     Kubeconfig(kubeconfig::KubeconfigArgs),
@@ -125,6 +127,36 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
     Ok(Invocation { command, warnings })
 }
 
+/// Parses a command line of `kube-apiserver` or `etcd` for `kuorum check`.
+pub fn parse_server(arguments: Vec<OsString>, env: &Environment) -> Result<check::Parsed, String> {
+    let Invocation { command, warnings } = parse(arguments, env).map_err(|error| match error {
+        // Hints and the usage follow the first paragraph.
+        ParseError::Usage(error) => {
+            let text = error.to_string();
+            text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ").replace('\n', " ")
+        }
+        ParseError::Settings(error) => format!("{error:#}"),
+    })?;
+    let (settings, files) = match command {
+        Command::Apiserver(args) => {
+            let files = input_files(&args.config.observability.process.flags);
+            (check::Settings::FrontEnd(Box::new(args.config)), files)
+        }
+        Command::Storage(args) => (check::Settings::Member(Box::new(args.config)), Vec::new()),
+        _ => return Err("not a server".to_owned()),
+    };
+    Ok(check::Parsed { settings, warnings, files })
+}
+
+/// Returns the files that a front-end reads, given the values of its flags.
+fn input_files(values: &BTreeMap<String, String>) -> Vec<PathBuf> {
+    let flags = kuorum_apiserver_options::Config::augment_args(clap::Command::new("apiserver"));
+    let takes_file = |flag: &&clap::Arg| flag.get_value_names().is_some_and(|names| names[0] == "FILE");
+    let names = flags.get_arguments().filter(takes_file).filter_map(clap::Arg::get_long);
+    let paths = names.filter(|name| *name != "audit-log-path").filter_map(|name| values.get(name));
+    paths.flat_map(|paths| paths.split(',')).filter(|path| !path.is_empty()).map(PathBuf::from).collect()
+}
+
 /// Returns the value of each flag of the subcommand, for `/flagz`. The hidden flags are left out: they have no effect.
 fn flag_values(command: &clap::Command, matches: &ArgMatches) -> Option<BTreeMap<String, String>> {
     let (name, matches) = matches.subcommand()?;
@@ -169,6 +201,7 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
             install_crypto();
             kuorum_ctl::run(*args)
         }
+        Command::Check(args) => serve(runtime::member(), check::run(args, parse_server)),
         Command::Assets(args) => assets::run(args),
         Command::Man(args) => manual::run(&args, self::command()),
         Command::Pki(args) => pki::run(args),

@@ -1,6 +1,7 @@
 //! `kuorum dev`: runs a front-end and a single-member store in one process, with generated certificates and a
-//! kubeconfig.
+//! kubeconfig. With `--from`, the store is a read-only copy of a snapshot or a backup.
 
+mod copy;
 mod socket;
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -9,14 +10,16 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, anyhow};
 use clap::Args;
+use clap::builder::ArgPredicate;
 use kuorum_apiserver::server;
 use kuorum_apiserver_options::Config;
-use kuorum_ctl::STORE_SOCKET;
 use kuorum_ctl::cli::signals;
-use kuorum_storage::Embedded;
+use kuorum_ctl::{COPY_DIRECTORY, ClusterData, MomentArgs, STORE_SOCKET};
+use kuorum_storage::{Config as MemberConfig, Embedded};
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
+use self::copy::StoreCopy;
 use self::socket::StoreSocket;
 use crate::logging::{self, LogArgs};
 use crate::pki::layout::Layout;
@@ -25,6 +28,9 @@ use crate::{files, kubeconfig, pki};
 
 /// Name of the cluster, the context and the user in the kubeconfig.
 const NAME: &str = "kuorum-dev";
+const FROM: &str = "command_line_only_from";
+/// Without its key, each Secret of a copy would be logged as unreadable.
+const COPY_LOG: &str = "warn,kuorum_cache::resource=off";
 /// At startup and once a day, leaf certificates that expire within this many days are renewed.
 const RENEW_DAYS: u32 = 30;
 const RENEW_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
@@ -36,9 +42,17 @@ const READY_TIMEOUT: Duration = Duration::from_secs(5);
 /// Arguments of `kuorum dev`: those of `kuorum apiserver`, and a directory.
 #[derive(Debug, Args)]
 pub struct DevArgs {
-    /// Directory for the data, the certificates and the kubeconfig; created if it does not exist
+    /// Directory for the data, the certificates and the kubeconfig; created if it does not exist. With --from, it
+    /// defaults to ./kuorum-copy
     #[arg(long, value_name = "DIR", default_value = "./kuorum-data")]
+    #[arg(default_value_if(FROM, ArgPredicate::IsPresent, COPY_DIRECTORY))]
     data_dir: PathBuf,
+    /// Serve a read-only copy of a snapshot of etcd or kuorum, or of a continuous backup (a directory or an s3:// URL).
+    /// This flag is never taken from the environment
+    #[arg(long = "from", id = FROM, value_name = "SOURCE")]
+    from: Option<PathBuf>,
+    #[command(flatten)]
+    moment: MomentArgs,
     #[command(flatten)]
     pub config: Config,
     #[command(flatten)]
@@ -47,25 +61,34 @@ pub struct DevArgs {
 
 /// Changes some defaults of `kuorum apiserver` for local use.
 pub fn adapt_flags(command: clap::Command) -> clap::Command {
-    command
+    let moment = MomentArgs::augment_args(clap::Command::new("moment"));
+    moment
+        .get_arguments()
+        .fold(command, |command, of_moment| command.mut_arg(of_moment.get_id(), |arg| arg.requires(FROM)))
         .mut_arg("bind_address", |arg| arg.default_value("127.0.0.1"))
         .mut_arg("controllers", |arg| arg.default_value("*"))
         .mut_arg("leader_elect", |arg| arg.default_value("false"))
-        .mut_arg("log_level", |arg| arg.default_value("warn"))
+        .mut_arg("log_level", |arg| arg.default_value("warn").default_value_if(FROM, ArgPredicate::IsPresent, COPY_LOG))
 }
 
 /// Runs until a signal arrives or the store fails.
-pub async fn run(args: DevArgs, warnings: &[String]) -> Result<()> {
+pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
     let start = Instant::now();
     logging::init(&args.log.log_level, args.log.log_format, warnings)?;
     let shutdown = signals::shutdown()?;
+    if args.from.is_some() {
+        args.config.restrict_to_reading()?;
+    }
 
     files::create_private_dir(&args.data_dir).with_context(|| format!("create {}", args.data_dir.display()))?;
     let dir = args.data_dir.canonicalize().with_context(|| format!("open {}", args.data_dir.display()))?;
     // The process has one metrics recorder. It is the front-end's, because only its `/metrics` is reachable.
     kuorum_apiserver_core::monitoring::start();
+    let data_dir = dir.join("store");
+    let copy = restore_copy(&args, &dir, &data_dir).await?;
+    let member = MemberConfig { data_dir, keeps_expired_keys: copy.is_some(), ..MemberConfig::defaults() };
     // Start the store first: it locks the directory, so two processes cannot both generate certificates.
-    let store = Embedded::start(&dir.join("store")).await?;
+    let store = Embedded::with_config(member).await?;
     // The path as given is the shorter one, and a socket's must have at most 107 bytes.
     let socket = StoreSocket::bind(&args.data_dir, store.connector()).inspect_err(
         |error| tracing::warn!(%error, "cannot create {STORE_SOCKET}, so `kuorum ctl` cannot reach the store"),
@@ -74,6 +97,18 @@ pub async fn run(args: DevArgs, warnings: &[String]) -> Result<()> {
     drop(socket);
     store.shutdown().await;
     result
+}
+
+async fn restore_copy(args: &DevArgs, dir: &Path, store: &Path) -> Result<Option<StoreCopy>> {
+    let Some(source) = args.from.clone() else { return StoreCopy::check_absent(dir).map(|()| None) };
+    let data = ClusterData {
+        source,
+        etcd_prefix: args.config.etcd_prefix.clone(),
+        encryption_provider_config: args.config.serving.encryption_provider_config.clone(),
+    };
+    let copy = StoreCopy::restore(dir, store, &data, &args.moment).await?;
+    eprintln!("Serving a read-only copy of {}", copy.description);
+    Ok(Some(copy))
 }
 
 async fn serve(

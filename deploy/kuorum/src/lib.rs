@@ -2,6 +2,7 @@
 //!
 //! It is a library, because Cargo compiles a binary only after all of its dependencies, while one core is idle.
 
+mod check;
 mod cli;
 mod completion;
 mod dev;

@@ -1,4 +1,4 @@
-//! `kuorum pki`: creates, lists, renews and replaces a cluster's certificates.
+//! `kuorum pki`: creates, lists, renews, revokes and replaces a cluster's certificates.
 //!
 //! The cluster CA (serving and API client certificates) is separate from the store CA (members, front-ends and
 //! operators), so that a certificate stolen from one gives no access to the other. Existing files are kept: `init`
@@ -14,6 +14,7 @@ pub mod layout;
 mod list;
 pub mod renew;
 mod replace;
+mod revoke;
 pub mod self_signed;
 mod signer;
 
@@ -26,10 +27,12 @@ use anyhow::{Context, Result, bail, ensure};
 use ca::{CertificateAuthority, Leaf, Usage, client_leaf};
 use clap::{Args, Subcommand};
 use directory::{load_ca, lock, pair_exists, read, write_leaf, write_signer};
+use kuorum_certificates::Serial;
 use kuorum_proto::Prefix;
 use kuorum_storage::subject;
 use layout::{FRONT_PROXY_CLIENT, Layout};
 use replace::Phase;
+use revoke::Audience;
 use signer::Signer;
 
 use crate::files::create_private_dir;
@@ -63,6 +66,10 @@ enum PkiCommand {
     FrontEnd(FrontEndArgs),
     /// Renew certificates with new keys, keeping their subject, SANs and key usage
     Rotate(RotateArgs),
+    /// Add certificates to the revocation list, and renew those that are files of the directory
+    ///
+    /// Front-ends read ca.crl as their --client-ca-crl-file, and members read store/ca.crl.
+    Revoke(RevokeArgs),
     /// Replace a CA or the service account key while the cluster serves, in three phases
     ///
     /// Run the phases trust, sign and retire in this order. After each, give the changed files to all servers and
@@ -126,6 +133,23 @@ struct RotateArgs {
     days: u32,
     #[command(flatten)]
     kubeconfigs: Kubeconfigs,
+}
+
+#[derive(Debug, Args)]
+struct RevokeArgs {
+    /// Certificate (PEM), or a kubeconfig that embeds one
+    #[arg(value_name = "FILE", required_unless_present = "command_line_only_serial")]
+    files: Vec<PathBuf>,
+    /// Serial number of an API client's certificate, in hexadecimal. Can be repeated. This flag is never taken from the
+    /// environment
+    #[arg(long = "serial", id = "command_line_only_serial", value_name = "HEX", value_parser = revoke::parse_serial)]
+    serials: Vec<Serial>,
+    /// Directory of certificates and keys
+    #[arg(long, value_name = "DIR", default_value = "pki")]
+    dir: PathBuf,
+    /// Validity in days of the renewed certificates
+    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    days: u32,
 }
 
 #[derive(Debug, Args)]
@@ -227,6 +251,19 @@ pub fn run(args: PkiArgs) -> Result<()> {
         PkiCommand::Rotate(RotateArgs { dir, expiring_within, days, kubeconfigs }) => {
             print("renewed", renew::rotate(&Layout::new(dir), &kubeconfigs.paths, expiring_within, days)?);
         }
+        PkiCommand::Revoke(RevokeArgs { files, serials, dir, days }) => {
+            let layout = Layout::new(dir);
+            let mut revoked: Vec<_> = serials.into_iter().map(|serial| (Audience::FrontEnds, serial)).collect();
+            for file in &files {
+                revoked.extend(revoke::certificates_of(&layout, file)?);
+            }
+            print("wrote", revoke::revoke(&layout, &revoked, days)?);
+            for audience in [Audience::FrontEnds, Audience::Members] {
+                if revoked.iter().any(|(of_certificate, _)| *of_certificate == audience) {
+                    println!("{}", audience.advice(&layout));
+                }
+            }
+        }
         PkiCommand::Replace(ReplaceArgs { signers, phase, dir, days, kubeconfigs }) => {
             for signer in signers {
                 print("wrote", replace::replace(&Layout::new(&dir), signer, phase, &kubeconfigs.paths, days)?);
@@ -282,6 +319,7 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
     if overwrite || !tokens.key.exists() {
         write_signer(&tokens, &Signer::ServiceAccountKey.create()?, &mut written)?;
     }
+    revoke::extend_list(layout, Audience::FrontEnds, None, &mut written)?;
     Ok(written)
 }
 

@@ -105,7 +105,7 @@ pub fn read_map(path: &Path) -> Result<kuorum_schema::Map> {
     }
 }
 
-fn read_bounded(path: &Path) -> Result<Vec<u8>> {
+pub fn read_bounded(path: &Path) -> Result<Vec<u8>> {
     let size = std::fs::metadata(path).with_context(|| format!("read {}", path.display()))?.len();
     if size > FILE_BYTES_MAX {
         bail!("{} has {size} bytes, more than {FILE_BYTES_MAX}", path.display());

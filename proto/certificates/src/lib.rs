@@ -26,6 +26,7 @@ mod provider;
 mod certificate;
 mod identity;
 mod request;
+mod revocation;
 mod roots;
 
 // Verification.
@@ -37,5 +38,6 @@ pub use error::VerificationError;
 pub use identity::{Identity, IdentityError, identity};
 pub use provider::provider;
 pub use request::{RequestError, request_key, verify_request};
+pub use revocation::{RevocationList, RevocationListError, Serial};
 pub use roots::{BundleError, Roots};
 pub use subject_key::{KeyError, SubjectKey};

@@ -1,12 +1,11 @@
 //! Restricts which of the CA's certificates a connection accepts, by name and by revocation list.
 
-use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kuorum_certificates::RevocationList;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, SignatureScheme};
@@ -29,13 +28,13 @@ pub struct Allowed {
 #[derive(Debug)]
 pub(super) struct Filter {
     allowed: Allowed,
-    revoked_serials: HashSet<Vec<u8>>,
+    revoked: RevocationList,
 }
 
 impl Filter {
     pub fn load(allowed: &Allowed) -> Result<Self, Error> {
-        let revoked_serials = allowed.crl.as_deref().map(revoked_serials).transpose()?.unwrap_or_default();
-        Ok(Self { allowed: allowed.clone(), revoked_serials })
+        let revoked = allowed.crl.as_deref().map(read_revocations).transpose()?.unwrap_or_default();
+        Ok(Self { allowed: allowed.clone(), revoked })
     }
 
     pub fn check(&self, leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]) -> Result<(), rustls::Error> {
@@ -50,10 +49,8 @@ impl Filter {
         if !hosts.is_empty() && !hosts.iter().any(|host| rustls::client::verify_server_name(&parsed, host).is_ok()) {
             return reject("is not valid for an allowed host name");
         }
-        for der in std::iter::once(leaf).chain(intermediates) {
-            if self.revoked_serials.contains(parse(der)?.raw_serial()) {
-                return reject("is revoked");
-            }
+        if self.revoked.revokes_any(&[leaf]) || self.revoked.revokes_any(intermediates) {
+            return reject("is revoked");
         }
         Ok(())
     }
@@ -64,22 +61,10 @@ fn parse(der: &[u8]) -> Result<X509Certificate<'_>, rustls::Error> {
     Ok(certificate)
 }
 
-/// Reads CRLs in PEM, or one in DER. As in etcd, the file is trusted like the CA file, so its signature and dates do not
-/// matter.
-fn revoked_serials(path: &Path) -> Result<HashSet<Vec<u8>>, Error> {
+fn read_revocations(path: &Path) -> Result<RevocationList, Error> {
     let failed = |source| Error::File { path: path.into(), source };
     let content = std::fs::read(path).map_err(|error| failed(error.into()))?;
-    let pem: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(&content).collect();
-    let mut lists = pem.map_err(|error| failed(error.into()))?;
-    if lists.is_empty() {
-        lists.push(content.into());
-    }
-    let mut serials = HashSet::new();
-    for der in &lists {
-        let (_, list) = x509_parser::parse_x509_crl(der).map_err(|_| failed("not a revocation list".into()))?;
-        serials.extend(list.iter_revoked_certificates().map(|revoked| revoked.raw_serial().to_vec()));
-    }
-    Ok(serials)
+    RevocationList::parse(&content).map_err(|error| failed(error.into()))
 }
 
 /// Applies a [`Filter`] during the handshake, so that a rejected client gets a TLS alert.

@@ -17,5 +17,7 @@ mod kubernetes_versions;
 mod long;
 mod oracle;
 mod readme;
+mod revocation;
+mod snapshot_copy;
 mod startup;
 mod status_page;

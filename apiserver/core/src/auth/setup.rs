@@ -24,6 +24,7 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::configuration::AuthenticationFile;
+use super::revocation::Revocations;
 use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames, client_cas};
 use crate::tls::{ClientCa, TlsError};
 
@@ -38,6 +39,8 @@ pub enum SetupError {
     Key { flag: &'static str, path: String, source: KeyError },
     #[error("--requestheader-client-ca-file: {0}")]
     FrontProxy(TlsError),
+    #[error("--client-ca-crl-file: {0:#}")]
+    Revocations(anyhow::Error),
     #[error(transparent)]
     SharedCa(TlsError),
     #[error("--authentication-config: {0}")]
@@ -113,10 +116,12 @@ pub fn authenticators(
         None => Anonymous::new(config.serves_anonymous(), Vec::new()),
     };
     let features = config.features(config.emulated_version.unwrap_or(Release::LATEST));
+    let revocations = flags.client_ca_crl_file.as_deref().map(Revocations::load).transpose();
     let authenticator = Authenticator {
         client_ca: Some(client_ca),
         reads_certificate_uids: features.enabled(Gate::AllowParsingUserUIDFromCertAuth),
         front_proxy: front_proxy(config, features)?,
+        revocations: revocations.map_err(SetupError::Revocations)?,
         tokens: TokenChain {
             audiences: audiences(config).to_vec(),
             static_tokens: config.token_auth_file.as_deref().map(StaticTokens::load).transpose()?.unwrap_or_default(),

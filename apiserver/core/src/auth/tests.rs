@@ -258,3 +258,40 @@ async fn websocket_tokens_are_authenticated() {
         assert_eq!(name(&auth, &plain_peer(), &list).await, expected);
     }
 }
+
+#[tokio::test]
+async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
+    use futures_util::FutureExt;
+    use kuorum_certificates::{RevocationList, Serial};
+
+    let (ca, file) = (TestCa::new("clients"), tempfile::NamedTempFile::new().unwrap());
+    let mut config = Config::default();
+    config.authentication.client_ca_crl_file = Some(file.path().to_owned());
+    let no_ca = Arc::new(ClientCa::load(None).unwrap());
+    let error = setup::authenticators(&config, &Store::memory(), no_ca).err().unwrap().to_string();
+    assert!(error.ends_with("not a revocation list"), "{error}");
+
+    let empty = rcgen::CertificateRevocationListParams {
+        this_update: rcgen::date_time_ymd(2020, 1, 1),
+        next_update: rcgen::date_time_ymd(2020, 1, 2),
+        crl_number: 1.into(),
+        issuing_distribution_point: None,
+        revoked_certs: Vec::new(),
+        key_identifier_method: rcgen::KeyIdMethod::Sha256,
+    };
+    std::fs::write(file.path(), empty.signed_by(&ca.signer).unwrap().der()).unwrap();
+    let (authenticator, leaked, other) = (authenticator(&config, Some(&ca)), ca.client("alice"), ca.client("alice"));
+    let is_accepted = async |peer, fields: &[_]| {
+        let credentials = Credentials::take(&mut headers(fields), None);
+        authenticator.authenticate(peer, &credentials, "/").await.is_ok()
+    };
+    assert!(is_accepted(&leaked, &[]).await);
+    let mut revoked = Box::pin(authenticator.revoked(&leaked));
+    assert!((&mut revoked).now_or_never().is_none());
+
+    let PeerCredentials::Certificate { chain, .. } = &leaked.credentials else { panic!("no certificate") };
+    authenticator.revocations.as_ref().unwrap().set(RevocationList([(Serial::of(&chain[0]).unwrap(), 0)].into()));
+    assert!(revoked.now_or_never().is_some());
+    assert!(!is_accepted(&leaked, &[]).await);
+    assert!(is_accepted(&leaked, &[("authorization", "Bearer t1")]).await && is_accepted(&other, &[]).await);
+}

@@ -1,4 +1,4 @@
-//! Reloads the authentication or the authorization configuration when its file changes.
+//! Reloads the authentication or authorization configuration, or the revocation list, when its file changes.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -21,7 +21,7 @@ pub struct Unavailable(pub String);
 type Content = Result<Vec<u8>, String>;
 
 pub struct WatchedFile {
-    /// `authentication` or `authorization`
+    /// `authentication`, `authorization` or `revocation`
     subject: &'static str,
     path: PathBuf,
     /// What was last loaded or rejected. Times and lengths do not tell, because a copy may keep both.

@@ -111,6 +111,7 @@ egressSelections:
         Tunnel::Connect(url, tls) => format!("{network:?} {url} {tls:?}"),
         Tunnel::ConnectOverSocket(socket) => format!("{network:?} CONNECT {socket}"),
         Tunnel::Konnectivity(socket) => format!("{network:?} gRPC {socket}"),
+        Tunnel::Closed => unreachable!("no file configures this"),
     };
     assert_fields_have_effects(&shape(), &[&example], |document| {
         Some(parse(document.to_string().as_bytes()).ok()?.into_iter().map(describe).collect())

@@ -12,7 +12,7 @@
  * @typedef {{client: string, cause: string, delayed: number, rejected: number, secondsAgo: number}} Throttled
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
- *   uncached: string[], throttled: Throttled[], backups: Backup[], at: number}} State
+ *   uncached: string[], throttled: Throttled[], backups: Backup[], unbuiltGates: string[], at: number}} State
  * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
  * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
@@ -119,6 +119,7 @@ function draw(state) {
   const problems = state.members.flatMap(({ name, problems }) => problems.map((problem) => `${name}: ${problem}`));
   problems.push(...state.certificates.filter(({ isDue }) => isDue).map(expiry));
   problems.push(...state.backups.filter(({ isBehind }) => isBehind).map(backupLag));
+  problems.push(...state.unbuiltGates.map((gate) => `The feature gate ${gate} is turned on, but not implemented.`));
   if (state.storeAvailable) judge(problems.length ? "Needs attention" : "Healthy", problems);
   else judge("No quorum", ["No leader answers this front-end: it refuses writes and consistent reads.", ...problems]);
   find("#server").textContent = `${state.address} · ${state.version}`;

@@ -28,6 +28,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
     members.sort_by(|a, b| a.name.cmp(&b.name));
     // Summing a million objects takes too long for a worker thread.
     let gathering = tokio::task::spawn_blocking(move || {
+        let unbuilt_gates = app.config.unbuilt_gates(app.features().release());
         Ok(json!({
             "version": git_version(app.features().release()),
             "address": app.external_address,
@@ -41,6 +42,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "kinds": largest_kinds(&app),
             "uncached": uncached_kinds(&app),
             "throttled": throttled(&app),
+            "unbuiltGates": unbuilt_gates.iter().map(|gate| gate.name()).collect::<Value>(),
         }))
     });
     gathering.await.map_err(|error| ApiError::internal(error.to_string()))?

@@ -1,7 +1,7 @@
 //! What `import`, `export` and the restore of etcd's data share: flags, interruption and the progress bar.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use crate::cli::flags::CONVERSION_HEADING;
 use crate::cli::signals;
@@ -9,7 +9,7 @@ use anyhow::{Context, Result, anyhow};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use kuorum_encryption::Reencryptor;
-use kuorum_migration::{Error, Options, Records, Report, ResourceName};
+use kuorum_migration::{Error, OnUnreadable, Options, Records, Report, ResourceName};
 use kuorum_proto::Record;
 use kuorum_proto::prefix::Prefix;
 use tokio_util::sync::CancellationToken;
@@ -48,13 +48,10 @@ impl ConversionArgs {
     }
 
     pub fn options(&self) -> Result<Options> {
-        let encryption = match &self.encryption_provider_config {
-            Some(path) => Reencryptor::load(path).context("--encryption-provider-config")?,
-            None => Reencryptor::without_keys(),
-        };
         // A dry run goes on, to find all unreadable values.
-        let skip_unreadable = self.skip_unreadable || self.dry_run;
-        Ok(Options { prefix: self.etcd_prefix.clone().unwrap_or_default(), encryption, skip_unreadable })
+        let on_unreadable = if self.skip_unreadable || self.dry_run { OnUnreadable::Skip } else { OnUnreadable::Stop };
+        let encryption = load_keys(self.encryption_provider_config.as_deref())?;
+        Ok(Options { prefix: self.etcd_prefix.clone().unwrap_or_default(), encryption, on_unreadable })
     }
 
     /// Returns each further etcd with its resources.
@@ -73,6 +70,11 @@ impl ConversionArgs {
     }
 }
 
+pub fn load_keys(encryption_provider_config: Option<&Path>) -> Result<Reencryptor> {
+    let Some(path) = encryption_provider_config else { return Ok(Reencryptor::without_keys()) };
+    Reencryptor::load(path).context("--encryption-provider-config")
+}
+
 fn parse_override(text: &str) -> Result<(ResourceName, String), String> {
     let parts = text.split_once('#').filter(|(_, location)| !location.is_empty());
     let (resource, location) = parts.ok_or("expected GROUP/RESOURCE#FILE, such as /events#events.db")?;
@@ -81,7 +83,9 @@ fn parse_override(text: &str) -> Result<(ResourceName, String), String> {
 
 /// Runs `work` on another thread, since this one drives the connections to etcd and to KMS plugins. SIGINT and SIGTERM
 /// cancel the token, so that the work can remove its temporary files.
-pub async fn run_blocking(work: impl FnOnce(CancellationToken) -> Result<()> + Send + 'static) -> Result<()> {
+pub async fn run_blocking<T: Send + 'static>(
+    work: impl FnOnce(CancellationToken) -> Result<T> + Send + 'static,
+) -> Result<T> {
     let interrupted = signals::shutdown()?;
     tokio::task::spawn_blocking(move || work(interrupted)).await?
 }

@@ -51,8 +51,7 @@ impl Etcd {
         interrupted: CancellationToken,
     ) -> Result<Self> {
         if !is_url(location) {
-            let reader = open_file(Path::new(location), expect_hash).with_context(|| location.to_owned())?;
-            return Ok(Self { name: location.to_owned(), reader: Box::new(reader), interrupted });
+            return Self::from_file(Path::new(location), expect_hash, interrupted);
         }
         let mut failures = Vec::new();
         for url in location.split(';') {
@@ -63,6 +62,12 @@ impl Etcd {
             }
         }
         bail!("{}", failures.join("; "))
+    }
+
+    pub fn from_file(path: &Path, expect_hash: bool, interrupted: CancellationToken) -> Result<Self> {
+        let name = path.display().to_string();
+        let reader = open_file(path, expect_hash).with_context(|| name.clone())?;
+        Ok(Self { name, reader: Box::new(reader), interrupted })
     }
 
     pub fn key_count(&self) -> u64 {

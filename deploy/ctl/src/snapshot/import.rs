@@ -87,7 +87,7 @@ impl Job {
 
         let target = self.target.as_ref().filter(|_| !self.conversion.dry_run);
         let builder = target.map(|target| Builder::beside(target.path())).transpose()?;
-        let mut sink = BuilderSink { builder, progress: progress_bar(etcds.iter().map(Etcd::key_count).sum())? };
+        let mut sink = BuilderSink::new(builder, etcds.iter().map(Etcd::key_count).sum())?;
         let report = with_advice(import.run(options, &mut sink))?;
         let info =
             target.zip(sink.builder).map(|(target, builder)| target.write(builder, report.revision)).transpose()?;
@@ -120,10 +120,18 @@ impl Target {
     }
 }
 
-struct BuilderSink {
+pub struct BuilderSink {
     /// A dry run has none.
-    builder: Option<Builder>,
+    pub builder: Option<Builder>,
+    /// The size of the keys and values so far.
+    pub bytes: u64,
     progress: ProgressBar,
+}
+
+impl BuilderSink {
+    pub fn new(builder: Option<Builder>, keys: u64) -> Result<Self> {
+        Ok(BuilderSink { builder, bytes: 0, progress: progress_bar(keys)? })
+    }
 }
 
 impl Sink for BuilderSink {
@@ -135,6 +143,7 @@ impl Sink for BuilderSink {
     }
 
     fn put(&mut self, record: &Record) -> io::Result<()> {
+        self.bytes += (record.key.len() + record.value.len()) as u64;
         self.builder.as_mut().map_or(Ok(()), |builder| builder.put(record).map_err(io::Error::other))
     }
 

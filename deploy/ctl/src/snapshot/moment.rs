@@ -5,7 +5,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
 use kuorum_backup::{Backup, Point, Restored, TempPath, When, format_time, parse_time};
-use kuorum_storage::snapshot::RestoreOptions;
+use kuorum_storage::snapshot::{RestoreOptions, SnapshotInfo};
 use serde_json::json;
 
 use super::print_info;
@@ -60,7 +60,7 @@ impl MomentArgs {
         self.at.map(When::Time).or(self.revision.map(When::Revision)).unwrap_or(When::Latest)
     }
 
-    async fn open(&self, location: &str) -> Result<(Backup, Point)> {
+    pub(super) async fn open(&self, location: &str) -> Result<(Backup, Point)> {
         let (backup, point) = backup::open_at(location, self.chain, self.when()).await?;
         if let (When::Latest, Err(error)) = (self.when(), point.range.check_complete()) {
             bail!("{error}. To do without them, use --revision {}", point.moment.revision);
@@ -75,13 +75,19 @@ fn warn_of_damage(avoided: &[String]) {
     }
 }
 
-pub async fn restore(location: &str, moment: &MomentArgs, options: &RestoreOptions, out: Output) -> Result<()> {
-    let (backup, point) = moment.open(location).await?;
+/// Restores the moment, and prints only warnings.
+pub async fn restore_quietly((backup, point): &(Backup, Point), options: &RestoreOptions) -> Result<SnapshotInfo> {
     // An interruption drops the restore, which removes its temporary files.
     let interrupted = signals::shutdown()?;
-    let restored = interrupted.run_until_cancelled(backup.restore(&point, options, backup::progress_bar()?)).await;
+    let restored = interrupted.run_until_cancelled(backup.restore(point, options, backup::progress_bar()?)).await;
     let Restored { info, avoided } = restored.context("interrupted")??;
     warn_of_damage(&avoided);
+    Ok(info)
+}
+
+pub async fn restore(location: &str, moment: &MomentArgs, options: &RestoreOptions, out: Output) -> Result<()> {
+    let opened = moment.open(location).await?;
+    let (info, (backup, point)) = (restore_quietly(&opened, options).await?, &opened);
     if out == Output::Json {
         let mut json = json!(info);
         json["time"] = format_time(point.moment.time_ms).into();

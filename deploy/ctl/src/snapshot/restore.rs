@@ -17,7 +17,7 @@ use crate::cli::flags::{COMMAND_LINE_ONLY, CONVERSION_HEADING};
 use crate::{ConnectionArgs, Output};
 
 /// A member's default peer URL.
-const DEFAULT_PEER_URL: &str = "http://127.0.0.1:2380";
+pub const DEFAULT_PEER_URL: &str = "http://127.0.0.1:2380";
 
 #[derive(Debug, Args)]
 pub struct RestoreArgs {

@@ -3,10 +3,11 @@
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use kuorum_certificates::{Purpose, Roots};
+use kuorum_certificates::{Purpose, RevocationList, Roots};
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PKCS_RSA_SHA256, RsaKeySize,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
+    PKCS_RSA_SHA256, RevokedCertParams, RsaKeySize, SerialNumber,
 };
 use time::{Duration, OffsetDateTime};
 
@@ -14,6 +15,9 @@ use super::bundle::{Bundle, PublicKey};
 
 /// How far `notBefore` is backdated, so that a peer with a slow clock accepts a new certificate.
 const CLOCK_SKEW: Duration = Duration::minutes(5);
+
+/// Servers ignore the dates of a list, but the format needs them.
+const REVOCATION_LIST_VALIDITY: Duration = Duration::days(3650);
 
 /// The extended key usage of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -116,6 +120,34 @@ impl CertificateAuthority {
         let verified = self.roots.verify(cert.der(), &[], purpose, now);
         verified.with_context(|| format!("the CA cannot issue a valid certificate for {:?}", leaf.common_name))?;
         Ok(IssuedCertificate { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
+    }
+
+    /// Signs a revocation list, and returns it in PEM.
+    pub fn sign_revocations(&self, list: &RevocationList) -> Result<String> {
+        let now = OffsetDateTime::from(SystemTime::now());
+        let entries = list.0.iter().map(|(serial, time)| RevokedCertParams {
+            serial_number: SerialNumber::from_slice(serial.as_bytes()),
+            revocation_time: OffsetDateTime::from_unix_timestamp(*time).unwrap_or(now),
+            reason_code: None,
+            invalidity_date: None,
+        });
+        let params = CertificateRevocationListParams {
+            this_update: now,
+            next_update: now + REVOCATION_LIST_VALIDITY,
+            // Each list has more entries than the one before.
+            crl_number: SerialNumber::from(list.0.len() as u64 + 1),
+            issuing_distribution_point: None,
+            revoked_certs: entries.collect(),
+            key_identifier_method: KeyIdMethod::Sha256,
+        };
+        let signed = match params.signed_by(&self.issuer) {
+            // kubeadm's CAs lack that key usage. Servers do not check who has signed a list.
+            Err(rcgen::Error::IssuerNotCrlSigner) => {
+                params.signed_by(&Issuer::new(params_for("kubernetes", None, &[], 1)?, self.issuer.key()))
+            }
+            signed => signed,
+        };
+        signed.and_then(|list| list.pem()).context("sign the revocation list")
     }
 }
 

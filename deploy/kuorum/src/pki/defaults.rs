@@ -11,6 +11,10 @@ use super::layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
 pub fn front_end(layout: &Layout, config: &mut Config) {
     set_pair(&mut config.tls_cert_file, &mut config.tls_private_key_file, layout.apiserver());
     config.client_ca_file.get_or_insert(layout.ca().cert);
+    // A directory from before release 0.4 has no list until `pki init` or `pki revoke` runs.
+    if layout.revocation_list().try_exists().unwrap_or(true) {
+        config.authentication.client_ca_crl_file.get_or_insert(layout.revocation_list());
+    }
     let backends = &mut config.backends;
     backends.kubelet_client_certificate.get_or_insert(layout.kubelet_client().cert);
     backends.kubelet_client_key.get_or_insert(layout.kubelet_client().key);

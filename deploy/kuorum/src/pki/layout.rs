@@ -66,6 +66,16 @@ impl Layout {
         CertKeyPaths::in_dir(&self.dir, "ca")
     }
 
+    /// The revoked certificates of the cluster CA and the front proxy CA.
+    pub fn revocation_list(&self) -> PathBuf {
+        self.dir.join("ca.crl")
+    }
+
+    /// The revoked certificates of the store CA.
+    pub fn store_revocation_list(&self) -> PathBuf {
+        self.store_dir().join("ca.crl")
+    }
+
     /// The front-ends' serving certificate.
     pub fn apiserver(&self) -> CertKeyPaths {
         CertKeyPaths::in_dir(&self.dir, "apiserver")

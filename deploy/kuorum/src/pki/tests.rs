@@ -1,6 +1,7 @@
 //! Tests the files that `pki init` and `pki rotate` write.
 
 mod replacement;
+mod revocation;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -29,7 +30,11 @@ fn init_creates_everything_once() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path().join("pki"));
     let first = init(&layout, &spec(), false).unwrap();
-    assert_eq!(first.len(), 26, "three CAs, nine leaves, two files each, and the service-account pair");
+    assert_eq!(
+        first.len(),
+        27,
+        "three CAs, nine leaves, two files each, the service-account pair, and the revocation list"
+    );
     assert!(init(&layout, &spec(), false).unwrap().is_empty(), "a second run keeps everything");
 
     let serving = hosts(&layout.apiserver().cert);

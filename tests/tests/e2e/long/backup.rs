@@ -89,7 +89,7 @@ fn a_cluster_is_restored_to_a_moment_from_a_directory() -> Result<()> {
 #[test]
 fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
     let _machine = lock_machine();
-    let [drill, serve, read] = runbook::steps("backup-and-restore.md", "Restore drill")?;
+    let [verify, serve, read] = runbook::steps("backup-and-restore.md", "Restore drill")?;
     let cluster = Cluster::start(1, 1)?;
     let (mut operator, backup) = (Operator::new(&cluster)?, Backup::new(cluster.dir(), &cluster.endpoints()));
     let _running = backup.start(&[])?;
@@ -99,9 +99,10 @@ fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
     let revision = create(operator.kubectl(), "early")?;
     backup.wait_for(create(operator.kubectl(), "late")?)?;
     operator.set("BACKUP", &backup.location);
-    ensure!(operator.run(&drill, "")?.contains("Restored member default into drill/store"));
+    operator.run(&verify, "")?;
     let mut command = Command::new("bash");
     command.args(["-c", &format!("exec {} --secure-port=0", serve[0])]).current_dir(cluster.dir());
+    command.env("BACKUP", &backup.location);
     command.env("PATH", format!("{}:{}", cluster.dir().join("bin").display(), std::env::var("PATH")?));
     let mut copy = Process::start("the drill", command, &cluster.dir().join("drill.txt"))?;
     wait::until("the copy", || copy.check_alive().map(|()| copy.output().contains("endpoint:").then_some(())))?;

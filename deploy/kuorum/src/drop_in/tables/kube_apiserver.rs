@@ -79,7 +79,7 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
             "coordinated-leadership-retry-period",
         ],
         accepts: Anything,
-        reason: "coordinated leader election is disabled",
+        reason: "front-ends choose the one that holds the elections with the default timers",
     },
     FlagGroup {
         names: &[

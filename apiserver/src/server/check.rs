@@ -1,0 +1,49 @@
+//! The steps of a front-end's start that can reject its settings, without those that listen, connect or write.
+//!
+//! The flags that name a store and a serving certificate may be missing, so that a part of a command line can be checked.
+
+use std::sync::Arc;
+
+use kuorum_apiserver_admission::Chain;
+use kuorum_apiserver_core::audit::setup::AuditError;
+use kuorum_apiserver_core::auth;
+use kuorum_apiserver_core::tls::{ClientCa, TlsAcceptors};
+use kuorum_apiserver_options::{Config, ConfigError};
+use kuorum_cache::{PlainText, Store};
+use kuorum_encryption::Reencryptor;
+
+use super::{ServeError, assemble, configure_egress, controllers, load_certificates, store_config};
+
+/// Checks what needs no file.
+pub fn flags(config: &Config) -> Result<(), ServeError> {
+    config.validate()?;
+    controllers(config)?;
+    if !config.storage_servers.is_empty() {
+        store_config(config)?;
+    }
+    if config.admission_control_config_file.is_none() {
+        Chain::from_config(config)?;
+    }
+    Ok(())
+}
+
+/// Loads the files that the flags name. It needs a runtime, and the egress selector can be loaded once per process.
+pub fn files(config: Config) -> Result<(), ServeError> {
+    configure_egress(&config)?;
+    let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
+    if config.tls_cert_file.is_some() {
+        let (certificates, suites) = (Arc::new(load_certificates(&config)?), &config.serving.tls_cipher_suites);
+        TlsAcceptors::new(certificates, vec![client_ca.clone()], &config.tls_min_version, suites)?;
+    }
+    if let Some(path) = &config.audit.audit_policy_file {
+        kuorum_audit::Policy::load(path).map_err(AuditError::from)?;
+    }
+    if let Some(path) = &config.serving.encryption_provider_config {
+        Reencryptor::load(path).map_err(ConfigError::load("encryption-provider-config"))?;
+    }
+    // A store connects only once it is started.
+    let store = Store::connect(kuorum_cache::Config::new(Vec::new(), PlainText));
+    let authenticator = auth::setup::authenticators(&config, &store, client_ca)?.authenticator;
+    assemble(config, store, authenticator, String::new())?.drain.cancel();
+    Ok(())
+}

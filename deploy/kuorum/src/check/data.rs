@@ -1,0 +1,82 @@
+//! Checks what an import of a cluster's snapshot would lose or leave unserved, and sizes the servers.
+
+use std::collections::HashSet;
+
+use anyhow::Result;
+use kuorum_apiserver_options::Config;
+use kuorum_ctl::Survey;
+use kuorum_kinds::registry::Registry;
+use kuorum_migration::report::Reason;
+use kuorum_schema::features::Release;
+
+use super::report::Severity::{Blocker, Warning};
+use super::report::{Report, Requirements};
+
+const SOURCE: &str = "snapshot";
+const MIB: u64 = 1 << 20;
+// The figures of `docs/hardware.md`.
+const CACHE_BASE_BYTES: u64 = 32 * MIB;
+const CACHE_BYTES_PER_OBJECT: u64 = 300;
+const MEMBER_MEMORY_BYTES: u64 = 256 * MIB;
+/// Room for the Raft log, the history and the reserve.
+const DISK_BASE_BYTES: u64 = 4096 * MIB;
+
+pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Report) -> Result<()> {
+    let import = &survey.report;
+    let mut unreadable: Vec<_> = import.unreadable.iter().collect();
+    unreadable.sort_by_key(|value| &value.cause);
+    for alike in unreadable.chunk_by(|a, b| a.cause == b.cause) {
+        let (count, first) = (alike.len(), &alike[0]);
+        report.add(
+            Blocker,
+            SOURCE,
+            format!("values that cannot be converted: {count}, such as {}: {}", first.key, first.cause),
+        );
+    }
+    let unserved = unserved_resources(config, release)?;
+    for (name, counts) in &import.resources {
+        let mut warn =
+            |problem: &str| report.add(Warning, SOURCE, format!("{name} (objects: {}) {problem}", counts.objects));
+        if counts.crd_missing {
+            warn("has no CRD, and is kept but not served");
+        }
+        if unserved.contains(name) {
+            warn("is kept, but served only if --runtime-config and --feature-gates turn it on");
+        }
+        if !counts.dropped_fields.is_empty() {
+            let fields: Vec<_> = counts.dropped_fields.keys().map(String::as_str).collect();
+            warn(&format!("would lose fields that the current API lacks: {}", fields.join(", ")));
+        }
+    }
+    for group in import.kept.iter() {
+        let problem = match group.reason {
+            Reason::Foreign => "belong to another program. They are kept, but kuorum does not serve etcd's API to it",
+            _ => "are of no resource that kuorum knows. They are kept, but not served",
+        };
+        report.add(Warning, SOURCE, format!("the keys in {} ({}) {problem}", group.directory, group.count));
+    }
+    for prefix in &import.other_clusters {
+        report.add(Warning, SOURCE, format!("another cluster is below {prefix}, and needs a check of its own"));
+    }
+    let objects = import.resources.values().map(|counts| counts.objects).sum::<u64>() + import.unreadable.len() as u64;
+    report.requirements = Some(Requirements {
+        objects,
+        data_bytes: survey.bytes,
+        front_end_memory_bytes: 2 * (CACHE_BASE_BYTES + survey.bytes + objects * CACHE_BYTES_PER_OBJECT),
+        member_memory_bytes: MEMBER_MEMORY_BYTES,
+        member_disk_bytes: DISK_BASE_BYTES + 2 * survey.bytes,
+    });
+    Ok(())
+}
+
+/// Returns the built-in resources of which no version is served, by names such as `deployments.apps`.
+fn unserved_resources(config: &Config, release: Release) -> Result<HashSet<String>> {
+    let apis = config.apis().unwrap_or_default();
+    let registry = Registry::serving(config.features(release), &|descriptor| apis.enables(descriptor))?;
+    let served: HashSet<String> = registry.stored().map(|kind| kind.qualified_resource()).collect();
+    Ok(registry
+        .all_built_in_stored()
+        .map(|kind| kind.qualified_resource())
+        .filter(|name| !served.contains(name))
+        .collect())
+}
