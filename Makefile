@@ -60,8 +60,8 @@ figures: ## Run the benchmarks in ARGS, or those without a result, on KUORUM_BIN
 	benches/figures --tools $(or $(TOOLS),$(KUORUM_TOOLS)/figures) $(ARGS)
 
 .PHONY: kubernetes
-kubernetes: setup-test ## Add VERSION=1.38.0 of Kubernetes to the catalog, and print what is new; docs/extending.md
-	$(KUORUM_TOOLS)/venv/bin/python apiserver/schema/generate/release.py $(VERSION) $(ARGS)
+kubernetes: ## Add VERSION=1.38.0 of Kubernetes to the catalog, and print what is new; docs/extending.md
+	python3 -B apiserver/schema/generate/release.py $(VERSION) $(ARGS)
 
 .PHONY: test
 test: setup-build setup-short-tests ## Run the short tests, or those that ARGS selects; DEBUG=1 recompiles faster

@@ -3,8 +3,8 @@
 
     catalog.py --go DIR --definitions FILE --out FILE
 
-DIR holds the Go modules api/, apimachinery/ and apiextensions-apiserver/; FILE is _definitions.json of the PyPI
-package kubernetes-validate. release.py gets both. Only names, types, numbers, keys and defaults are
+DIR holds the Go modules api/, apimachinery/ and apiextensions-apiserver/; FILE is the release's
+api/openapi-spec/swagger.json. release.py gets both. Only names, types, numbers, keys and defaults are
 taken: no prose and no code.
 
 Lines of the output, separated by tabs; a type is referred to by its position, `#12`:
@@ -280,7 +280,7 @@ def main():
     arguments.add_argument("--out", required=True)
     options = arguments.parse_args()
     with open(options.definitions, encoding="utf-8") as source:
-        definitions = json.load(source)["$defs"]
+        definitions = json.load(source)["definitions"]
     catalog = Catalog(options.go, definitions)
     catalog.add_overlay()
     for definition in sorted(definitions):

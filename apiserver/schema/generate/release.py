@@ -6,7 +6,6 @@ import re
 import subprocess
 import sys
 import tempfile
-import zipfile
 from pathlib import Path
 
 import changes
@@ -17,6 +16,7 @@ import history
 HERE = Path(__file__).resolve().parent
 REPOSITORY = "https://github.com/kubernetes/kubernetes"
 STAGING = "staging/src/k8s.io"
+OPENAPI = Path("api/openapi-spec/swagger.json")
 MODULES = ["api", "apimachinery", "apiextensions-apiserver"]
 
 
@@ -42,26 +42,8 @@ def clone(version: str, into: Path) -> Path:
         into,
     )
     directories = [*(f"{STAGING}/{module}" for module in MODULES), *(Path(source).parent for source in gates.SOURCES)]
-    run("git", "-C", into, "sparse-checkout", "set", columns.PRINTERS, *directories)
+    run("git", "-C", into, "sparse-checkout", "set", columns.PRINTERS, OPENAPI.parent, *directories)
     return into
-
-
-def definitions(release: str, work: Path) -> str:
-    run(
-        sys.executable,
-        "-m",
-        "pip",
-        "download",
-        "-q",
-        "--disable-pip-version-check",
-        "--no-deps",
-        "--only-binary=:all:",
-        "--dest",
-        work,
-        f"kubernetes-validate=={release}.*",
-    )
-    with zipfile.ZipFile(next(work.glob("*.whl"))) as wheel:
-        return wheel.extract(f"kubernetes_validate/kubernetes-json-schema/v{release}.0-local/_definitions.json", work)
 
 
 def report(release: str) -> str:
@@ -79,12 +61,13 @@ def report(release: str) -> str:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("version", help="a patch release, such as 1.38.0")
+    parser.add_argument("version", help="a patch release or a pre-release, such as 1.38.0 or 1.38.0-rc.1")
     parser.add_argument("--kubernetes", type=Path, help="a checkout of that release; by default it is cloned")
     options = parser.parse_args()
-    if not re.fullmatch(r"1\.\d+\.\d+", options.version):
+    if not re.fullmatch(r"1\.\d+\.\d+(-(alpha|beta|rc)\.\d+)?", options.version):
         parser.error(f"{options.version!r} is not a patch release, such as 1.38.0")
-    release, supported = options.version.rpartition(".")[0], history.supported()
+    patch = options.version.partition("-")[0]
+    release, supported = patch.rpartition(".")[0], history.supported()
     if not gates.minor(supported[0]) - 1 <= gates.minor(release) <= gates.minor(supported[-1]) + 1:
         parser.error(f"the catalog has {', '.join(supported)}, and only an adjacent release can be added")
     with tempfile.TemporaryDirectory() as directory:
@@ -96,18 +79,19 @@ def main() -> None:
             "--go",
             checkout / STAGING,
             "--definitions",
-            definitions(release, work),
+            checkout / OPENAPI,
             "--out",
             work / "types.tsv",
         )
         # The columns of gates.tsv tell history.py which releases there are.
-        gates.TABLE.write_text(gates.update(gates.TABLE.read_text(), checkout, options.version))
+        gates.TABLE.write_text(gates.update(gates.TABLE.read_text(), checkout, patch))
         history.TYPES.write_text(history.merge(history.TYPES.read_text(), {release: (work / "types.tsv").read_text()}))
         if gates.minor(release) < columns.DESCRIBED_MINOR:
             columns.update(checkout, release)
         print(report(release))
         if release == history.supported()[-1]:
-            run(sys.executable, HERE / "old_versions.py", "--go", checkout / STAGING)
+            for generator in ("old_versions.py", "validation_tags.py"):
+                run(sys.executable, HERE / generator, "--go", checkout / STAGING)
 
 
 if __name__ == "__main__":
