@@ -18,6 +18,7 @@ pub mod namespace_existence;
 pub mod node_restriction;
 pub mod owner_references;
 pub mod persistent_volume_claim_resize;
+pub mod pod_groups;
 pub mod pod_node_selector;
 pub mod pod_resize;
 pub mod pod_security;

@@ -26,6 +26,7 @@ use crate::plugins::namespace_existence::{NamespaceAutoProvision, NamespaceExist
 use crate::plugins::node_restriction::NodeRestriction;
 use crate::plugins::owner_references::OwnerReferencesPermissionEnforcement;
 use crate::plugins::persistent_volume_claim_resize::PersistentVolumeClaimResize;
+use crate::plugins::pod_groups::{JobValidation, PodGroupProtection, PodGroupWorkloadExists};
 use crate::plugins::pod_node_selector::PodNodeSelector;
 use crate::plugins::pod_resize::{NodeDeclaredFeatureValidator, PodResizeValidator};
 use crate::plugins::pod_security::PodSecurity;
@@ -95,11 +96,10 @@ const PLUGINS: &[(&str, Entry)] = &[
     ("ExtendedResourceToleration", Off(plain!(ExtendedResourceToleration))),
     ("DefaultStorageClass", On(plain!(default_class::STORAGE))),
     ("StorageObjectInUseProtection", On(plain!(StorageObjectInUseProtection))),
-    // These three depend on feature gates that are off, so they do nothing in kube-apiserver either. It has removed
-    // the last two in 1.37; their names stay valid, so that command lines keep working.
-    ("PodGroupProtection", On(plain!(NoOpPlugin("PodGroupProtection")))),
-    ("PodGroupWorkloadExists", On(plain!(NoOpPlugin("PodGroupWorkloadExists")))),
-    ("JobValidation", On(plain!(NoOpPlugin("JobValidation")))),
+    ("PodGroupProtection", On(plain!(PodGroupProtection))),
+    // kube-apiserver has removed these two in 1.37. Their names stay valid, so that command lines keep working.
+    ("PodGroupWorkloadExists", On(plain!(PodGroupWorkloadExists))),
+    ("JobValidation", On(plain!(JobValidation))),
     ("OwnerReferencesPermissionEnforcement", Off(plain!(OwnerReferencesPermissionEnforcement))),
     ("PersistentVolumeClaimResize", On(plain!(PersistentVolumeClaimResize))),
     ("RuntimeClass", On(plain!(RuntimeClass))),

@@ -89,7 +89,7 @@ pub(crate) fn compile(
     let parsed = parse::parse(source, extensions).map_err(failed)?;
     let (checked, mut errors) = Checker::new(parsed.node_count, variables, extensions).run(&parsed.root);
     if errors.is_empty() {
-        let units = if extensions == Extensions::Bindings { DEVICE_PATTERNS_COST_MAX } else { Budget::PER_CALL };
+        let units = if extensions.is_for_devices() { DEVICE_PATTERNS_COST_MAX } else { Budget::PER_CALL };
         errors = literals::validate(&parsed.root, &checked, &Budget::new(units));
     }
     if errors.is_empty() { Ok((parsed, checked)) } else { Err(failed(format_errors(source, errors))) }

@@ -16,8 +16,16 @@ pub enum Extensions {
     Mutations,
     /// `cel.bind`, for device selectors.
     Bindings,
+    /// `cel.bind`, and `includes` as this release declares it, for device selectors if attributes may be lists.
+    ListAttributes(Release),
     /// Everything that an earlier version of kuorum accepted, so that stored expressions keep working.
     Stored,
+}
+
+impl Extensions {
+    pub fn is_for_devices(self) -> bool {
+        matches!(self, Extensions::Bindings | Extensions::ListAttributes(_))
+    }
 }
 
 /// The cost model of a call, excluding its arguments. The target counts as an argument only where stated.
@@ -265,6 +273,9 @@ const INTRODUCED: &[(&str, Release)] = &[("includes", Release::new(37))];
 /// Available only in mutating policies.
 const ESCAPE_KEY: (&str, &str, Cost) = ("jsonpatch.escapeKey", "(string) string", Cost::Copy);
 
+/// The `includes` that device selectors had before the base environment did. It costs a device's most attribute values.
+const DEVICE_INCLUDES: (&str, &str, Cost) = ("@deviceIncludes", "dyn.(dyn) bool", Cost::Fixed(48));
+
 /// Namespaced functions that are no longer declared but may occur in stored expressions.
 const RETIRED: [&str; 18] = [
     "base64.decode",
@@ -291,7 +302,7 @@ const RETIRED: [&str; 18] = [
 pub fn overloads(function: &str, extensions: Extensions) -> &'static [Overload] {
     static DECLARED: LazyLock<HashMap<&str, Vec<Overload>>> = LazyLock::new(|| {
         let mut declared: HashMap<&str, Vec<Overload>> = HashMap::new();
-        for (names, signatures, cost) in FUNCTIONS.iter().chain([&ESCAPE_KEY]) {
+        for (names, signatures, cost) in FUNCTIONS.iter().chain([&ESCAPE_KEY, &DEVICE_INCLUDES]) {
             for name in names.split_ascii_whitespace() {
                 let overloads = signatures.split(';').map(|signature| Overload::parse(signature.trim(), *cost));
                 declared.entry(name).or_default().extend(overloads);
@@ -299,6 +310,10 @@ pub fn overloads(function: &str, extensions: Extensions) -> &'static [Overload] 
         }
         declared
     });
+    if let ("includes", Extensions::ListAttributes(release)) = (function, extensions) {
+        let name = if release < Release::new(37) { DEVICE_INCLUDES.0 } else { function };
+        return DECLARED.get(name).map_or(&[], Vec::as_slice);
+    }
     let is_extra = function == ESCAPE_KEY.0 && extensions != Extensions::Mutations;
     let is_too_new = INTRODUCED.contains(&(function, Release::LATEST));
     if (is_extra || is_too_new) && extensions != Extensions::Stored {

@@ -1,8 +1,10 @@
-//! Compiles and cost-estimates the selectors of Dynamic Resource Allocation, which the scheduler evaluates for every
-//! device. Upstream: `dynamic-resource-allocation/cel`.
+//! Compiles and cost-estimates the selectors and derived attributes of Dynamic Resource Allocation, which the scheduler
+//! evaluates for every device. Upstream: `dynamic-resource-allocation/cel`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use kuorum_schema::features::{Features, Gate};
 
 use crate::check::{self, Type};
 use crate::cost;
@@ -15,29 +17,67 @@ const DOMAIN_BYTES_MAX: u64 = 63;
 const NAME_BYTES_MAX: u64 = 32;
 const ATTRIBUTE_BYTES_MAX: u64 = 64;
 
-/// Returns the estimated worst-case cost of a selector for one device. With `consumable_capacity`, a device has the field
-/// `allowMultipleAllocations`. Upstream: `CompileCELExpression`.
+/// Returns the estimated worst-case cost of a selector for one device. Upstream: `CompileCELExpression`.
 ///
 /// # Errors
 /// The selector does not compile or is not a condition.
-pub fn check(source: &str, consumable_capacity: bool) -> Result<u64, String> {
-    let (parsed, checked) =
-        check::compile(source, vec![("device", device(consumable_capacity))], Extensions::Bindings)?;
-    match checked.types[parsed.root.id].to_public() {
+pub fn check(source: &str, features: Features) -> Result<u64, String> {
+    match compile(source, features)? {
         // An attribute may be a boolean.
-        Type::Bool | Type::ProtobufAny => Ok(cost::estimate(&parsed.root, &checked, &size_max)),
-        other => Err(format!("must evaluate to bool or the unknown type, not {other}")),
+        (Ty::Bool | Ty::Any, cost) => Ok(cost),
+        (Ty::Dyn | Ty::Param(_), cost) if features.enabled(Gate::DRAListTypeAttributes) => Ok(cost),
+        (other, _) => Err(format!("must evaluate to bool or the unknown type, not {}", type_name(&other))),
     }
 }
 
-fn device(consumable_capacity: bool) -> Ty {
+/// Like [`check`], for the expression of a derived attribute.
+///
+/// # Errors
+/// The expression does not compile, or no attribute can have its type.
+pub fn check_derived_attribute(source: &str, features: Features) -> Result<u64, String> {
+    let has_lists = features.enabled(Gate::DRAListTypeAttributes);
+    match compile(source, features)? {
+        (Ty::List(item), cost) if has_lists && is_scalar(&item) => Ok(cost),
+        (result, cost) if is_scalar(&result) => Ok(cost),
+        (other, _) => {
+            let (lists, actual) = (if has_lists { " or a list of these scalars" } else { "" }, type_name(&other));
+            Err(format!("must evaluate to a primitive scalar (string, integer, boolean, semver){lists}, not {actual}"))
+        }
+    }
+}
+
+/// Returns the type of the result, and the cost.
+fn compile(source: &str, features: Features) -> Result<(Ty, u64), String> {
+    let (attribute, extensions) = match features.enabled(Gate::DRAListTypeAttributes) {
+        true => (Type::Dyn, Extensions::ListAttributes(features.release())),
+        false => (Type::ProtobufAny, Extensions::Bindings),
+    };
+    let (parsed, checked) = check::compile(source, vec![("device", device(attribute, features))], extensions)?;
+    Ok((checked.types[parsed.root.id].clone(), cost::estimate(&parsed.root, &checked, &size_max)))
+}
+
+fn is_scalar(result: &Ty) -> bool {
+    matches!(
+        result,
+        Ty::Bool | Ty::Int | Ty::String | Ty::Any | Ty::Dyn | Ty::Param(_) | Ty::Library("kubernetes.Semver")
+    )
+}
+
+fn type_name(result: &Ty) -> String {
+    match result {
+        Ty::Library(name) => (*name).to_owned(),
+        _ => result.to_public().to_string(),
+    }
+}
+
+fn device(attribute: Type, features: Features) -> Ty {
     let by_domain_and_name = |value| Type::MapOf(Box::new(Type::MapOf(Box::new(value))));
     let mut fields = BTreeMap::from([
         ("driver".to_owned(), Type::String),
-        ("attributes".to_owned(), by_domain_and_name(Type::ProtobufAny)),
+        ("attributes".to_owned(), by_domain_and_name(attribute)),
         ("capacity".to_owned(), by_domain_and_name(Type::Quantity)),
     ]);
-    if consumable_capacity {
+    if features.enabled(Gate::DRAConsumableCapacity) {
         fields.insert("allowMultipleAllocations".to_owned(), Type::Bool);
     }
     Ty::Fields("kubernetes.DRADevice", Arc::new(fields))
@@ -61,7 +101,13 @@ fn size_max(path: &[&str]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::check;
+    use kuorum_schema::features::Release;
+
+    use super::*;
+
+    fn with_lists(minor: u8, is_on: bool) -> Features {
+        Features::defaults(Release::new(minor)).with(Gate::DRAListTypeAttributes, is_on)
+    }
 
     /// The costs are those of kube-apiserver 1.36.
     #[test]
@@ -83,7 +129,34 @@ mod tests {
             ("device.capacity.exists_one(domain, domain == 'gpu.example.com')", 164),
             ("device.capacity['d'].memory.isGreaterThan(quantity('8Gi'))", 6),
         ] {
-            assert_eq!(check(source, true), Ok(cost), "{source}");
+            assert_eq!(check(source, with_lists(36, false)), Ok(cost), "{source}");
+        }
+    }
+
+    #[test]
+    fn an_attribute_may_be_a_list_only_with_its_gate() {
+        for source in
+            ["device.attributes['d'].ports.includes(1)", "device.attributes['d'].ports.all(x, x > 0)", "dyn(1)"]
+        {
+            for (minor, is_on) in [(36, false), (36, true), (37, false), (37, true)] {
+                assert_eq!(check(source, with_lists(minor, is_on)).is_ok(), is_on, "{source} in 1.{minor}");
+            }
+        }
+        assert_eq!(check("device.attributes['d'].ports.includes(1)", with_lists(36, true)), Ok(52));
+        assert!(check("quantity('1')", with_lists(37, true)).unwrap_err().ends_with("not kubernetes.Quantity"));
+    }
+
+    #[test]
+    fn a_derived_attribute_has_the_type_of_an_attribute() {
+        for (source, expected) in [
+            ("device.attributes['d'].numa", [true, true]),
+            ("semver('1.2.3')", [true, true]),
+            ("[device.driver]", [false, true]),
+            ("[1.5]", [false, false]),
+            ("quantity('1')", [false, false]),
+        ] {
+            let actual = [false, true].map(|is_on| check_derived_attribute(source, with_lists(37, is_on)).is_ok());
+            assert_eq!(actual, expected, "{source}");
         }
     }
 
@@ -96,7 +169,7 @@ mod tests {
             ("device.attributes['d'].list.all(x, x)", "cannot be range of a comprehension"),
             ("device.allowMultipleAllocations", "undefined field 'allowMultipleAllocations'"),
         ] {
-            let error = check(source, false).unwrap_err();
+            let error = check(source, with_lists(35, false)).unwrap_err();
             assert!(error.contains(expected), "{error}");
         }
     }

@@ -11,7 +11,8 @@ use tokio::sync::mpsc;
 
 use crate::selection::{self, Selection};
 use crate::{
-    address_repair, api_services, bootstrap, crds, extension_servers, extension_trust, flow_control, legacy_tokens,
+    address_repair, api_services, bootstrap, coordinated_election, crds, extension_servers, extension_trust,
+    flow_control, legacy_tokens, storage_versions,
 };
 
 /// Waits in the background for the caches to load, bootstraps the cluster, and starts the controllers.
@@ -45,12 +46,18 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     }
     tasks.spawn_supervised("extension-trust", app, extension_trust::run);
     tasks.spawn_supervised("address-repair", app, address_repair::run);
-    // These two stop on their own, after releasing their leases.
+    tasks.spawn_until_drain(Box::pin(storage_versions::publish(app.clone(), port)));
+    // These stop on their own, after releasing their leases.
     let identity = election_identity(app, port);
     let registration =
         supervise("endpoint-and-identity-leases", || bootstrap::reconcile_until_shutdown(app.clone(), port));
     let shared = app.clone();
-    let controllers = async move { selection::run(shared, &selection, &identity).await };
+    let controllers = async move {
+        tokio::join!(
+            selection::run(shared.clone(), &selection, &identity),
+            coordinated_election::run(&shared, &identity)
+        );
+    };
     tokio::join!(app.executor.background("controllers", controllers), registration);
 }
 

@@ -24,7 +24,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::api_services;
 
-pub use identity::is_another_ready;
+pub use identity::{is_another_ready, lease_name};
 
 /// Delay between attempts while the store is unavailable.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);

@@ -21,21 +21,19 @@ const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
-/// Differs from kube-controller-manager's Lease, so that one running alongside is not blocked.
-const NAME: &str = "kuorum-controllers";
 
-/// Runs `work` whenever this front-end is the leader, until it drains.
-pub async fn run<F: Future<Output = ()>>(app: &Arc<App>, identity: &str, work: impl Fn() -> F) {
-    let election = Election { client: Client::new(app.clone()), identity };
+/// Runs `work` whenever this front-end holds the Lease `name`, until it drains.
+pub async fn run<F: Future<Output = ()>>(app: &Arc<App>, name: &str, identity: &str, work: impl Fn() -> F) {
+    let election = Election { client: Client::new(app.clone()), name, identity };
     loop {
         tokio::select! {
             () = election.acquire() => {}
             () = app.drain.cancelled() => return,
         }
-        tracing::info!(identity, "controller lease acquired; this front-end runs the controllers");
+        tracing::info!(lease = name, identity, "controller lease acquired; this front-end runs the controllers");
         tokio::select! {
             () = work() => {}
-            () = election.renew_until_lost() => tracing::warn!(identity, "failed to renew controller lease; stopping controllers until it is reacquired"),
+            () = election.renew_until_lost() => tracing::warn!(lease = name, identity, "failed to renew controller lease; stopping controllers until it is reacquired"),
             () = app.drain.cancelled() => return election.release().await,
         }
     }
@@ -49,6 +47,7 @@ struct ObservedLease {
 
 struct Election<'a> {
     client: Client,
+    name: &'a str,
     identity: &'a str,
 }
 
@@ -81,7 +80,7 @@ impl Election<'_> {
 
     /// Acquires or renews the lease if it is free, expired or already held. Of concurrent writers, only one succeeds.
     async fn try_acquire(&self, observed: &mut Option<ObservedLease>) -> Result<bool, LoopbackError> {
-        let path = format!("{LEASES}/{NAME}");
+        let path = format!("{LEASES}/{}", self.name);
         let now = Timestamp { seconds: clock::unix_now(), nanos: 0 }.to_rfc3339_micro();
         let mut lease = match self.client.get(&path).await {
             Ok(lease) => lease,
@@ -90,7 +89,7 @@ impl Election<'_> {
                 let lease = object!(Lease {
                     API_VERSION: "coordination.k8s.io/v1",
                     KIND: "Lease",
-                    METADATA: ObjectMeta { NAME: NAME },
+                    METADATA: ObjectMeta { NAME: self.name },
                     SPEC: spec,
                 });
                 return acquired(self.client.post(LEASES, &lease).await);
@@ -114,7 +113,7 @@ impl Election<'_> {
 
     /// Releases the lease, so that another front-end can take over immediately.
     async fn release(&self) {
-        let path = format!("{LEASES}/{NAME}");
+        let path = format!("{LEASES}/{}", self.name);
         let Ok(mut lease) = self.client.get(&path).await else { return };
         if Lease::of(&lease).spec().holder_identity().unwrap_or_default() != self.identity {
             return;

@@ -9,6 +9,7 @@ mod background;
 pub mod bootstrap;
 mod ca_file;
 mod cluster_role_aggregation;
+mod coordinated_election;
 pub mod crds;
 mod error;
 mod expiry;
@@ -21,6 +22,7 @@ mod leader;
 pub mod legacy_tokens;
 mod namespace;
 mod policy_status;
+mod protection;
 pub mod queue;
 mod resource_quota;
 mod root_ca;
@@ -29,7 +31,7 @@ mod selection;
 mod service_account;
 mod service_cidr;
 mod storage_migration;
-mod volume_protection;
+mod storage_versions;
 
 use std::sync::Arc;
 

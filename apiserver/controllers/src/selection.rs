@@ -8,8 +8,8 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::tasks::supervise;
 
 use crate::{
-    Controller, cluster_role_aggregation, expiry, garbage_collector, leader, namespace, policy_status, resource_quota,
-    root_ca, secret_tokens, service_account, service_cidr, storage_migration, volume_protection,
+    Controller, cluster_role_aggregation, expiry, garbage_collector, leader, namespace, policy_status, protection,
+    resource_quota, root_ca, secret_tokens, service_account, service_cidr, storage_migration,
 };
 
 type BuildResult = Result<Option<Box<dyn Controller>>, ApiError>;
@@ -17,6 +17,9 @@ type BuildResult = Result<Option<Box<dyn Controller>>, ApiError>;
 fn boxed<C: Controller + 'static>(controller: Result<C, ApiError>) -> BuildResult {
     controller.map(|controller| Some(Box::new(controller) as Box<dyn Controller>))
 }
+
+/// Differs from kube-controller-manager's Lease, so that one running alongside is not blocked.
+const LEASE: &str = "kuorum-controllers";
 
 /// A controller, named as in kube-controller-manager.
 struct ControllerDescriptor {
@@ -52,17 +55,22 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
     ControllerDescriptor {
         name: "persistentvolume-protection-controller",
         alias: "pv-protection",
-        build: |app| boxed(volume_protection::volumes(app)),
+        build: |app| boxed(protection::volumes(app)),
     },
     ControllerDescriptor {
         name: "persistentvolumeclaim-protection-controller",
         alias: "pvc-protection",
-        build: |app| boxed(volume_protection::claims(app)),
+        build: |app| boxed(protection::claims(app)),
     },
     ControllerDescriptor {
         name: "podcertificaterequest-cleaner-controller",
         alias: "podcertificaterequest-cleaner-controller",
         build: |app| Ok(expiry::pod_certificate_requests(app)?.map(|cleaner| Box::new(cleaner) as Box<dyn Controller>)),
+    },
+    ControllerDescriptor {
+        name: "podgroup-protection-controller",
+        alias: "podgroup-protection-controller",
+        build: |app| Ok(protection::pod_groups(app)?.map(|controller| Box::new(controller) as Box<dyn Controller>)),
     },
     ControllerDescriptor {
         name: "resourcequota-controller",
@@ -94,7 +102,8 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
         alias: "svm",
         build: |app| {
             let (group, plural) = storage_migration::RESOURCE;
-            if app.serves(group, plural) {
+            // The controller does not know the conditions of v1alpha1.
+            if app.served_kind(group, plural).is_some_and(|kind| kind.descriptor.version != "v1alpha1") {
                 boxed(storage_migration::StorageVersionMigrator::new(app))
             } else {
                 Ok(None)
@@ -114,7 +123,7 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
     ControllerDescriptor {
         name: "volumeattributesclass-protection-controller",
         alias: "volumeattributesclass-protection-controller",
-        build: |app| boxed(volume_protection::classes(app)),
+        build: |app| boxed(protection::classes(app)),
     },
 ];
 
@@ -176,7 +185,7 @@ pub async fn run(app: Arc<App>, selection: &Selection, identity: &str) {
         join_all(controllers.iter().map(|(name, controller)| supervise(name, || controller.run()))).await;
     };
     if app.config.leader_elect {
-        return leader::run(&app, identity, work).await;
+        return leader::run(&app, LEASE, identity, work).await;
     }
     tokio::select! {
         () = work() => {}

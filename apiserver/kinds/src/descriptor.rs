@@ -158,6 +158,8 @@ pub struct ResourceDescriptor {
     /// Builds the error message for a field selector that uses none of `fields`.
     pub unknown_field_error: fn(field: &str) -> String,
     pub hooks: Hooks,
+    /// Whether upstream's tags default the spec, and validate the object after the hooks have.
+    pub declarative: bool,
     /// Replaces what depends on the release or its gates in a descriptor, such as a defaulting hook or a table. It runs
     /// once, when the registry is built.
     pub adapt: Option<fn(&mut ResourceDescriptor, Features)>,
@@ -219,6 +221,7 @@ impl ResourceDescriptor {
         deprecated_since: Release::OLDEST,
         unknown_field_error: |field| format!("field label not supported: {field}"),
         hooks: Hooks::NONE,
+        declarative: false,
         adapt: None,
         defaults_image_volumes: true,
         release: Release::BASELINE,
@@ -227,7 +230,7 @@ impl ResourceDescriptor {
     /// Like `NAMESPACED`, but cluster-scoped.
     pub const CLUSTER: ResourceDescriptor = ResourceDescriptor { scope: Scope::Cluster, ..Self::NAMESPACED };
 
-    /// Returns this kind in a beta version that is stored as this one, shares its rules, and is in the oldest release.
+    /// Returns this kind in an alpha or beta version that is stored as this one, shares its rules, and is in the oldest release.
     pub const fn in_version(self, version: &'static str) -> Self {
         ResourceDescriptor { version, storage: Some(self.storage_kind()), since: Release::OLDEST, ..self }
     }
@@ -287,3 +290,19 @@ impl ResourceDescriptor {
         self.subresource("status").is_some()
     }
 }
+
+/// Marks a descriptor as deprecated from one minor release, and as removed in another. The warning begins with `$name`,
+/// such as `batch/v1beta1 CronJob`, and may name a successor.
+macro_rules! deprecated_version {
+    ($descriptor:expr, $name:literal, $since:literal, $removed:literal $(, $successor:literal)?) => {
+        $crate::descriptor::ResourceDescriptor {
+            until: Some(kuorum_schema::features::Release::new($removed - 1)),
+            deprecated_since: kuorum_schema::features::Release::new($since),
+            deprecation: Some(concat!(
+                $name, " is deprecated in v1.", $since, "+, unavailable in v1.", $removed, "+" $(, "; use ", $successor)?
+            )),
+            ..$descriptor
+        }
+    };
+}
+pub(crate) use deprecated_version;

@@ -48,7 +48,8 @@ pub(crate) fn equal_member(parent: &Schema, a: &Value, b: &Value, key: impl AsKe
     }
 }
 
-fn equal_values(schema: &Schema, a: &Value, b: &Value) -> bool {
+/// Compares two values of the type `schema`.
+pub(crate) fn equal_values(schema: &Schema, a: &Value, b: &Value) -> bool {
     if a.is_shared_with(b) {
         return true;
     }

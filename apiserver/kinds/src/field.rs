@@ -144,6 +144,10 @@ impl FieldError {
         Self::with_summary(ErrorKind::TooLong, field, "Too long", &format!("may not be more than {max_bytes} {noun}"))
     }
 
+    pub fn too_many_characters(field: impl Into<String>, max: usize) -> Self {
+        Self::with_summary(ErrorKind::TooLong, field, "Too long", &format!("may not be more than {max} characters"))
+    }
+
     pub fn too_many(field: impl Into<String>, actual: usize, max: usize) -> Self {
         let noun = if max == 1 { "item" } else { "items" };
         Self::with_summary(

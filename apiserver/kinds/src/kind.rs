@@ -25,7 +25,7 @@ use crate::metadata::{self, Pass};
 use crate::path::Path;
 use crate::pod_template::{self, gated_fields};
 use crate::table::{self, ColumnDefinition, TablePrinter};
-use crate::{descriptions, equality};
+use crate::{declarative, descriptions, equality};
 
 /// A served kind, as request handlers use it. Built from a [`ResourceDescriptor`] and its schema, or by
 /// [`build_kinds`](crate::custom::build_kinds).
@@ -125,6 +125,9 @@ impl Kind {
         if self.custom.is_some() {
             kuorum_schema::custom::apply_defaults(object, &self.schema);
         }
+        if self.descriptor.declarative {
+            declarative::apply_defaults(&self.schema, object);
+        }
         self.descriptor.hooks.apply_defaults(object);
         if let Some(path) = self.template_path().filter(|_| self.descriptor.defaults_image_volumes)
             && let Some(spec) = pod_template::changed_spec(object, path)
@@ -150,6 +153,9 @@ impl Kind {
             object.set_member(STATUS, Value::Null);
         }
         self.drop_disabled(object, None, context.features);
+        if self.descriptor.declarative {
+            declarative::apply_defaults(&self.schema, object);
+        }
         if let Some(prepare) = self.descriptor.hooks.prepare_create {
             prepare(object, context);
         }
@@ -217,6 +223,9 @@ impl Kind {
         if let Some(validate) = hooks.validate_create {
             errors.append(&mut validate(object, context));
         }
+        if self.descriptor.declarative {
+            declarative::validate(&self.schema, object, None, context.features, &mut errors);
+        }
         match (errors.is_empty(), hooks.validates_create_metadata) {
             (true, true) => metadata::validate_generic_names(object, &mut errors),
             (true, false) => metadata::validate_generic(object, namespaced, context.features, &mut errors),
@@ -262,6 +271,9 @@ impl Kind {
                     errors.extend(hooks.validate_update.into_iter().flat_map(|check| check(new, old, context)));
                 }
             }
+        }
+        if self.descriptor.declarative {
+            declarative::validate(&self.schema, new, Some(old), context.features, &mut errors);
         }
         errors
     }

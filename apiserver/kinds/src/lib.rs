@@ -13,6 +13,7 @@ pub mod wording;
 
 // Rules and helpers for values that many kinds have.
 pub mod conditions;
+mod declarative;
 mod diff;
 pub mod equality;
 mod internal;
@@ -22,6 +23,7 @@ mod node_labels;
 mod quantities;
 pub mod resource_names;
 mod signers;
+mod stash;
 pub mod validators;
 
 // Rules for the large parts that kinds embed.

@@ -426,6 +426,13 @@ pub fn reset_for_status(new: &mut Value, old: &Value) {
     }
 }
 
+/// Runs [`reset_for_status`] if the write is one to `/status`.
+pub fn reset_status_metadata(new: &mut Value, old: &Value, subresource: &str) {
+    if subresource == "status" {
+        reset_for_status(new, old);
+    }
+}
+
 /// Removes exact duplicates from the owner references and returns their UIDs, formatted for a warning. Upstream:
 /// `dedupOwnerReferences`.
 pub fn dedup_owner_references(object: &mut Value) -> Option<String> {

@@ -5,15 +5,21 @@ mod versions;
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use kuorum_cache::kubernetes_version::ClusterVersion;
+use kuorum_cache::value;
 use kuorum_encryption::ReencryptError;
 use kuorum_proto::Record;
+use kuorum_proto::kubernetes_version::VERSION_KEY;
 use kuorum_proto::prefix::{INCOMPLETE_KEY, Prefix};
+use kuorum_schema::codec;
+use kuorum_schema::features::Release;
 
 use crate::conversion::{Converted, Error, Options, Outcome, Output, Sink, Source, unreadable};
 use crate::keys::{self, ObjectKey, Resource};
 use crate::object;
 use crate::parallel::convert_in_order;
 use crate::report::{Reason, Report};
+use versions::EarlierVersions;
 
 /// Converts one cluster of a store. It blocks, and uses all cores.
 pub fn export(source: &dyn Source, options: Options, sink: &mut dyn Sink) -> Result<Report, Error> {
@@ -21,13 +27,21 @@ pub fn export(source: &dyn Source, options: Options, sink: &mut dyn Sink) -> Res
         return Err(Error::Incomplete(options.prefix));
     }
     let (clusters, superseded) = (find_clusters(source, &options.prefix)?, find_superseded(source, &options.prefix)?);
-    let converter = Converter { options: &options, clusters, superseded };
+    let versions = EarlierVersions::new(find_release(source, &options.prefix)?);
+    let converter = Converter { options: &options, clusters, superseded, versions };
     let mut report = Report::new(&options.prefix, source.revision());
     let others = converter.clusters.iter().filter(|prefix| **prefix != options.prefix);
     report.other_clusters = others.map(Prefix::to_string).collect();
     let mut output = Output { options: &options, sink, report };
     convert_in_order(source.records(b""), |record| converter.convert(record), |outcome| output.accept(outcome))?;
     output.finish()
+}
+
+/// Returns the release that the cluster serves. One that this kuorum does not know is later than all others.
+fn find_release(source: &dyn Source, prefix: &Prefix) -> Result<Release, Error> {
+    let record = source.records(&prefix.key(VERSION_KEY)).next().transpose()?;
+    let object = record.and_then(|record| codec::parse(value::unpack(&record.value).ok()?.1).ok());
+    Ok(ClusterVersion::parse(object.as_ref()).map_or(Release::LATEST, |version| version.release))
 }
 
 /// Returns `own` and the other clusters in kuorum's format, whose keys would otherwise pass for foreign ones.
@@ -61,6 +75,7 @@ struct Converter<'a> {
     options: &'a Options,
     clusters: BTreeSet<Prefix>,
     superseded: BTreeSet<Bytes>,
+    versions: EarlierVersions,
 }
 
 impl Converter<'_> {
@@ -94,7 +109,7 @@ impl Converter<'_> {
         let (store_prefix, encryption) = (&key.resource.store_prefix, &self.options.encryption);
         let plaintext = encryption.decrypt(store_prefix, key.registry_key().as_bytes(), &record.value)?;
         let json = plaintext.slice_ref(object::to_etcd(&plaintext).map_err(unreadable)?);
-        let json = versions::readable_by_all_releases(store_prefix, json).map_err(unreadable)?;
+        let json = self.versions.convert(store_prefix, json).map_err(unreadable)?;
         let etcd_key = key.etcd_key(&self.options.prefix);
         let value = encryption.encrypt(store_prefix, &etcd_key, json, &record.value)?;
         Ok(Converted::new(record, key.resource.clone(), etcd_key, value))

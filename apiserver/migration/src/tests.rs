@@ -75,7 +75,11 @@ impl Sink for Store {
 }
 
 fn options(prefix: &str) -> Options {
-    Options { prefix: prefix.parse().unwrap(), encryption: Reencryptor::without_keys(), skip_unreadable: false }
+    Options {
+        prefix: prefix.parse().unwrap(),
+        encryption: Reencryptor::without_keys(),
+        on_unreadable: crate::OnUnreadable::Stop,
+    }
 }
 
 fn encrypting(prefix: &str, resource: &str, providers: &str) -> Options {
@@ -352,7 +356,7 @@ async fn an_unreadable_value_stops_the_import_or_is_reported() {
         let etcd = Store::default().with(key, value).with("/registry/minions/n", core("Node", "n"));
         let error = etcd.imported(options()).unwrap_err().to_string();
         assert!(error.contains(key) && error.contains(cause), "{error}");
-        let (store, report) = etcd.imported(Options { skip_unreadable: true, ..options() }).unwrap();
+        let (store, report) = etcd.imported(Options { on_unreadable: crate::OnUnreadable::Skip, ..options() }).unwrap();
         assert_eq!(store.keys(), ["/registry/core/nodes/n"]);
         assert!(matches!(&report.unreadable[..], [value] if value.key == key && value.cause.contains(cause)));
     }

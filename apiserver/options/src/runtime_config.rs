@@ -17,28 +17,20 @@ const FLOW_CONTROL: &str = "flowcontrol.apiserver.k8s.io/v1";
 /// The versions that kube-apiserver knows and kuorum does not serve, by group.
 const OTHER_VERSIONS: &[(&str, &[&str])] = &[
     ("admission.k8s.io", &["v1", "v1beta1"]),
-    ("admissionregistration.k8s.io", &["v1alpha1"]),
     ("apiextensions.k8s.io", &["v1beta1"]),
     ("apiregistration.k8s.io", &["v1beta1"]),
     ("apps", &["v1beta1", "v1beta2"]),
     ("authentication.k8s.io", &["v1alpha1", "v1beta1"]),
     ("authorization.k8s.io", &["v1beta1"]),
     ("batch", &["v1beta1"]),
-    ("certificates.k8s.io", &["v1alpha1"]),
-    ("coordination.k8s.io", &["v1alpha2", "v1beta1"]),
     ("discovery.k8s.io", &["v1beta1"]),
     ("events.k8s.io", &["v1beta1"]),
     ("extensions", &["v1beta1"]),
     ("flowcontrol.apiserver.k8s.io", &["v1beta1", "v1beta2", "v1beta3"]),
     ("imagepolicy.k8s.io", &["v1alpha1"]),
-    ("internal.apiserver.k8s.io", &["v1alpha1"]),
-    ("networking.k8s.io", &["v1beta1"]),
     ("node.k8s.io", &["v1beta1"]),
     ("policy", &["v1beta1"]),
     ("rbac.authorization.k8s.io", &["v1alpha1", "v1beta1"]),
-    ("resource.k8s.io", &["v1alpha3"]),
-    ("scheduling.k8s.io", &["v1alpha2", "v1beta1"]),
-    ("storage.k8s.io", &["v1alpha1", "v1beta1"]),
 ];
 
 /// The value of `--runtime-config`: whether each key is on. Keys of the core group start with `api/v1`.
@@ -140,12 +132,6 @@ fn stage_key(descriptor: &ResourceDescriptor) -> &'static str {
 fn problem(key: &str, features: Features) -> Option<String> {
     let release = features.release();
     let existing = descriptors().filter(|descriptor| descriptor.exists_in(release));
-    if [ALL, BETA, ALPHA].contains(&key) {
-        let served = existing.filter(|descriptor| stage_key(descriptor) != GA && descriptor.is_available(features));
-        let mut versions: Vec<_> = served.map(ResourceDescriptor::api_version).collect();
-        versions.dedup();
-        return Some(format!("of the alpha and beta APIs only these can be served: {}", versions.join(", ")));
-    }
     let covered: Vec<_> = existing.filter(|descriptor| keys(descriptor).iter().any(|own| own == key)).collect();
     if covered.iter().any(|descriptor| descriptor.is_available(features)) {
         return None;
@@ -206,13 +192,12 @@ mod tests {
     #[test]
     fn keys_that_enable_more_than_is_served_are_named() {
         let warnings = |settings| parse(settings).unwrap().warnings(Features::defaults(Release::new(36))).concat();
-        assert_eq!(warnings("api/ga,apps/v1,resource.k8s.io/v1beta1,batch/v1beta1=false"), "");
+        assert_eq!(warnings("api/all,api/alpha,api/ga,apps/v1,resource.k8s.io/v1beta1,batch/v1beta1=false"), "");
         for (settings, warning) in [
             ("batch/v1beta1", "enables batch/v1beta1, but kuorum does not serve it in Kubernetes 1.36"),
             ("batch/v1/cronjob=false", "disables batch/v1/cronjob, but kuorum serves no such resource"),
             ("storagemigration.k8s.io/v1", "does not serve it in Kubernetes 1.36"),
             ("certificates.k8s.io/v1beta1/clustertrustbundles", "the feature gate ClusterTrustBundle is off"),
-            ("api/all", "only these can be served: admissionregistration.k8s.io/v1beta1, resource.k8s.io/v1beta2"),
         ] {
             assert!(warnings(settings).contains(warning), "{settings}: {}", warnings(settings));
         }

@@ -63,6 +63,8 @@ impl Change {
     pub const CRD_NUMERIC_FORMATS: Self = Self(Release::new(36));
     /// The admission plugin PodResizeValidator exists.
     pub const POD_RESIZE_VALIDATOR: Self = Self(Release::new(36));
+    /// A new effect of a DeviceTaintRule resets the time at which its taint was added.
+    pub const TAINT_EFFECT_RESETS_TIME: Self = Self(Release::new(36));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
     pub const UPDATES_NEED_NO_NAMESPACE: Self = Self(Release::new(37));
     /// The syntax of a patch is checked first, with other messages.
@@ -104,6 +106,13 @@ impl Change {
     /// A resize compares the claims of a container instead of ignoring the new ones, so one that has claims can be
     /// resized. This follows a fix that was proposed upstream after 1.36.
     pub const RESIZE_WITH_CLAIMS: Self = Self(Release::new(37));
+    /// Admission no longer checks the Workload of a PodGroup, or the parallelism of a Job with one. It resolves the
+    /// priority of a PodGroup without a gate.
+    pub const POD_GROUP_ADMISSION: Self = Self(Release::new(37));
+    /// A node-allocatable claim has `mapping` and `overhead` instead of `resources`, and its pod can be resized.
+    pub const ITEMIZED_NODE_ALLOCATABLE_CLAIMS: Self = Self(Release::new(37));
+    /// A CSINode has a status. Its gate, CSIVolumeHealth, is older.
+    pub const CSI_NODE_STATUS: Self = Self(Release::new(37));
     /// The target of a Binding must be a valid node name.
     pub const BINDING_NODE_NAME: Self = Self(Release::new(37));
 }

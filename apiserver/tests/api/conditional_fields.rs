@@ -16,6 +16,22 @@ use crate::samples::{samples, stored_kinds};
 const PODS: &str = "/api/v1/namespaces/default/pods";
 const APPLY: &str = "application/apply-patch+yaml";
 
+/// The fields in which the probe's value is valid, or in which it cannot see the error: a kind and part of a path.
+const UNPROBED: [(&str, &str); 8] = [
+    // Upstream accepts negative priorities, any name of a controller, and whatever a pool's driver reports.
+    ("CompositePodGroup", "spec.priority"),
+    ("PodGroup", "spec.priority"),
+    ("Workload", "[0].priority"),
+    ("Workload", "spec.controllerRef."),
+    ("ResourcePoolStatusRequest", "Summary"),
+    // It does not validate the status of a claim template.
+    ("StatefulSet", "spec.volumeClaimTemplates[0].status."),
+    // The claim templates shift the index in the error.
+    ("StatefulSet", "spec.template.spec.volumes[0]."),
+    // These are checked only once the claim has a name.
+    ("Pod", "status.nodeAllocatableResourceClaimStatuses[0]."),
+];
+
 /// A scalar in an object, and the way to it.
 #[derive(Clone)]
 struct Leaf<'s> {
@@ -31,8 +47,9 @@ fn leaves(schema: &Schema) -> Vec<Leaf<'_>> {
         match at.schema.node() {
             Node::List(list) => pending.push(Leaf { path: at.path + "[0]", schema: list.items(), ..at }),
             Node::Map(map) => pending.push(Leaf { path: at.path + "[k]", schema: map.values(), ..at }),
-            // The schema in a CRD is recursive.
+            // The schema in a CRD and the templates of a Workload are recursive.
             Node::Object(object) if object.name().ends_with("JSONSchemaProps") => {}
+            Node::Object(_) if at.path.matches("compositePodGroupTemplates").count() > 1 => {}
             Node::Object(object) => pending.extend(object.fields().iter().map(|field| Leaf {
                 path: format!("{}.{}", at.path, field.name()).trim_start_matches('.').to_owned(),
                 fields: [&at.fields[..], &[field]].concat(),
@@ -137,6 +154,7 @@ fn every_new_field_is_validated_or_dropped_by_its_gate() {
             }
         }
     }
+    unchecked.retain(|(kind, path)| !UNPROBED.iter().any(|(exempt, part)| exempt == kind && path.contains(part)));
     assert!(checked > 100, "only {checked} fields were found");
     assert!(unchecked.is_empty(), "a malformed value is stored in {unchecked:#?}");
 }

@@ -165,8 +165,8 @@ async fn the_scheduler_reads_taint_rules_only_with_their_gate() {
 }
 
 #[tokio::test]
-async fn fields_of_gates_that_are_not_built_are_dropped() {
-    let server = Server::with_config(Config { feature_gates: vec!["AllAlpha=true".to_owned()], ..with_betas() }).await;
+async fn alpha_fields_are_dropped_by_default() {
+    let server = Server::with_config(with_betas()).await;
     for version in VERSIONS {
         let memory = json!({"memory": {"overhead": {"perPod": "1"}}});
         let mut sent = slice(version, version, json!({"nodeAllocatableResources": memory}));

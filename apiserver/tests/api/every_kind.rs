@@ -11,6 +11,7 @@ use kuorum_apiserver_core::body::part::BodyPart;
 use kuorum_apiserver_core::request::negotiate::Format;
 use kuorum_apiserver_options::Config;
 use kuorum_kinds::kind::Kind;
+use kuorum_kinds::registry::Registry;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Schema, Verb, catalog, cbor, codec, protobuf};
 use kuorum_schema::{Value, json};
@@ -266,18 +267,13 @@ async fn run_lifecycles(release: Release, format: Format) {
     println!("{release}, {format:?}: {} kinds, {} responses", samples.len(), client.responses);
 }
 
-#[tokio::test]
-async fn every_kind_has_a_sample() {
-    let server = Server::with_config(serving_every_kind()).await;
-    let served = server.app.kinds.load();
+#[test]
+fn every_kind_has_a_sample() {
+    let registry = Registry::builtin().unwrap();
     let is_creatable = |kind: &Kind| kind.descriptor.is_stored() && kind.descriptor.verbs.contains(&Verb::Create);
-    let served: BTreeSet<(&str, &str)> = served
-        .registry
-        .iter()
-        .filter(|kind| is_creatable(kind))
-        .map(|kind| (kind.api_version.as_str(), kind.descriptor.kind))
-        .collect();
+    let creatable = registry.iter().filter(|kind| is_creatable(kind));
+    let kinds: BTreeSet<_> = creatable.map(|kind| (kind.api_version.as_str(), kind.descriptor.kind)).collect();
     let samples = samples();
     let sampled = samples.iter().map(|sample| (sample.text("apiVersion"), sample.text("kind"))).collect();
-    assert_eq!(served.symmetric_difference(&sampled).collect::<Vec<_>>(), Vec::<&(&str, &str)>::new());
+    assert_eq!(kinds.symmetric_difference(&sampled).collect::<Vec<_>>(), Vec::<&(&str, &str)>::new());
 }

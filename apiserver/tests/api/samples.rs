@@ -1,8 +1,10 @@
 //! A valid object of every kind that can be stored.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use kuorum_apiserver_options::Config;
+use kuorum_kinds::builtin::GROUP_VERSIONS;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::Registry;
 use kuorum_schema::Value;
@@ -35,8 +37,9 @@ impl Sample {
 
 /// Returns a configuration that serves every kind and version of its release.
 pub fn serving_every_kind() -> Config {
-    let gates = ["ClusterTrustBundle", "PodCertificateRequest", "StorageVersionMigrator"];
-    let feature_gates = gates.map(|gate| format!("{gate}=true")).into();
+    let gates = GROUP_VERSIONS.iter().flat_map(|version| version.kinds).filter_map(|descriptor| descriptor.gate);
+    let with_requirements = gates.flat_map(|gate| gate.requires().iter().copied().chain([gate]));
+    let feature_gates = with_requirements.map(|gate| format!("{gate}=true")).collect();
     Config { feature_gates, runtime_config: vec!["api/all=true".to_owned()], ..without_service_accounts() }
 }
 
@@ -72,5 +75,28 @@ pub fn samples() -> Vec<Sample> {
         collection: step["do"].as_str().unwrap().strip_prefix("POST ").unwrap().to_owned(),
         object: step["body"].clone(),
     };
-    steps.into_iter().map(concrete).map(sample).collect()
+    let mut samples: Vec<Sample> = steps.into_iter().map(concrete).map(sample).collect();
+    samples.extend(in_other_versions(&samples));
+    samples
+}
+
+/// Converts the samples to the versions that have none.
+fn in_other_versions(samples: &[Sample]) -> Vec<Sample> {
+    let registry = Registry::builtin().unwrap();
+    let sample_of = |kind: &Kind| {
+        let name = (kind.api_version.as_str(), kind.descriptor.kind);
+        samples.iter().find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name)
+    };
+    let convert = |kind: &Arc<Kind>| {
+        let mut versions = registry.iter().filter(|other| other.storage_prefix == kind.storage_prefix);
+        let (other, sample) = versions.find_map(|other| Some((other, sample_of(other)?)))?;
+        let mut object = sample.object.clone();
+        kind.convert_for_field_manager(other, &mut object);
+        // All versions share one namespace of names.
+        if let Some(name) = object["metadata"]["name"].as_str().filter(|name| name.parse::<IpAddr>().is_err()) {
+            object["metadata"]["name"] = format!("{name}-{}", kind.descriptor.version).into();
+        }
+        Some(Sample { collection: sample.collection.replace(&other.api_version, &kind.api_version), object })
+    };
+    registry.iter().filter(|kind| sample_of(kind).is_none()).filter_map(convert).collect()
 }

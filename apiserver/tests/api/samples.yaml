@@ -231,3 +231,54 @@
     kind: PodCertificateRequest
     metadata: {name: web-v1beta1}
     spec: *pod-request
+- do: POST /apis/storagemigration.k8s.io/v1alpha1/storageversionmigrations
+  body: {apiVersion: storagemigration.k8s.io/v1alpha1, kind: StorageVersionMigration, metadata: {name: alpha}, spec: {resource: {version: v1, resource: secrets}}}
+- do: POST /apis/coordination.k8s.io/v1beta1/namespaces/{ns}/leasecandidates
+  body:
+    apiVersion: coordination.k8s.io/v1beta1
+    kind: LeaseCandidate
+    metadata: {name: candidate}
+    spec: {leaseName: scheduler, binaryVersion: 1.36.0, emulationVersion: 1.36.0, strategy: OldestEmulationVersion}
+- do: POST /apis/internal.apiserver.k8s.io/v1alpha1/storageversions
+  body: {apiVersion: internal.apiserver.k8s.io/v1alpha1, kind: StorageVersion, metadata: {name: example.com.widgets}}
+- do: POST /apis/scheduling.k8s.io/v1beta1/namespaces/{ns}/workloads
+  body:
+    apiVersion: scheduling.k8s.io/v1beta1
+    kind: Workload
+    metadata: {name: training}
+    spec: {podGroupTemplates: [{name: workers, schedulingPolicy: {gang: {minCount: 2}}}]}
+- do: POST /apis/scheduling.k8s.io/v1beta1/namespaces/{ns}/podgroups
+  body: {apiVersion: scheduling.k8s.io/v1beta1, kind: PodGroup, metadata: {name: workers}, spec: {schedulingPolicy: {gang: {minCount: 2}}}}
+- do: POST /apis/scheduling.k8s.io/v1alpha3/namespaces/{ns}/compositepodgroups
+  body:
+    apiVersion: scheduling.k8s.io/v1alpha3
+    kind: CompositePodGroup
+    metadata: {name: all}
+    spec: {workloadRef: {workloadName: training, templateName: all}, schedulingPolicy: {basic: {}}}
+- do: POST /apis/resource.k8s.io/v1alpha3/devicetaintrules
+  body:
+    apiVersion: resource.k8s.io/v1alpha3
+    kind: DeviceTaintRule
+    metadata: {name: repair-v1alpha3}
+    spec: {deviceSelector: {driver: gpu.example}, taint: {key: repair, effect: NoSchedule}}
+- do: POST /apis/resource.k8s.io/v1alpha3/resourcepoolstatusrequests
+  body:
+    apiVersion: resource.k8s.io/v1alpha3
+    kind: ResourcePoolStatusRequest
+    metadata: {name: gpus}
+    spec: {driver: gpu.example, poolName: rack-1}
+- do: POST /apis/lifecycle.k8s.io/v1alpha1/namespaces/{ns}/evictionrequests
+  body:
+    apiVersion: lifecycle.k8s.io/v1alpha1
+    kind: EvictionRequest
+    metadata: {name: drain}
+    spec:
+      target: {pod: {name: web, uid: 0b5e2f6c-1d3a-4c7e-9f80-2a4b6c8d0e1f}}
+      requester: example.com/drain
+      intent: Eviction
+- do: POST /apis/lifecycle.k8s.io/v1alpha1/namespaces/{ns}/evictions
+  body:
+    apiVersion: lifecycle.k8s.io/v1alpha1
+    kind: Eviction
+    metadata: {name: web}
+    spec: {target: {pod: {name: web, uid: 0b5e2f6c-1d3a-4c7e-9f80-2a4b6c8d0e1f}}}

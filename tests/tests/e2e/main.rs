@@ -2,6 +2,7 @@
 //! are instantiated and linked only once. `.config/nextest.toml` controls their concurrency.
 
 mod admission;
+mod alpha_apis;
 mod audit;
 mod authorization;
 mod clients;

@@ -21,6 +21,7 @@ use kuorum_schema::api::authentication_v1::TokenRequest;
 use kuorum_schema::api::certificates_v1::{CertificateSigningRequest, PodCertificateRequest};
 use kuorum_schema::api::core_v1::{Node, NodeSpec, PersistentVolumeClaim, Pod};
 use kuorum_schema::api::resource_v1::ResourceSlice;
+use kuorum_schema::api::storage_v1::CSINode;
 use kuorum_schema::features::Gate;
 use kuorum_schema::value::Name;
 use kuorum_schema::value::name::{METADATA, OWNER_REFERENCES, SPEC, STATUS};
@@ -127,14 +128,7 @@ fn admit_node_request(
         ("", "persistentvolumeclaims", "status") => admit_pvc_status(node, object, old),
         ("", "persistentvolumeclaims", _) => Err("may only update PVC status".to_owned()),
         ("coordination.k8s.io", "leases", _) => admit_lease(review, node, object),
-        ("storage.k8s.io", "csinodes", _) => {
-            let is_own_node = object_name(review, object) == node;
-            if is_own_node {
-                Ok(())
-            } else {
-                Err("can only access CSINode with the same name as the requesting node".to_owned())
-            }
-        }
+        ("storage.k8s.io", "csinodes", _) => admit_csi_node(review, node, object, old),
         ("resource.k8s.io", "resourceslices", _) => admit_resource_slice(review.operation, node, object, old),
         ("certificates.k8s.io", "certificatesigningrequests", "") => {
             admit_csr(review, node, CertificateSigningRequest::of(object))
@@ -150,6 +144,22 @@ fn admit_node_request(
 /// Returns the object's name: from the body on a create, otherwise from the URL.
 fn object_name<'a>(review: &'a Review<'_>, object: &'a Value) -> &'a str {
     if review.operation == Operation::Create { object_meta(object).name() } else { review.name }
+}
+
+fn admit_csi_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
+    if object_name(review, new) != node {
+        return Err("can only access CSINode with the same name as the requesting node".to_owned());
+    }
+    if review.subresource != "status" {
+        return Ok(());
+    }
+    if !review.request.app.features().enabled(Gate::CSIVolumeHealth) {
+        return Err("CSIVolumeHealth feature gate is disabled".to_owned());
+    }
+    if old.is_some_and(|old| equality::equal_field(CSINode::of(new), CSINode::of(old), SPEC)) {
+        return Ok(());
+    }
+    Err(format!("node {node:?} is not allowed to modify CSINode spec via status"))
 }
 
 fn admit_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {

@@ -4,7 +4,7 @@
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::pod_template::resources::quantity;
 use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{Container, Node, Pod, ResourceRequirements};
+use kuorum_schema::api::core_v1::{Container, Node, Pod, ResourceRequirements, Volume};
 use kuorum_schema::changes::Change;
 
 use crate::lister::{Lister, check_with_fresh_retry};
@@ -136,7 +136,15 @@ fn required_features(new: &Pod, old: &Pod) -> Vec<&'static str> {
     if old.spec().init_containers().iter().enumerate().any(resized) {
         required.push("InPlacePodVerticalScalingInitContainers");
     }
+    if new.spec().volumes().iter().zip(old.spec().volumes()).any(|(new, old)| resizes_memory(new, old)) {
+        required.push("InPlacePodVerticalScalingMemoryBackedVolumes");
+    }
     required
+}
+
+fn resizes_memory(new: &Volume, old: &Volume) -> bool {
+    let sizes = [new, old].map(|volume| quantity(&volume.empty_dir()["sizeLimit"]));
+    new.name() == old.name() && new.empty_dir().medium() == "Memory" && matches!(sizes, [Some(a), Some(b)] if a != b)
 }
 
 fn resources_equal(a: &ResourceRequirements, b: &ResourceRequirements) -> bool {

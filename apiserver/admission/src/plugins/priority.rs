@@ -1,5 +1,5 @@
-//! The Priority plugin resolves a pod's priority and preemption policy from its PriorityClass or the default class. It
-//! also allows only one default class and protects the system classes from deletion.
+//! The Priority plugin resolves the priority and preemption policy of a pod or a pod group from its PriorityClass or the
+//! default class. It also allows only one default class and protects the system classes from deletion.
 
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::objects::fence;
@@ -7,6 +7,9 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_schema::Value;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::api::scheduling_v1;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Gate;
+use kuorum_schema::value::name::{PREEMPTION_POLICY, PRIORITY, PRIORITY_CLASS_NAME, SPEC};
 use serde::Deserialize;
 
 use crate::lister::{Lister, Metadata, check_with_fresh_retry, null_as_default};
@@ -21,6 +24,9 @@ const DEFAULT_MARKER: &str = "\"globalDefault\":true";
 /// The values used when there is no default class.
 const DEFAULT_PRIORITY: i64 = 0;
 const DEFAULT_POLICY: &str = "PreemptLowerPriority";
+
+/// The kinds of pod groups, and their names in messages.
+const GROUPS: [(&str, &str); 2] = [("PodGroup", "pod group"), ("CompositePodGroup", "composite pod group")];
 
 /// Classes that cannot be deleted.
 const SYSTEM_CLASSES: [&str; 2] = ["system-node-critical", "system-cluster-critical"];
@@ -47,6 +53,9 @@ impl Plugin for Priority {
         object: Option<&'a mut Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
+        if let Some((_, noun)) = GROUPS.iter().find(|(kind, _)| review.creates("scheduling.k8s.io", kind)) {
+            return admit_group(review, object?, noun);
+        }
         if !review.is_kind("", "Pod") || !review.subresource.is_empty() {
             return None;
         }
@@ -109,8 +118,26 @@ enum ClassLookup {
     Default(Option<PriorityClass>),
 }
 
-fn lookup_class(request: &ResourceRequest<'_>, pod: &Pod) -> Result<ClassLookup, ApiError> {
-    Ok(match pod.spec().priority_class_name() {
+impl ClassLookup {
+    /// Returns the name of the default class if that applies, the priority, and the preemption policy.
+    fn values(self, object: &Value) -> Result<(Option<String>, i64, Option<String>), String> {
+        Ok(match self {
+            ClassLookup::NotFound => {
+                return Err(format!("no PriorityClass with name {} was found", class_name(object)));
+            }
+            ClassLookup::Named(class) => (None, class.value, class.preemption_policy),
+            ClassLookup::Default(Some(class)) => (Some(class.metadata.name), class.value, class.preemption_policy),
+            ClassLookup::Default(None) => (None, DEFAULT_PRIORITY, Some(DEFAULT_POLICY.to_owned())),
+        })
+    }
+}
+
+fn class_name(object: &Value) -> &str {
+    object[SPEC][PRIORITY_CLASS_NAME].as_str().unwrap_or_default()
+}
+
+fn lookup_class(request: &ResourceRequest<'_>, object: &Value) -> Result<ClassLookup, ApiError> {
+    Ok(match class_name(object) {
         "" => ClassLookup::Default(default_class(request)?),
         name => CLASSES.get(request, name)?.map_or(ClassLookup::NotFound, ClassLookup::Named),
     })
@@ -127,15 +154,7 @@ fn lowest_default(classes: Vec<PriorityClass>) -> Option<PriorityClass> {
 
 /// Sets a new pod's priority and preemption policy. Fails if the pod specifies different values.
 fn resolve(pod: &mut Pod, lookup: ClassLookup) -> Result<(), String> {
-    let (default_name, priority, policy) = match lookup {
-        ClassLookup::NotFound => {
-            let name = pod.spec().priority_class_name();
-            return Err(format!("no PriorityClass with name {name} was found"));
-        }
-        ClassLookup::Named(class) => (None, class.value, class.preemption_policy),
-        ClassLookup::Default(Some(class)) => (Some(class.metadata.name), class.value, class.preemption_policy),
-        ClassLookup::Default(None) => (None, DEFAULT_PRIORITY, Some(DEFAULT_POLICY.to_owned())),
-    };
+    let (default_name, priority, policy) = lookup.values(pod)?;
     if let Some(specified) = pod.spec().priority().filter(|specified| *specified != priority) {
         return Err(format!(
             "the integer value of priority ({specified}) must not be provided in pod spec; priority admission controller computed {priority} from the given PriorityClass name"
@@ -155,6 +174,43 @@ fn resolve(pod: &mut Pod, lookup: ClassLookup) -> Result<(), String> {
     spec.priority_mut().set(priority);
     if let Some(policy) = policy {
         spec.preemption_policy_mut().set(policy);
+    }
+    Ok(())
+}
+
+fn admit_group<'a>(review: &'a Review<'_>, group: &'a mut Value, noun: &'a str) -> Option<AdmissionFuture<'a>> {
+    let features = review.request.app.features();
+    if !features.enabled(Gate::WorkloadAwarePreemption) && !features.has(Change::POD_GROUP_ADMISSION) {
+        return None;
+    }
+    check_with_fresh_retry(review.request, move || {
+        let class = lookup_class(review.request, group)?;
+        let has_policy = features.enabled(Gate::PodGroupPreemptionPolicy);
+        resolve_group(group, class, noun, has_policy).map_err(|reason| review.forbidden_for(group, reason))
+    })
+}
+
+/// Like [`resolve`], for a pod group.
+fn resolve_group(group: &mut Value, lookup: ClassLookup, noun: &str, has_policy: bool) -> Result<(), String> {
+    let (default_name, priority, policy) = lookup.values(group)?;
+    let (spec, policy) = (&mut group[SPEC], policy.filter(|_| has_policy));
+    if let Some(specified) = spec[PRIORITY].as_i64().filter(|specified| *specified != priority) {
+        return Err(format!(
+            "priority set in the {noun} ({specified}) must match the priority computed ({priority}) based on the priority class set in the spec"
+        ));
+    }
+    if let (Some(policy), Some(specified)) = (&policy, spec[PREEMPTION_POLICY].as_str())
+        && policy != specified
+    {
+        return Err(format!(
+            "the string value of PreemptionPolicy ({specified}) must not be provided in {noun} spec; priority admission controller computed {policy} from the given PriorityClass name"
+        ));
+    }
+    spec[PRIORITY] = priority.into();
+    for (field, value) in [(PRIORITY_CLASS_NAME, default_name), (PREEMPTION_POLICY, policy)] {
+        if let Some(value) = value {
+            spec[field] = value.into();
+        }
     }
     Ok(())
 }

@@ -33,7 +33,7 @@ impl Plugin for StorageObjectInUseProtection {
     }
 }
 
-fn add_finalizer(metadata: &mut ObjectMeta, finalizer: &str) {
+pub fn add_finalizer(metadata: &mut ObjectMeta, finalizer: &str) {
     if !metadata.finalizers().contains(finalizer) {
         metadata.finalizers_mut().push(finalizer);
     }

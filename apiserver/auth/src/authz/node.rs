@@ -12,6 +12,7 @@ pub use references::{PodReferences, VolumeReferences, volume_secrets};
 use std::sync::{Arc, OnceLock};
 
 use kuorum_schema::Verb;
+use kuorum_schema::changes::Change;
 use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::request::Attributes;
 use kuorum_schema::request::user::User;
@@ -65,7 +66,7 @@ impl NodeAuthorizer {
             ("storage.k8s.io", "volumeattachments") => self.authorize_get(node, Referenced::Attachment, a),
             ("", "serviceaccounts") => self.authorize_service_account(node, a),
             ("coordination.k8s.io", "leases") => authorize_lease(node, a),
-            ("storage.k8s.io", "csinodes") => authorize_csi_node(node, a),
+            ("storage.k8s.io", "csinodes") => authorize_csi_node(node, a, self.features()),
             ("resource.k8s.io", "resourceslices") => self.authorize_resource_slice(node, a),
             ("", "nodes") => authorize_node(node, a),
             ("", "pods") => self.authorize_pod(node, a),
@@ -212,11 +213,17 @@ fn authorize_lease(node: &str, a: &Attributes<'_>) -> NodeDecision {
     Ok(())
 }
 
-fn authorize_csi_node(node: &str, a: &Attributes<'_>) -> NodeDecision {
-    if !matches!(a.api_verb(), Some(Verb::Get | Verb::Create | Verb::Update | Verb::Patch | Verb::Delete)) {
+fn authorize_csi_node(node: &str, a: &Attributes<'_>, features: Features) -> NodeDecision {
+    if a.subresource == "status" && features.has(Change::CSI_NODE_STATUS) {
+        if !features.enabled(Gate::CSIVolumeHealth) {
+            return not_allowed("CSINode status access requires CSIVolumeHealth feature");
+        }
+        if !matches!(a.api_verb(), Some(Verb::Get | Verb::Update | Verb::Patch)) {
+            return not_allowed("can only get, update, or patch CSINode status");
+        }
+    } else if !matches!(a.api_verb(), Some(Verb::Get | Verb::Create | Verb::Update | Verb::Patch | Verb::Delete)) {
         return not_allowed("can only get, create, update, patch, or delete a CSINode");
-    }
-    if !a.subresource.is_empty() {
+    } else if !a.subresource.is_empty() {
         return not_allowed("cannot authorize CSINode subresources");
     }
     if a.api_verb() != Some(Verb::Create) && a.name != node {

@@ -28,7 +28,7 @@ pub fn receiver_macro(name: &str, target: &Node, args: usize, extensions: Extens
         ("optMap", 2) => optional_map,
         ("optFlatMap", 2) => optional_flat_map,
         ("sortBy", 2) => sort_by,
-        ("bind", 3) if matches!(extensions, Extensions::Bindings | Extensions::Stored) => {
+        ("bind", 3) if extensions.is_for_devices() || extensions == Extensions::Stored => {
             matches!(&target.expr, Expr::Ident(name) if name == "cel").then_some(bind as Expand)?
         }
         _ => return None,

@@ -78,7 +78,7 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
     Ok(())
 }
 
-fn lease_name(app: &App, port: u16) -> String {
+pub fn lease_name(app: &App, port: u16) -> String {
     let address = format!("{}:{port}", app.config.advertised_address());
     let digest = documents::hash(address.as_bytes()).to_lowercase();
     format!("apiserver-{}", digest.get(..NAME_DIGITS).unwrap_or(&digest))

@@ -3,6 +3,7 @@
 mod cron_job;
 mod indexes;
 mod job;
+mod job_scheduling;
 mod job_status;
 mod job_update;
 mod policies;

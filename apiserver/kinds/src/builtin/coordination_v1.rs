@@ -1,6 +1,6 @@
 //! Resource descriptors for coordination.k8s.io/v1.
 
-mod lease;
+pub mod lease;
 
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::untyped;

@@ -14,6 +14,25 @@ const NAMESPACED: ResourceDescriptor =
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "networking.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
 
+pub(super) const IP_ADDRESS: ResourceDescriptor = ResourceDescriptor {
+    kind: "IPAddress",
+    plural: "ipaddresses",
+    singular: "ipaddress",
+    short_names: &["ip"],
+    hooks: untyped!(ip_address::HOOKS),
+    ..CLUSTER
+};
+
+pub(super) const SERVICE_CIDR: ResourceDescriptor = ResourceDescriptor {
+    kind: "ServiceCIDR",
+    plural: "servicecidrs",
+    singular: "servicecidr",
+    subresources: &[Subresource::STATUS],
+    hooks: untyped!(service_cidr::HOOKS),
+    adapt: Some(service_cidr::adapt),
+    ..CLUSTER
+};
+
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {
         kind: "IngressClass",
@@ -34,14 +53,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         hooks: untyped!(ingress::HOOKS),
         ..NAMESPACED
     },
-    ResourceDescriptor {
-        kind: "IPAddress",
-        plural: "ipaddresses",
-        singular: "ipaddress",
-        short_names: &["ip"],
-        hooks: untyped!(ip_address::HOOKS),
-        ..CLUSTER
-    },
+    IP_ADDRESS,
     ResourceDescriptor {
         kind: "NetworkPolicy",
         plural: "networkpolicies",
@@ -51,13 +63,5 @@ pub const KINDS: &[ResourceDescriptor] = &[
         hooks: untyped!(network_policy::HOOKS),
         ..NAMESPACED
     },
-    ResourceDescriptor {
-        kind: "ServiceCIDR",
-        plural: "servicecidrs",
-        singular: "servicecidr",
-        subresources: &[Subresource::STATUS],
-        hooks: untyped!(service_cidr::HOOKS),
-        adapt: Some(service_cidr::adapt),
-        ..CLUSTER
-    },
+    SERVICE_CIDR,
 ];

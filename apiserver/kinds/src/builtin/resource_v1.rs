@@ -1,13 +1,20 @@
-//! Resource descriptors for resource.k8s.io/v1. Its hooks also serve the beta versions.
+//! Resource descriptors for resource.k8s.io/v1. Its hooks also serve the alpha and beta versions.
 
+mod attributes;
 mod capacity;
 mod claim;
 mod claim_status;
+mod derived_attributes;
 mod device_class;
 mod devices;
+mod local_counters;
 mod names;
+mod node_allocatable;
+mod node_operations;
 mod slice;
 mod taint_rule;
+#[cfg(test)]
+mod tests;
 mod validate;
 
 use kuorum_schema::features::Release;
@@ -16,6 +23,9 @@ use crate::descriptor::{Change, ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
 const STORED_AS_V1: (Release, Change) = (Release::new(35), |descriptor| descriptor.hash_version = None);
+
+pub(super) const TAINT_RULE_STORED_AS_BETA: (Release, Change) =
+    (Release::new(37), |rules| rules.hash_version = Some("v1beta2"));
 
 const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
     group: "resource.k8s.io",
@@ -53,7 +63,7 @@ pub(super) const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
     since: Release::new(37),
     subresources: &[Subresource::STATUS],
     hash_version: Some("v1alpha3"),
-    changes: &[(Release::new(37), |rules| rules.hash_version = Some("v1beta2"))],
+    changes: &[TAINT_RULE_STORED_AS_BETA],
     generation: true,
     unconditional_update: false,
     hooks: untyped!(taint_rule::HOOKS),

@@ -5,7 +5,9 @@
 
 use kuorum_schema::features::Release;
 use kuorum_schema::value::Name;
-use kuorum_schema::value::name::{BASIC, DEVICES, EXACTLY, FIRST_AVAILABLE, NAME, REQUESTS, SPEC};
+use kuorum_schema::value::name::{
+    ALLOCATION_MODE, BASIC, COUNT, DEVICE_CLASS_NAME, DEVICES, EXACTLY, FIRST_AVAILABLE, NAME, REQUESTS, SPEC,
+};
 use kuorum_schema::{Map, Value};
 
 use super::resource_v1::{CLAIM, CLASS, SLICE, TEMPLATE, unknown_slice_field};
@@ -23,7 +25,7 @@ macro_rules! converting {
         let hooks = Hooks {
             from_storage: Some(from_v1),
             to_storage: Some(to_v1),
-            default: Some(|object| edit_as_v1(object, |object| V1.default.map(|hook| hook(object)))),
+            default: Some(|object| default(object, V1.default)),
             prepare_create: Some(|new, context| {
                 edit_as_v1(new, |new| V1.prepare_create.map(|hook| hook(new, context)))
             }),
@@ -88,6 +90,20 @@ fn from_v1(object: &mut Value) {
     for device in devices(object) {
         let basic = split_off(device, &[NAME]);
         device.insert(BASIC, basic.into());
+    }
+}
+
+/// Applies v1's defaults, except that a request without a class gets no allocation mode or count.
+fn default(object: &mut Value, of_v1: Option<fn(&mut Value)>) {
+    let lacks_class = |request: &Map| request.get(DEVICE_CLASS_NAME).is_none_or(|name| !name.is_set());
+    let unset =
+        |request: &mut Map| [ALLOCATION_MODE, COUNT].map(|name| lacks_class(request) && request.get(name).is_none());
+    let were_unset: Vec<_> = requests(object).map(unset).collect();
+    edit_as_v1(object, |object| of_v1.map(|hook| hook(object)));
+    for (request, were_unset) in requests(object).zip(were_unset) {
+        for (name, _) in [ALLOCATION_MODE, COUNT].into_iter().zip(were_unset).filter(|(_, was_unset)| *was_unset) {
+            request.remove(name);
+        }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod csi_driver;
 mod csi_node;
+mod csi_node_status;
 mod csi_storage_capacity;
 pub mod storage_class;
 mod volume_attachment;
@@ -22,6 +23,18 @@ const NAMESPACED: ResourceDescriptor =
 const CLUSTER: ResourceDescriptor =
     ResourceDescriptor { group: "storage.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
 
+pub(super) const ATTRIBUTES_CLASS: ResourceDescriptor = ResourceDescriptor {
+    kind: "VolumeAttributesClass",
+    plural: "volumeattributesclasses",
+    singular: "volumeattributesclass",
+    return_deleted_object: true,
+    short_names: &["vac"],
+    hash_version: Some("v1beta1"),
+    changes: &[(Release::new(36), |classes| classes.hash_version = None)],
+    hooks: untyped!(volume_attributes_class::HOOKS),
+    ..CLUSTER
+};
+
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {
         kind: "CSIDriver",
@@ -40,6 +53,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         singular: "csinode",
         return_deleted_object: true,
         unconditional_update: false,
+        changes: &[(Release::new(37), |nodes| nodes.subresources = &[Subresource::STATUS])],
         hooks: untyped!(csi_node::HOOKS),
         ..CLUSTER
     },
@@ -71,17 +85,7 @@ pub const KINDS: &[ResourceDescriptor] = &[
         adapt: Some(volume_attachment::adapt),
         ..CLUSTER
     },
-    ResourceDescriptor {
-        kind: "VolumeAttributesClass",
-        plural: "volumeattributesclasses",
-        singular: "volumeattributesclass",
-        return_deleted_object: true,
-        short_names: &["vac"],
-        hash_version: Some("v1beta1"),
-        changes: &[(Release::new(36), |classes| classes.hash_version = None)],
-        hooks: untyped!(volume_attributes_class::HOOKS),
-        ..CLUSTER
-    },
+    ATTRIBUTES_CLASS,
 ];
 
 /// Limits on the number and total size of a class's parameters.

@@ -115,7 +115,7 @@ fn validate_data_source(source: &TypedObjectReference, allows_any_group: bool, p
     }
 }
 
-const ACCESS_MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
+pub const ACCESS_MODES: [&str; 4] = ["ReadOnlyMany", "ReadWriteMany", "ReadWriteOnce", "ReadWriteOncePod"];
 
 /// Requires supported access modes, and `ReadWriteOncePod` to be the only one if present.
 pub fn validate_access_modes(modes: Items<&str>, path: &Path, errors: &mut Errors) {

@@ -3,8 +3,10 @@
 pub mod annotations;
 mod containers;
 mod env;
+mod eviction_responders;
 mod mounts;
 mod options;
+mod pod_group;
 mod probes;
 mod resource_lists;
 mod scheduling;
@@ -15,6 +17,7 @@ mod tests;
 pub mod volumes;
 mod windows;
 
+pub use eviction_responders::validate_eviction_responders;
 pub use options::Options;
 pub use scheduling::{validate_node_selector_update, validate_tolerations};
 
@@ -196,6 +199,7 @@ fn validate_pod_spec(
         resource_lists::validate_overhead(spec.overhead().raw(), Some(&pod), &path.child(PodSpec::OVERHEAD), errors);
     }
     security::validate_os(spec, path, errors);
+    pod_group::validate(spec, path, errors);
     env::validate_file_key_volumes(spec, path, errors);
 }
 
@@ -210,6 +214,7 @@ pub fn validate_template(template: &PodTemplateSpec, options: &Options, path: &P
         let detail = "ephemeral containers not allowed in pod template";
         errors.push(FieldError::forbidden(spec_path.child(PodSpec::EPHEMERAL_CONTAINERS), detail));
     }
+    validate_eviction_responders(template.spec(), options, &spec_path, errors);
 }
 
 /// Validates a template's labels and annotations.

@@ -1,6 +1,6 @@
 //! Checks every descriptor: names are unique, verbs are sorted, schemas exist, and discovery matches the real server's.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::registry::Registry;
@@ -12,17 +12,14 @@ use crate::scenario;
 fn every_descriptor_is_well_formed() {
     let registry = Registry::builtin().expect("every descriptor has a schema");
     let mut resources = HashSet::new();
-    let mut short_names = HashSet::new();
+    let mut short_names = HashMap::new();
     for kind in registry.iter() {
         let descriptor = &kind.descriptor;
         let resource = format!("{}/{}/{}", descriptor.group, descriptor.version, descriptor.plural);
         assert!(resources.insert(resource.clone()), "{resource} is duplicated");
         for name in descriptor.short_names {
-            // Both event APIs use `ev`, and both autoscaler versions use `hpa`.
-            assert!(
-                short_names.insert((*name, descriptor.group)) || descriptor.plural == "horizontalpodautoscalers",
-                "{resource}: short name {name} is taken"
-            );
+            let owner = *short_names.entry(*name).or_insert(descriptor.plural);
+            assert_eq!(owner, descriptor.plural, "{resource}: short name {name} is taken");
         }
         assert!(descriptor.verbs.is_sorted(), "{resource}: verbs");
         assert!(descriptor.subresources.is_sorted_by_key(|s| s.name), "{resource}: subresources");
@@ -39,8 +36,9 @@ fn every_descriptor_is_well_formed() {
             "{resource}: look-up by kind"
         );
         for column in kind.column_definitions() {
-            // The real server leaves this column's description empty.
-            let described = !column.description.is_empty() || column.name == "Handler";
+            // The real server leaves this column's description empty. The catalog describes only GA versions.
+            let is_stable = !descriptor.version.contains("alpha") && !descriptor.version.contains("beta");
+            let described = !column.description.is_empty() || column.name == "Handler" || !is_stable;
             assert!(described, "{resource}: column {} is not described", column.name);
         }
         let cells = kind.cells(&json!({}), 0);

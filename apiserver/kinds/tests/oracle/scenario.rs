@@ -22,7 +22,8 @@ pub struct RecordedStep {
 
 /// The kinds that the recorded server served: the GA versions of its release, under the default gates.
 pub fn registry() -> Registry {
-    Registry::serving(Features::defaults(Release::new(36)), &|descriptor| !descriptor.version.contains("beta"))
+    let is_stable = |version: &str| !version.contains("alpha") && !version.contains("beta");
+    Registry::serving(Features::defaults(Release::new(36)), &|descriptor| is_stable(descriptor.version))
         .expect("every descriptor has a schema")
 }
 

@@ -75,8 +75,6 @@ const fn old(
 #[rustfmt::skip]
 pub const OLD_VERSIONS: &[OldVersion] = &[
     old("admissionregistration.k8s.io/v1alpha1", "admissionregistration.k8s.io/v1", &[
-        ("MutatingAdmissionPolicy", Same),
-        ("MutatingAdmissionPolicyBinding", Convert(admission::policy_binding_v1alpha1)),
         ("ValidatingAdmissionPolicy", Same),
         ("ValidatingAdmissionPolicyBinding", Convert(admission::policy_binding_v1alpha1)),
     ]),
@@ -107,7 +105,6 @@ pub const OLD_VERSIONS: &[OldVersion] = &[
     old("autoscaling/v1", "autoscaling/v2", &[("HorizontalPodAutoscaler", Complete(workloads::autoscaler))]),
     old("autoscaling/v2beta2", "autoscaling/v2", &[("HorizontalPodAutoscaler", Same)]),
     old("batch/v1beta1", "batch/v1", &[("CronJob", Same)]),
-    old("certificates.k8s.io/v1alpha1", "certificates.k8s.io/v1", &[("ClusterTrustBundle", Same)]),
     old("certificates.k8s.io/v1beta1", "certificates.k8s.io/v1", &[
         ("CertificateSigningRequest", Convert(certificates::signing_request)),
     ]),
@@ -136,10 +133,8 @@ pub const OLD_VERSIONS: &[OldVersion] = &[
         ("PriorityLevelConfiguration", Convert(flowcontrol::priority_level_v1beta3)),
     ]),
     old("networking.k8s.io/v1beta1", "networking.k8s.io/v1", &[
-        ("IPAddress", Same),
         ("Ingress", Convert(networking::ingress)),
         ("IngressClass", Complete(|_| {})),
-        ("ServiceCIDR", Same),
     ]),
     old("node.k8s.io/v1alpha1", "node.k8s.io/v1", &[("RuntimeClass", Convert(node::runtime_class))]),
     old("node.k8s.io/v1beta1", "node.k8s.io/v1", &[("RuntimeClass", Same)]),
@@ -156,7 +151,6 @@ pub const OLD_VERSIONS: &[OldVersion] = &[
         ("Role", Same),
         ("RoleBinding", Same),
     ]),
-    old("resource.k8s.io/v1alpha3", "resource.k8s.io/v1", &[("DeviceTaintRule", Same)]),
     old("resource.k8s.io/v1beta1", "resource.k8s.io/v1", &[
         ("DeviceClass", Same),
         ("ResourceClaim", Convert(resource_v1beta1::to_v1)),
@@ -174,7 +168,6 @@ pub const OLD_VERSIONS: &[OldVersion] = &[
     old("storage.k8s.io/v1alpha1", "storage.k8s.io/v1", &[
         ("CSIStorageCapacity", Same),
         ("VolumeAttachment", Same),
-        ("VolumeAttributesClass", Same),
     ]),
     old("storage.k8s.io/v1beta1", "storage.k8s.io/v1", &[
         ("CSIDriver", Same),
@@ -182,7 +175,6 @@ pub const OLD_VERSIONS: &[OldVersion] = &[
         ("CSIStorageCapacity", Same),
         ("StorageClass", Same),
         ("VolumeAttachment", Same),
-        ("VolumeAttributesClass", Same),
     ]),
 ];
 

@@ -20,13 +20,18 @@ use kuorum_schema::time::Timestamp;
 use super::get_cached;
 use super::kubelet::{Kubelet, resolve_container};
 
+const ALL_STREAMS: &str = "All";
+const STREAMS: [&str; 3] = [ALL_STREAMS, "Stderr", "Stdout"];
+
 pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     let (base, query) = (request.base, request.query);
     // Logs are text and errors are objects, so the client must accept both.
     let offer = Offer { views: Views::All, cbor: request.app.features().enabled(Gate::CBORServingAndStorage) };
     Accept::check_routable(request.headers, offer.media_types().chain(["text/plain"]))?;
     Accept::negotiate(request.headers, None, offer)?;
-    let errors = validate_log_options(query)?;
+    let splits_streams = request.app.features().enabled(Gate::PodLogsQuerySplitStreams);
+    let mut errors = validate_log_options(query)?;
+    errors.append(&mut validate_stream(query.get("stream"), query.get("tailLines").is_some(), splits_streams));
     if !errors.is_empty() {
         return Err(ApiError::invalid("", "PodLogOptions", request.info.name(), &errors));
     }
@@ -39,7 +44,7 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
     let url = format!(
         "{}/{container}{}",
         Kubelet::for_pod(base, &pod)?.url("containerLogs", request.info),
-        kubelet_query(query)?
+        kubelet_query(query, splits_streams)?
     );
     let clients = &request.app.node_clients;
     let client =
@@ -64,7 +69,7 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
     Ok(websocket::upgrade_log_if_requested(base, response))
 }
 
-fn kubelet_query(query: &Query<'_>) -> Result<String, ApiError> {
+fn kubelet_query(query: &Query<'_>, splits_streams: bool) -> Result<String, ApiError> {
     let flags = ["follow", "previous", "timestamps"].into_iter().filter(|flag| query.flag(flag));
     let mut pairs: Vec<_> = flags.map(|flag| (flag, "true".to_owned())).collect();
     for key in ["sinceSeconds", "tailLines", "limitBytes"] {
@@ -74,6 +79,9 @@ fn kubelet_query(query: &Query<'_>) -> Result<String, ApiError> {
         Timestamp::parse(query.text("sinceTime"))
             .map(|time| ("sinceTime", Timestamp { nanos: 0, ..time }.to_rfc3339())),
     );
+    if splits_streams {
+        pairs.push(("stream", query.get("stream").unwrap_or(ALL_STREAMS).to_owned()));
+    }
     Ok(encode_query(pairs.iter().map(|(key, value)| (*key, value.as_str()))))
 }
 
@@ -119,8 +127,39 @@ fn validate_log_options(query: &Query<'_>) -> Result<Errors, ApiError> {
     } else {
         positive("sinceSeconds", &mut errors)?;
     }
-    if query.get("stream").is_some() {
-        errors.push(FieldError::forbidden("stream", "may not be specified"));
-    }
     Ok(errors)
+}
+
+fn validate_stream(stream: Option<&str>, has_tail_lines: bool, splits_streams: bool) -> Errors {
+    let mut errors = Errors::new();
+    let Some(stream) = stream else { return errors };
+    if !splits_streams {
+        return FieldError::forbidden("stream", "may not be specified").into();
+    }
+    if !STREAMS.contains(&stream) {
+        errors.push(FieldError::not_supported_plain("stream", &stream.into(), &STREAMS));
+    }
+    if stream != ALL_STREAMS && has_tail_lines {
+        errors.push(FieldError::forbidden("[]", "`tailLines` and specific `stream` are mutually exclusive for now"));
+    }
+    errors
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selecting_a_stream_needs_its_gate() {
+        for (stream, has_tail_lines, enabled, count) in [
+            (None, true, false, 0),
+            (Some("All"), false, false, 1),
+            (Some("All"), true, true, 0),
+            (Some("Stderr"), false, true, 0),
+            (Some("Stderr"), true, true, 1),
+            (Some(""), true, true, 2),
+        ] {
+            assert_eq!(validate_stream(stream, has_tail_lines, enabled).len(), count, "{stream:?} {enabled}");
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Tests of the Node authorizer.
 
+use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
 use super::*;
@@ -283,6 +284,22 @@ fn gates_decide_what_nodes_may_read() {
     assert_eq!(allowed(none), [false, false, false]);
     assert_eq!(allowed(none.with(Gate::ClusterTrustBundle, true)), [true, false, false]);
     assert_eq!(allowed(none.with(Gate::PodCertificateRequest, true)), [false, true, true]);
+}
+
+#[test]
+fn a_gate_lets_nodes_report_storage_health() {
+    for (minor, enabled, verb, name, is_allowed) in [
+        (37, true, "patch", "n1", true),
+        (37, true, "patch", "n2", false),
+        (37, true, "delete", "n1", false),
+        (37, false, "patch", "n1", false),
+        (36, true, "patch", "n1", false),
+    ] {
+        let features = Features::defaults(Release::new(minor)).with(Gate::CSIVolumeHealth, enabled);
+        let authorizer = NodeAuthorizer::new(Arc::default(), Arc::new(features.into()), Vec::new());
+        let decision = authorize(&authorizer, &node("n1"), [verb, "storage.k8s.io", "csinodes/status", "", name]);
+        assert_eq!(decision.is_ok(), is_allowed, "{minor} {enabled} {verb} {name}");
+    }
 }
 
 #[test]

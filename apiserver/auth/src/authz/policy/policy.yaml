@@ -55,6 +55,12 @@ clusterRoles:
      resources: [leases]}
   - {verbs: [create, delete, deletecollection, patch, update], groups: [resource.k8s.io], resources: [resourceclaims,
      resourceclaimtemplates]}
+  - {verbs: [create, delete, deletecollection, patch, update], groups: [scheduling.k8s.io], resources: [podgroups, workloads],
+     when: {gate: GenericWorkload, since: "1.36"}}
+  - {verbs: [create, delete, deletecollection, patch, update], groups: [scheduling.k8s.io], resources: [compositepodgroups],
+     when: {gate: CompositePodGroup}}
+  - {verbs: [create, delete, deletecollection, patch, update], groups: [lifecycle.k8s.io], resources: [evictionrequests],
+     when: {gate: EvictionRequestAPI}}
 - name: system:aggregate-to-view
   aggregateTo: [view]
   rules:
@@ -81,6 +87,12 @@ clusterRoles:
   - {verbs: [get, list, watch], groups: [networking.k8s.io], resources: [ingresses, ingresses/status, networkpolicies]}
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceclaims, resourceclaims/status,
      resourceclaimtemplates]}
+  - {verbs: [get, list, watch], groups: [scheduling.k8s.io], resources: [podgroups, podgroups/status, workloads],
+     when: {gate: GenericWorkload, since: "1.36"}}
+  - {verbs: [get, list, watch], groups: [scheduling.k8s.io], resources: [compositepodgroups, compositepodgroups/status],
+     when: {gate: CompositePodGroup}}
+  - {verbs: [get, list, watch], groups: [lifecycle.k8s.io], resources: [evictionrequests, evictions],
+     when: {gate: EvictionRequestAPI}}
 - name: system:auth-delegator
   rules:
   - {verbs: [create], groups: [authentication.k8s.io], resources: [tokenreviews]}
@@ -180,6 +192,16 @@ clusterRoles:
      when: {gate: DRADeviceTaintRules}}
   - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims/binding],
      when: {gate: DRAResourceClaimGranularStatusAuthorization}}
+  - {verbs: [get, list, watch], groups: [scheduling.k8s.io], resources: [workloads],
+     when: {gate: GenericWorkload, until: "1.35"}}
+  - {verbs: [get, list, watch], groups: [scheduling.k8s.io], resources: [podgroups],
+     when: {gate: GenericWorkload, since: "1.36"}}
+  - {verbs: [patch, update], groups: [scheduling.k8s.io], resources: [podgroups/status],
+     when: {gate: GenericWorkload, since: "1.36"}}
+  - {verbs: [get, list, watch], groups: [scheduling.k8s.io], resources: [compositepodgroups],
+     when: {gate: CompositePodGroup}}
+  - {verbs: [patch, update], groups: [scheduling.k8s.io], resources: [compositepodgroups/status],
+     when: {gate: CompositePodGroup}}
 - name: system:kubelet-api-admin
   rules:
   - {verbs: [get, list, watch], groups: [""], resources: [nodes]}
@@ -221,6 +243,8 @@ clusterRoles:
   - {verbs: [get, patch, update], groups: [""], resources: [persistentvolumeclaims/status]}
   - {verbs: [get, list, watch], groups: [storage.k8s.io], resources: [csidrivers]}
   - {verbs: [create, delete, get, patch, update], groups: [storage.k8s.io], resources: [csinodes]}
+  - {verbs: [get, patch, update], groups: [storage.k8s.io], resources: [csinodes/status],
+     when: {gate: CSIVolumeHealth, since: "1.37"}}
   - {verbs: [get, list, watch], groups: [node.k8s.io], resources: [runtimeclasses]}
   - {verbs: [get], groups: [resource.k8s.io], resources: [resourceclaims]}
   - {verbs: [deletecollection], groups: [resource.k8s.io], resources: [resourceslices]}
@@ -400,6 +424,8 @@ controllerRoles:
   - {verbs: [update], groups: [batch], resources: [jobs/finalizers]}
   - {verbs: [create, delete, list, patch, watch], groups: [""], resources: [pods]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [create, get, list, watch], groups: [scheduling.k8s.io], resources: [podgroups, workloads],
+     when: {gate: WorkloadWithJob}}
 - name: kube-apiserver-serving-clustertrustbundle-publisher
   when: {gate: ClusterTrustBundle}
   rules:
@@ -436,6 +462,11 @@ controllerRoles:
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
   - {verbs: [watch], groups: [""], resources: [events]}
   - {verbs: [get], groups: [""], resources: [services], when: {until: "1.35"}}
+- name: podgroup-protection-controller
+  when: {gate: GenericWorkload, since: "1.36"}
+  rules:
+  - {verbs: [get, list, update, watch], groups: [scheduling.k8s.io], resources: [podgroups]}
+  - {verbs: [get, list, watch], groups: [""], resources: [pods]}
 - name: pod-garbage-collector
   rules:
   - {verbs: [delete, list, watch], groups: [""], resources: [pods]}
@@ -477,8 +508,19 @@ controllerRoles:
   - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims, resourceclaims/status]}
   - {verbs: [patch, update], groups: [""], resources: [pods/status]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
+  - {verbs: [get, list, watch], groups: [scheduling.k8s.io], resources: [podgroups], when: {gate: DRAWorkloadResourceClaims}}
+  - {verbs: [patch, update], groups: [scheduling.k8s.io], resources: [podgroups/status], when: {gate: DRAWorkloadResourceClaims}}
   - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims/binding],
      when: {gate: DRAResourceClaimGranularStatusAuthorization}}
+- name: resourcepoolstatusrequest-controller
+  when: {gate: DRAResourcePoolStatus}
+  rules:
+  - {verbs: [delete, get, list, watch], groups: [resource.k8s.io], resources: [resourcepoolstatusrequests]}
+  - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourcepoolstatusrequests/status]}
+  - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceslices]}
+  - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceclaims]}
+  - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [devicetaintrules], when: {since: "1.37"}}
+  - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
 - name: resourcequota-controller
   rules:
   - {verbs: [list, watch], groups: ["*"], resources: ["*"]}
@@ -530,6 +572,12 @@ controllerRoles:
   - {verbs: [delete, update], groups: [""], resources: [persistentvolumeclaims]}
   - {verbs: [update], groups: [""], resources: [pods/finalizers]}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events], when: {since: "1.35"}}
+- name: storage-version-garbage-collector
+  when: {gate: StorageVersionAPI}
+  rules:
+  - {verbs: [get, list, watch], groups: [coordination.k8s.io], resources: [leases]}
+  - {verbs: [delete, get, list, patch, update, watch], groups: [internal.apiserver.k8s.io], resources: [storageversions]}
+  - {verbs: [get, patch, update], groups: [internal.apiserver.k8s.io], resources: [storageversions/status]}
 - name: storage-version-migrator-controller
   when: {gate: StorageVersionMigrator}
   rules:

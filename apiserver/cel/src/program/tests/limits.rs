@@ -102,7 +102,7 @@ fn long_expressions_get_short_errors() {
 
 #[test]
 fn device_selector_patterns_are_size_limited() {
-    let check = |source: &str| crate::device_selector::check(source, false);
+    let check = |source: &str| crate::device_selector::check(source, Default::default());
     check(r"'a'.matches(r'^[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?\pL+$')").unwrap();
     for pattern in [format!("({}){{1000}}", "a".repeat(3400)), r"(?i)[a-\x{10FFFF}]".repeat(50)] {
         let error = check(&format!("'a'.matches(r'{pattern}')")).unwrap_err();

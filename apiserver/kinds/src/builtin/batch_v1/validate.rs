@@ -5,7 +5,7 @@ use kuorum_schema::api::batch_v1::{Job, JobSpec};
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
-use super::policies;
+use super::{job_scheduling, policies};
 use crate::builtin::apps_v1::workload;
 use crate::field::{Errors, FieldError};
 use crate::label_selector;
@@ -61,6 +61,7 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
     let replacements: &[&str] =
         if spec.pod_failure_policy().is_object() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
     optional_one_of(spec, JobSpec::POD_REPLACEMENT_POLICY, replacements, path, errors);
+    job_scheduling::validate(spec, path, errors);
     let template_path = path.child(JobSpec::TEMPLATE);
     validate::validate_template(spec.template(), options, &template_path, errors);
     validate_restart_policy(spec, &template_path, errors);

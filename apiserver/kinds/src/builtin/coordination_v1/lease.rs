@@ -7,7 +7,10 @@ use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::path::Path;
 use crate::table::{self, AGE, NAME, TablePrinter};
-use crate::validators::{invalid_each, optional_one_of};
+use crate::validators::invalid_each_named;
+
+/// The only strategy of coordinated leader election that an API server implements.
+pub const OLDEST_EMULATION_VERSION: &str = "OldestEmulationVersion";
 
 pub const HOOKS: Hooks<Lease> = Hooks {
     validate_create: Some(|lease, _| validate(lease)),
@@ -39,19 +42,25 @@ fn validate(lease: &Lease) -> Errors {
         let detail = "must be greater than or equal to 0";
         errors.push(FieldError::invalid("spec.leaseTransitions", &count.into(), detail));
     }
-    validate_strategy(spec, &mut errors);
+    validate_coordination(spec, &mut errors);
     errors
 }
 
-/// Only an imported Lease has these fields, because their gate is always off. Upstream:
-/// `ValidateCoordinatedLeaseStrategy`, which repeats the field in the path.
-fn validate_strategy(spec: &LeaseSpec, errors: &mut Errors) {
-    let (strategy, path) = (spec.strategy().unwrap_or_default(), Path::new("spec.strategy"));
+/// Upstream: `ValidateCoordinatedLeaseStrategy`, which repeats the field in the path.
+pub fn validate_strategy(strategy: &str, errors: &mut Errors) {
+    let path = Path::new("spec.strategy.strategy");
     if strategy.contains('/') {
-        invalid_each(path.child(LeaseSpec::STRATEGY), strategy, names::validate_qualified_name(strategy), errors);
-    } else {
-        optional_one_of(spec, LeaseSpec::STRATEGY, &["OldestEmulationVersion"], &path, errors);
+        invalid_each_named(path, strategy, names::validate_qualified_name(strategy), errors);
+    } else if strategy != OLDEST_EMULATION_VERSION {
+        errors.push(FieldError::not_supported(path, &strategy.into(), &[OLDEST_EMULATION_VERSION]));
     }
+}
+
+fn validate_coordination(spec: &LeaseSpec, errors: &mut Errors) {
+    if let Some(strategy) = spec.strategy() {
+        validate_strategy(strategy, errors);
+    }
+    let strategy = spec.strategy().unwrap_or_default();
     if strategy.is_empty() && spec.preferred_holder().is_some_and(|holder| !holder.is_empty()) {
         errors.push(FieldError::forbidden("spec.preferredHolder", "may only be specified if `strategy` is defined"));
     }

@@ -6,13 +6,14 @@ use std::collections::HashSet;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Items;
-use kuorum_schema::api::core_v1::{Node, Taint};
+use kuorum_schema::api::core_v1::{Node, NodeSpec, Taint};
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::names;
 use kuorum_schema::patch::gofmt::quote;
 
 use super::node_annotations;
+use crate::declarative;
 use crate::descriptor::{ResourceDescriptor, SelectableField};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
@@ -29,7 +30,8 @@ pub const HOOKS: Hooks<Node> = Hooks {
     prepare_update: Some(prepare_update),
     keeps_status: true,
     prepare_create: Some(|node, _| drop_config_source(node, None)),
-    validate_create: Some(|node, context| validate(node, context.features)),
+    validate_create: Some(validate_create),
+    revalidate: Some(|node, _, context| validate(node, context.features)),
     validate_update: Some(validate_update),
     warnings: Some(warnings),
     table: Some(TABLE),
@@ -187,6 +189,19 @@ fn warnings(node: &Node, _: Option<&Node>) -> Vec<String> {
     warnings
 }
 
+fn validate_create(node: &Node, context: &Context) -> Errors {
+    let mut errors = validate(node, context.features);
+    validate_preemption_policy(node, None, context.features, &mut errors);
+    errors
+}
+
+fn validate_preemption_policy(new: &Node, old: Option<&Node>, features: Features, errors: &mut Errors) {
+    if new.spec().pod_preemption_policy().is_object() {
+        let field = NodeSpec::POD_PREEMPTION_POLICY;
+        declarative::validate_field(new.spec(), old.map(Node::spec), field, &Path::SPEC, features, errors);
+    }
+}
+
 /// Upstream: `ValidateNode`.
 fn validate(node: &Node, features: Features) -> Errors {
     let mut errors = Errors::new();
@@ -232,7 +247,7 @@ fn validate_declared_features(node: &Node, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateNodeUpdate`.
-fn validate_update(new: &Node, old: &Node, _: &Context) -> Errors {
+fn validate_update(new: &Node, old: &Node, context: &Context) -> Errors {
     let mut errors = Errors::new();
     node_annotations::validate(new, validate_taints, &mut errors);
     validate_resources(new, &mut errors);
@@ -248,6 +263,7 @@ fn validate_update(new: &Node, old: &Node, _: &Context) -> Errors {
     if new.spec().external_id() != old.spec().external_id() {
         errors.push(FieldError::forbidden("spec.externalID", "may not be updated"));
     }
+    validate_preemption_policy(new, Some(old), context.features, &mut errors);
     errors
 }
 
@@ -329,7 +345,20 @@ fn validate_pod_cidrs(node: &Node, features: Features, errors: &mut Errors) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::features::{Gate, Release};
     use kuorum_schema::json;
+
+    #[test]
+    fn a_preemption_policy_changes_only_with_its_gate() {
+        let node = |owner: &str| json!({"spec": {"podPreemptionPolicy": {"disableResizePreemption": [owner]}}});
+        for (enabled, owner, count) in [(true, "b", 0), (true, "b c", 1), (false, "a", 0), (false, "b", 1)] {
+            let gate = Gate::InPlacePodVerticalScalingSchedulerPreemption;
+            let context =
+                Context { features: Features::defaults(Release::LATEST).with(gate, enabled), ..Context::default() };
+            let errors = validate_update(Node::of(&node(owner)), Node::of(&node("a")), &context);
+            assert_eq!(errors.len(), count, "{enabled} {owner}");
+        }
+    }
 
     #[test]
     fn pod_cidr_mirrors_the_first_of_pod_cidrs() {

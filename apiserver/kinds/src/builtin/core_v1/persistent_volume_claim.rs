@@ -6,6 +6,7 @@ use kuorum_schema::api::core_v1::{
     PersistentVolumeClaim, PersistentVolumeClaimSpec, PersistentVolumeClaimStatus, TypedObjectReference,
 };
 use kuorum_schema::changes::Change;
+use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
 
@@ -83,10 +84,10 @@ pub fn default(claim: &mut PersistentVolumeClaim) {
     }
 }
 
-fn prepare_create(claim: &mut PersistentVolumeClaim, _: &Context) {
+fn prepare_create(claim: &mut PersistentVolumeClaim, context: &Context) {
     claim.status_mut().set(object!(PersistentVolumeClaimStatus { PHASE: "Pending" }));
     let Some(spec) = claim.spec_mut().existing() else { return };
-    drop_cross_namespace_source(spec);
+    drop_cross_namespace_source(spec, context.features);
     drop_unsupported_source(spec, PersistentVolumeClaimSpec::of(&Value::Null));
     normalize_data_sources(spec);
 }
@@ -96,16 +97,17 @@ fn prepare_update(new: &mut PersistentVolumeClaim, old: &PersistentVolumeClaim, 
         && let Some(spec) = new.spec_mut().existing()
     {
         if old.spec().data_source_ref().is_null() {
-            drop_cross_namespace_source(spec);
+            drop_cross_namespace_source(spec, context.features);
         }
         drop_unsupported_source(spec, old.spec());
         normalize_data_sources(spec);
     }
 }
 
-/// Drops a cross-namespace data source, whose feature gate is off.
-fn drop_cross_namespace_source(spec: &mut PersistentVolumeClaimSpec) {
-    if !spec.data_source_ref().namespace().unwrap_or_default().is_empty() {
+/// Drops a cross-namespace data source if its feature gate is off. Claim templates keep theirs, as upstream's do.
+fn drop_cross_namespace_source(spec: &mut PersistentVolumeClaimSpec, features: Features) {
+    let has_namespace = !spec.data_source_ref().namespace().unwrap_or_default().is_empty();
+    if has_namespace && !features.enabled(Gate::CrossNamespaceVolumeDataSource) {
         spec.data_source_ref_mut().remove();
     }
 }
@@ -150,6 +152,18 @@ mod tests {
     use kuorum_schema::json;
 
     use super::*;
+
+    #[test]
+    fn a_cross_namespace_source_needs_its_gate() {
+        let source = json!({"kind": "PersistentVolumeClaim", "name": "a", "namespace": "other"});
+        for enabled in [false, true] {
+            let features = Features::default().with(Gate::CrossNamespaceVolumeDataSource, enabled);
+            let mut claim = json!({"spec": {"dataSourceRef": source}});
+            prepare_create(PersistentVolumeClaim::of_mut(&mut claim), &Context { features, ..Context::default() });
+            assert_eq!(claim["spec"]["dataSourceRef"].is_set(), enabled);
+            assert!(claim["spec"]["dataSource"].is_null());
+        }
+    }
 
     #[test]
     fn an_unsupported_data_source_is_dropped_only_for_legacy_clients() {

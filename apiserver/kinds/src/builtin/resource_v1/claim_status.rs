@@ -15,10 +15,12 @@ use kuorum_schema::names;
 
 use super::claim::admin_access_error;
 use super::names::{validate_driver_name, validate_pool_name, validate_uid};
+use super::node_operations;
 use super::validate::{
     has_request, validate_configuration, validate_list, validate_raw_extension, validate_request_ref,
     validate_request_refs, validate_set, validate_tolerations,
 };
+use crate::declarative;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
@@ -138,6 +140,7 @@ fn validate_allocation(
             validate_tolerations(result.tolerations(), features, path, errors);
         }
         validate_share_id(device, path, errors);
+        node_operations::validate_skipped(result.skip_node_operations(), path, errors);
     });
     let (configurations, list) = (devices.config(), field_path.child(DeviceAllocationResult::CONFIG));
     validate_list(configurations, CONFIGURATIONS_MAX, &list, errors, |config, path, errors| {
@@ -152,6 +155,11 @@ fn validate_allocation(
             &path.child(AllocationResult::NODE_SELECTOR),
             errors,
         );
+    }
+    let list = field_path.child(DeviceAllocationResult::RESULTS);
+    for (i, result) in results.iter().enumerate() {
+        let field = DeviceRequestAllocationResult::SKIP_NODE_OPERATIONS;
+        declarative::validate_field(result, None, field, &list.index(i), features, errors);
     }
 }
 

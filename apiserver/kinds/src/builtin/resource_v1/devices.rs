@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use kuorum_schema::Value;
 use kuorum_schema::api::resource_v1::{
-    Counter, CounterSet, Device, DeviceAttribute, DeviceCounterConsumption, DeviceTaint, ResourceSliceSpec,
+    Counter, CounterSet, Device, DeviceCounterConsumption, DeviceTaint, ResourceSliceSpec,
 };
 use kuorum_schema::api::{Entries, FromValue, Items};
 use kuorum_schema::changes::Change;
@@ -14,7 +14,8 @@ use kuorum_schema::value::Name;
 
 use super::claim_status::validate_binding_conditions;
 use super::validate::{by_name, effects, validate_list, validate_set};
-use super::{capacity, names};
+use super::{attributes, capacity, local_counters, names, node_allocatable};
+use crate::declarative;
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::metadata::validate_label_name;
@@ -22,13 +23,12 @@ use crate::path::Path;
 use crate::validators::{invalid_each, required_one_of};
 
 const DEVICES_MAX: usize = 128;
-/// The lower limit that applies if any device has taints or consumes counters.
+/// The lower limit that applies if any device has taints, consumes counters or has a list attribute.
 const ADVANCED_DEVICES_MAX: usize = 64;
 const PROPERTIES_MAX: usize = 32;
 const ATTRIBUTE_VALUES_MAX: usize = 48;
 /// The length of a domain, a slash and an identifier.
 const KEY_BYTES_MAX: usize = 63 + 1 + 32;
-const VALUE_BYTES_MAX: usize = 64;
 const TAINTS_MAX: usize = 16;
 const COUNTER_SETS_MAX: usize = 8;
 const COUNTERS_MAX: usize = 32;
@@ -42,13 +42,29 @@ pub fn validate(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let (devices, per_device_nodes) = (spec.devices(), spec.per_device_node_selection() == Some(true));
-    let advanced = devices.iter().any(|device| !device.taints().is_empty() || !device.consumes_counters().is_empty());
-    let max = if advanced { ADVANCED_DEVICES_MAX } else { DEVICES_MAX };
+    let devices = spec.devices();
+    let max = if devices.iter().any(is_advanced) { ADVANCED_DEVICES_MAX } else { DEVICES_MAX };
     validate_set(devices, max, by_name, path, errors, |device, path, errors| {
         let old = old.and_then(|old| old.devices().iter().find(|stored| stored.name() == device.name()));
-        validate_device(device, old, per_device_nodes, features, path, errors);
+        validate_device(device, old, spec, features, path, errors);
     });
+}
+
+fn is_advanced(device: &Device) -> bool {
+    !device.taints().is_empty() || !device.consumes_counters().is_empty() || attributes::has_list(device)
+}
+
+/// Checks the rules that only upstream's tags state. The list is atomic, so no device is compared with a stored one.
+pub fn validate_tags(devices: Items<&Device>, features: Features, path: &Path, errors: &mut Errors) {
+    for (i, device) in devices.iter().enumerate() {
+        let path = path.index(i);
+        let list = path.child(Device::CONSUMES_COUNTERS);
+        for (j, consumed) in device.consumes_counters().iter().enumerate() {
+            let groups = DeviceCounterConsumption::COMPATIBILITY_GROUPS;
+            declarative::validate_field(consumed, None, groups, &list.index(j), features, errors);
+        }
+        declarative::validate_field(device, None, Device::NODE_ALLOCATABLE_RESOURCES, &path, features, errors);
+    }
 }
 
 /// Unchanged capacities and taints are accepted, since they may have been written under another release or other
@@ -56,7 +72,7 @@ pub fn validate(
 fn validate_device(
     device: &Device,
     old: Option<&Device>,
-    per_device_nodes: bool,
+    spec: &ResourceSliceSpec,
     features: Features,
     path: &Path,
     errors: &mut Errors,
@@ -69,12 +85,20 @@ fn validate_device(
         let detail = format!("the total number of attributes and capacities must not exceed {PROPERTIES_MAX}");
         errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
-    let count = device.attributes().len();
+    let count = attributes::count_values(device);
     if count > ATTRIBUTE_VALUES_MAX && features.has(Change::DEVICE_MAP_VALIDATION) {
         let detail = format!("the total number of attribute values must not exceed {ATTRIBUTE_VALUES_MAX}");
         errors.push(FieldError::invalid(path, &count.into(), &detail));
     }
-    validate_properties(device.attributes(), features, &path.child(Device::ATTRIBUTES), errors, validate_attribute);
+    validate_properties(
+        device.attributes(),
+        features,
+        &path.child(Device::ATTRIBUTES),
+        errors,
+        |value, path, errors| {
+            attributes::validate(value, features, path, errors);
+        },
+    );
     if is_changed(Device::CAPACITY) || is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS) {
         let (shared, map) = (device.allow_multiple_allocations() == Some(true), path.child(Device::CAPACITY));
         validate_properties(device.capacity(), features, &map, errors, |value, path, errors| {
@@ -89,10 +113,14 @@ fn validate_device(
     let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
     let (consumed, list) = (device.consumes_counters(), path.child(Device::CONSUMES_COUNTERS));
     validate_set(consumed, CONSUMED_SETS_MAX, by_set, &list, errors, |item, path, errors| {
-        validate_counters(item.counter_set(), "counterSet", item.counters(), path, errors);
+        validate_counters(item.counter_set(), "counterSet", item.counters(), features, path, errors);
     });
-    validate_node_selection(device, per_device_nodes, path, errors);
+    if !features.has(Change::SEPARATE_COUNTER_SLICES) {
+        local_counters::validate_device(device, spec, path, errors);
+    }
+    validate_node_selection(device, spec.per_device_node_selection() == Some(true), path, errors);
     validate_binding_conditions(device, path, errors);
+    node_allocatable::validate(device, path, errors);
 }
 
 /// Validates the names of attributes or capacities, and applies `rule` to their values. Upstream: `validateMap`.
@@ -120,49 +148,6 @@ fn shorten(key: &str) -> Cow<'_, str> {
     let (bytes, kept) = (key.as_bytes(), KEY_BYTES_MAX - "...".len());
     let [head, tail] = [&bytes[..kept.div_ceil(2)], &bytes[key.len() - kept / 2..]].map(String::from_utf8_lossy);
     format!("{head}...{tail}").into()
-}
-
-/// Upstream: `validateDeviceAttribute`.
-fn validate_attribute(attribute: &DeviceAttribute, path: &Path, errors: &mut Errors) {
-    if attribute.string().unwrap_or_default().len() > VALUE_BYTES_MAX {
-        errors.push(FieldError::too_long(path.child(DeviceAttribute::STRING), VALUE_BYTES_MAX));
-    }
-    if let Some(version) = attribute.version() {
-        if !is_semantic_version(version) {
-            let detail = "must be a string compatible with semver.org spec 2.0.0";
-            errors.push(FieldError::invalid(path.child(DeviceAttribute::VERSION), &version.into(), detail));
-        }
-        if version.len() > VALUE_BYTES_MAX {
-            errors.push(FieldError::too_long(path.child(DeviceAttribute::VERSION), VALUE_BYTES_MAX));
-        }
-    }
-    let values = [DeviceAttribute::INT, DeviceAttribute::BOOL, DeviceAttribute::STRING, DeviceAttribute::VERSION];
-    // The gate of the lists is always off, but a slice that was imported with them keeps them.
-    let lists = [DeviceAttribute::INTS, DeviceAttribute::BOOLS, DeviceAttribute::STRINGS, DeviceAttribute::VERSIONS];
-    match values.iter().chain(&lists).filter(|key| !attribute[key].is_null()).count() {
-        0 => errors.push(FieldError::invalid(path, &"".into(), "exactly one value must be specified")),
-        1 => {}
-        _ => {
-            let rendered = crate::internal::render("DeviceAttribute", attribute);
-            errors.push(FieldError::invalid_rendered(path, &rendered, "exactly one value must be specified"));
-        }
-    }
-}
-
-/// Returns whether `text` is a semantic version such as `1.2.3-rc.1+build.5`.
-fn is_semantic_version(text: &str) -> bool {
-    let number = |part: &str| {
-        !part.is_empty() && part.bytes().all(|b| b.is_ascii_digit()) && (part == "0" || !part.starts_with('0'))
-    };
-    let word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
-    let (text, build) = text.split_once('+').map_or((text, None), |(text, build)| (text, Some(build)));
-    let (text, release) = text.split_once('-').map_or((text, None), |(text, release)| (text, Some(release)));
-    text.split('.').count() == 3
-        && text.split('.').all(number)
-        && release.is_none_or(|release| {
-            release.split('.').all(|part| word(part) && (number(part) || !part.bytes().all(|b| b.is_ascii_digit())))
-        })
-        && build.is_none_or(|build| build.split('.').all(word))
 }
 
 /// An unchanged effect is accepted, since a later release may have written it. Upstream: `validateDeviceTaint`.
@@ -221,14 +206,21 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
 }
 
 /// Upstream: `validateCounterSet`.
-pub fn validate_shared_counters(sets: Items<&CounterSet>, path: &Path, errors: &mut Errors) {
+pub fn validate_shared_counters(sets: Items<&CounterSet>, features: Features, path: &Path, errors: &mut Errors) {
     validate_set(sets, COUNTER_SETS_MAX, by_name, path, errors, |set, path, errors| {
-        validate_counters(set.name(), "name", set.counters(), path, errors)
+        validate_counters(set.name(), "name", set.counters(), features, path, errors)
     });
 }
 
 /// Validates a counter set whose name is in `name_field`.
-fn validate_counters(name: &str, name_field: &str, counters: Entries<&Counter>, path: &Path, errors: &mut Errors) {
+fn validate_counters(
+    name: &str,
+    name_field: &str,
+    counters: Entries<&Counter>,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     if name.is_empty() {
         errors.push(FieldError::required(path.child(name_field), ""));
     } else {
@@ -240,7 +232,9 @@ fn validate_counters(name: &str, name_field: &str, counters: Entries<&Counter>, 
         count if count > COUNTERS_MAX => errors.push(FieldError::too_many(field_path, count, COUNTERS_MAX)),
         _ => {
             for name in counters.keys() {
-                invalid_each(field_path, name, validate_dns1123_label(name), errors);
+                let entry = field_path.key(name);
+                let key_path = if features.has(Change::DEVICE_MAP_VALIDATION) { field_path } else { entry };
+                invalid_each(key_path, name, validate_dns1123_label(name), errors);
             }
         }
     }

@@ -7,8 +7,10 @@ use kuorum_schema::features::Features;
 use kuorum_schema::names::validate_dns1123_subdomain;
 use kuorum_schema::value::Name;
 
-use super::{devices, names};
+use super::{attributes, devices, local_counters, names, node_operations};
+use crate::declarative;
 use crate::descriptor::SelectableField;
+use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -121,12 +123,30 @@ fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Featur
         &path.child(ResourceSliceSpec::DEVICES),
         &mut errors,
     );
+    if !features.has(Change::SEPARATE_COUNTER_SLICES) {
+        local_counters::validate_totals(spec, &path, &mut errors);
+    }
     devices::validate_shared_counters(
         spec.shared_counters(),
+        features,
         &path.child(ResourceSliceSpec::SHARED_COUNTERS),
         &mut errors,
     );
+    attributes::validate_partition_type(spec, features, &path, &mut errors);
+    node_operations::validate_skipped(spec.skip_node_operations(), &path, &mut errors);
+    validate_tags(spec, old.map(ResourceSlice::spec), features, &mut errors);
     errors
+}
+
+/// Checks the rules that only upstream's tags state. Their errors come last.
+fn validate_tags(spec: &ResourceSliceSpec, old: Option<&ResourceSliceSpec>, features: Features, errors: &mut Errors) {
+    let path = Path::SPEC;
+    if old.is_none_or(|old| !equal_field(spec, old, ResourceSliceSpec::DEVICES)) {
+        devices::validate_tags(spec.devices(), features, &path.child(ResourceSliceSpec::DEVICES), errors);
+    }
+    for field in [ResourceSliceSpec::PARTITION_TYPE_ATTRIBUTE, ResourceSliceSpec::SKIP_NODE_OPERATIONS] {
+        declarative::validate_field(spec, old, field, &path, features, errors);
+    }
 }
 
 /// Requires exactly one of the four node selection fields.

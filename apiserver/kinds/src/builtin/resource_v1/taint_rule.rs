@@ -1,11 +1,15 @@
 //! Strategy hooks, validation and table printer for DeviceTaintRule.
 
+use kuorum_schema::api::Items;
 use kuorum_schema::api::resource_v1::{DeviceTaintRule, DeviceTaintSelector};
-use kuorum_schema::names::validate_dns1123_label;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
+use kuorum_schema::names::{validate_dns1123_label, validate_dns1123_subdomain};
+use kuorum_schema::value::name::{DEVICE_CLASS_NAME, SELECTORS};
 
 use super::devices::validate_taint;
 use super::names::{validate_driver_name, validate_pool_name};
-use super::validate::EFFECTS;
+use super::validate::{effects, validate_selectors};
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::path::Path;
@@ -19,10 +23,10 @@ pub const HOOKS: Hooks<DeviceTaintRule> = Hooks {
     // Admission may have removed the time.
     prepare_create: Some(|rule, context| set_time_added(rule, None, context.now)),
     prepare_update: Some(prepare_update),
-    validate_create: Some(|rule, _| validate_spec(rule, None)),
+    validate_create: Some(|rule, context| validate_spec(rule, None, context.features)),
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => validate_status(new, context),
-        _ => validate_spec(new, Some(old)),
+        _ => validate_spec(new, Some(old), context.features),
     }),
     table: Some(TABLE),
     ..Hooks::NONE
@@ -55,6 +59,7 @@ const TABLE: TablePrinter<DeviceTaintRule> = TablePrinter::new(
 fn prepare_update(new: &mut DeviceTaintRule, old: &DeviceTaintRule, context: &Context) {
     match context.subresource {
         "status" => crate::metadata::reset_for_status(new, old),
+        _ if !context.features.has(Change::TAINT_EFFECT_RESETS_TIME) => set_time_added(new, None, context.now),
         _ => set_time_added(new, Some(old), context.now),
     }
 }
@@ -69,9 +74,13 @@ fn set_time_added(rule: &mut DeviceTaintRule, old: Option<&DeviceTaintRule>, now
 }
 
 /// Upstream: `validateDeviceTaintRuleSpec`.
-fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>) -> Errors {
+fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>, features: Features) -> Errors {
     let mut errors = Errors::new();
     let (selector, path) = (rule.spec().device_selector(), Path::new("spec.deviceSelector"));
+    // Only the v1alpha3 of 1.34 selects by class and by expressions.
+    if let Some(class) = selector[DEVICE_CLASS_NAME].as_str() {
+        invalid_each(path.child(DEVICE_CLASS_NAME), class, validate_dns1123_subdomain(class), &mut errors);
+    }
     if let Some(driver) = selector.driver() {
         validate_driver_name(driver, &path.child(DeviceTaintSelector::DRIVER), &mut errors);
     }
@@ -81,13 +90,12 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>) -> Error
     if let Some(device) = selector.device() {
         invalid_each(path.child(DeviceTaintSelector::DEVICE), device, validate_dns1123_label(device), &mut errors);
     }
-    validate_taint(
-        rule.spec().taint(),
-        old.map(|old| old.spec().taint()),
-        &EFFECTS,
-        &Path::new("spec.taint"),
-        &mut errors,
-    );
+    if old.is_none_or(|old| old.spec().device_selector()[SELECTORS] != selector[SELECTORS]) {
+        validate_selectors(Items::of(&selector[SELECTORS]), features, &path, &mut errors);
+    }
+    // Unknown effects are tolerated since the release that first added one.
+    let old = old.filter(|_| features.has(Change::TAINT_EFFECT_NONE)).map(|old| old.spec().taint());
+    validate_taint(rule.spec().taint(), old, effects(features), &Path::new("spec.taint"), &mut errors);
     errors
 }
 
@@ -144,8 +152,8 @@ mod tests {
             "spec.taint.value",
             "spec.taint.effect",
         ];
-        assert_eq!(fields(&validate_spec(rule, None)), expected);
-        assert_eq!(fields(&validate_spec(rule, Some(rule))), expected[..4]);
+        assert_eq!(fields(&validate_spec(rule, None, Features::default())), expected);
+        assert_eq!(fields(&validate_spec(rule, Some(rule), Features::default())), expected[..4]);
     }
 
     #[test]

@@ -14,6 +14,7 @@ use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::name;
 
+use super::derived_attributes::{self, Derivations, RequestName};
 use super::names::{validate_driver_name, validate_fully_qualified_name};
 use crate::equality::equal_field;
 use crate::field::{Errors, FieldError};
@@ -78,6 +79,7 @@ pub fn by_name(item: &Value) -> Option<&str> {
 pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &Path, errors: &mut Errors) {
     let (devices, path) = (spec.devices(), path.child(ResourceClaimSpec::DEVICES));
     let request_exists = |name: &str| has_request(devices.requests(), name);
+    let mut derived = Derivations::new(devices, features);
     validate_set(
         devices.requests(),
         LIST_MAX,
@@ -85,7 +87,7 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
         &path.child(DeviceClaim::REQUESTS),
         errors,
         |request, path, errors| {
-            validate_request(request, features, path, errors);
+            validate_request(request, &mut derived, features, path, errors);
         },
     );
     validate_list(
@@ -114,6 +116,8 @@ pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &
         validate_request_refs(item.requests(), &request_exists, path, errors);
         validate_configuration(item.opaque(), path, errors);
     });
+    derived.validate_total_cost(&path, errors);
+    derived_attributes::validate_tags(devices.requests(), features, &path.child(DeviceClaim::REQUESTS), errors);
 }
 
 /// Returns whether `name` is a request or a `request/subrequest` in `requests`.
@@ -151,7 +155,13 @@ pub fn validate_request_ref(name: &str, request_exists: &dyn Fn(&str) -> bool, p
 }
 
 /// Upstream: `validateDeviceRequest`.
-fn validate_request(request: &DeviceRequest, features: Features, path: &Path, errors: &mut Errors) {
+fn validate_request(
+    request: &DeviceRequest,
+    derived: &mut Derivations,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     const ONE_OF: &str = "exactly one of `exactly` or `firstAvailable` is required";
     let (name, alternatives, exactly) = (request.name(), request.first_available(), request.exactly());
     invalid_each(path.child(DeviceRequest::NAME), name, names::validate_dns1123_label(name), errors);
@@ -159,12 +169,19 @@ fn validate_request(request: &DeviceRequest, features: Features, path: &Path, er
     if !is_ambiguous || !features.has(Change::SHORT_CIRCUIT_VALIDATION) {
         let list = path.child(DeviceRequest::FIRST_AVAILABLE);
         validate_set(alternatives, SUBREQUESTS_MAX, by_name, &list, errors, |item, path, errors| {
-            let name = item.name();
-            invalid_each(path.child(DeviceSubRequest::NAME), name, names::validate_dns1123_label(name), errors);
-            validate_exact_request(ExactDeviceRequest::of(item), features, path, errors);
+            let inner = item.name();
+            invalid_each(path.child(DeviceSubRequest::NAME), inner, names::validate_dns1123_label(inner), errors);
+            validate_exact_request(ExactDeviceRequest::of(item), (name, Some(inner)), derived, features, path, errors);
         });
         if exactly.is_object() {
-            validate_exact_request(exactly, features, &path.child(DeviceRequest::EXACTLY), errors);
+            validate_exact_request(
+                exactly,
+                (name, None),
+                derived,
+                features,
+                &path.child(DeviceRequest::EXACTLY),
+                errors,
+            );
         }
     }
     if is_ambiguous {
@@ -175,7 +192,14 @@ fn validate_request(request: &DeviceRequest, features: Features, path: &Path, er
 }
 
 /// Upstream: `validateExactDeviceRequest`, `validateDeviceSubRequest`.
-fn validate_exact_request(request: &ExactDeviceRequest, features: Features, path: &Path, errors: &mut Errors) {
+fn validate_exact_request(
+    request: &ExactDeviceRequest,
+    name: RequestName,
+    derived: &mut Derivations,
+    features: Features,
+    path: &Path,
+    errors: &mut Errors,
+) {
     required(request, ExactDeviceRequest::DEVICE_CLASS_NAME, path, errors);
     let class = request.device_class_name();
     if !class.is_empty() {
@@ -187,6 +211,7 @@ fn validate_exact_request(request: &ExactDeviceRequest, features: Features, path
         );
     }
     validate_selectors(request.selectors(), features, path, errors);
+    derived.validate(request, name, path, errors);
     let count = request.count();
     let problem = match request.allocation_mode() {
         "All" if count != 0 => Some("must not be specified when allocationMode is 'All'"),
@@ -239,7 +264,7 @@ pub fn validate_tolerations(
 }
 
 /// Upstream: `validateCELSelector`.
-fn validate_selectors(selectors: Items<&DeviceSelector>, features: Features, path: &Path, errors: &mut Errors) {
+pub fn validate_selectors(selectors: Items<&DeviceSelector>, features: Features, path: &Path, errors: &mut Errors) {
     validate_list(selectors, LIST_MAX, &path.child("selectors"), errors, |item, path, errors| {
         let path = path.child(DeviceSelector::CEL);
         let cel = item.cel();
@@ -247,18 +272,26 @@ fn validate_selectors(selectors: Items<&DeviceSelector>, features: Features, pat
             errors.push(FieldError::required(path, ""));
             return;
         }
-        let source = cel.expression();
-        let field_path = path.child(CELDeviceSelector::EXPRESSION);
-        if source.len() > EXPRESSION_MAX {
-            errors.push(FieldError::too_long(field_path, EXPRESSION_MAX));
-            return;
-        }
-        match device_selector::check(source, features.enabled(Gate::DRAConsumableCapacity)) {
-            Ok(..=EXPRESSION_COST_MAX) => {}
-            Ok(_) => errors.push(FieldError::forbidden(field_path, "too complex, exceeds cost limit")),
-            Err(problem) => errors.push(FieldError::invalid(field_path, &source.into(), &problem)),
-        }
+        let check = |source: &str| device_selector::check(source, features);
+        validate_expression(cel.expression(), check, path.child(CELDeviceSelector::EXPRESSION), errors);
     });
+}
+
+/// Returns the cost that `check` estimates, or 0 if the expression is not compiled. Upstream: `validateCELExpression`.
+pub fn validate_expression(
+    source: &str,
+    check: impl FnOnce(&str) -> Result<u64, String>,
+    path: Path,
+    errors: &mut Errors,
+) -> u64 {
+    let (error, cost) = match (source.len() <= EXPRESSION_MAX).then(|| check(source)) {
+        None => (FieldError::too_long(path, EXPRESSION_MAX), 0),
+        Some(Ok(cost @ ..=EXPRESSION_COST_MAX)) => return cost,
+        Some(Ok(cost)) => (FieldError::forbidden(path, "too complex, exceeds cost limit"), cost),
+        Some(Err(problem)) => (FieldError::invalid(path, &source.into(), &problem), 0),
+    };
+    errors.push(error);
+    cost
 }
 
 /// Upstream: `validateDeviceConfiguration`.

@@ -8,19 +8,28 @@ use kuorum_schema::features::Gate;
 use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
+use super::csi_node_status;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::internal;
-use crate::metadata::Pass;
+use crate::metadata::{Pass, reset_for_status};
 use crate::path::Path;
 use crate::pod_template::validate::volumes::validate_csi_driver_name;
 use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, non_negative};
 
 pub const HOOKS: Hooks<CSINode> = Hooks {
+    prepare_update: Some(|new, old, context| {
+        if context.subresource == "status" {
+            reset_for_status(new, old);
+        }
+    }),
     validate_create: Some(validate),
-    validate_update: Some(validate_update),
+    validate_update: Some(|new, old, context| match context.subresource {
+        "status" => csi_node_status::validate(new),
+        _ => validate_update(new, old, context),
+    }),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate],
     validates_twice_until: Some(Change::MORE_SINGLE_UPDATE_VALIDATION),

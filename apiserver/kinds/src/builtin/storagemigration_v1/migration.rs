@@ -4,12 +4,12 @@ use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::api::storagemigration_v1::StorageVersionMigration as Migration;
 use kuorum_schema::{Value, names};
 
-use crate::conditions;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::metadata::{Pass, reset_for_status};
 use crate::path::Path;
 use crate::table::{self, NAME, TablePrinter};
+use crate::{conditions, internal};
 
 pub const RUNNING: &str = "Running";
 pub const SUCCEEDED: &str = "Succeeded";
@@ -99,15 +99,22 @@ fn validate_update(new: &Migration, old: &Migration, context: &Context) -> Error
 /// Upstream: `ValidateStorageVersionMigrationStatusUpdate`.
 fn validate_status_update(new: &Migration, old: &Migration, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (version, old_version) = (new.status().resource_version(), old.status().resource_version());
-    let invalid_version = |detail: &str| FieldError::invalid("status.resourceVersion", &version.into(), detail);
+    let version = new.status().resource_version();
     if version.starts_with('0') || !version.bytes().all(|byte| byte.is_ascii_digit()) {
-        errors.push(invalid_version(&format!("resource version is not well formed: {version}")));
+        let detail = format!("resource version is not well formed: {version}");
+        errors.push(FieldError::invalid("status.resourceVersion", &version.into(), &detail));
     }
+    validate_progress(new, old, context, &mut errors);
+    errors
+}
+
+/// Validates the conditions, and that a status does not go back.
+pub(crate) fn validate_progress(new: &Migration, old: &Migration, context: &Context, errors: &mut Errors) {
+    let (version, old_version) = (new.status().resource_version(), old.status().resource_version());
     let (list, path) = (new.status().conditions(), Path::new("status.conditions"));
-    conditions::validate(list, &path, context.features, &mut errors);
+    conditions::validate(list, &path, context.features, errors);
     if !old_version.is_empty() && version != old_version {
-        errors.push(invalid_version("field is immutable"));
+        errors.push(FieldError::invalid("status.resourceVersion", &version.into(), "field is immutable"));
     }
     let holds = |migration: &Migration, state: &str| condition(migration, state).is_some();
     let is_revoked = |state: &str| holds(old, state) && !holds(new, state);
@@ -120,10 +127,9 @@ fn validate_status_update(new: &Migration, old: &Migration, context: &Context) -
         (is_revoked(FAILED), "Failed condition cannot be set to false once it is true"),
     ] {
         if is_violated {
-            errors.push(FieldError::invalid(path, list.raw(), detail));
+            errors.push(FieldError::invalid_rendered(path, &internal::render_list("Condition", list.raw()), detail));
         }
     }
-    errors
 }
 
 #[cfg(test)]

@@ -9,6 +9,8 @@ use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::validators::one_of;
 
+const BIND_MOUNT_OPTIONS: [&str; 3] = ["nodev", "noexec", "nosuid"];
+
 /// Upstream: `ValidateVolumeMounts`.
 pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Path, errors: &mut Errors) {
     let list = field.child(Container::VOLUME_MOUNTS);
@@ -50,6 +52,26 @@ pub fn validate_volume_mounts(pod: &PodSpecContext, item: &Container, field: &Pa
             super::volumes::validate_local_descending_path(value, list.child(key), errors);
         }
         validate_mount_options(item, mount, &list, errors);
+        if !mount.bind_mount_options().is_empty() {
+            validate_bind_mount_options(pod, mount, &field.child(VolumeMount::BIND_MOUNT_OPTIONS), errors);
+        }
+    }
+}
+
+/// Upstream: `validateBindMountOptions`.
+fn validate_bind_mount_options(pod: &PodSpecContext, mount: &VolumeMount, field: &Path, errors: &mut Errors) {
+    let options = mount.bind_mount_options();
+    let mut seen = HashSet::new();
+    for (i, option) in options.iter().enumerate() {
+        if !BIND_MOUNT_OPTIONS.contains(&option) {
+            errors.push(FieldError::not_supported_plain(field.index(i), &option.into(), &BIND_MOUNT_OPTIONS));
+        }
+        if !seen.insert(option) {
+            errors.push(FieldError::duplicate(field.index(i), &option.into()));
+        }
+    }
+    if pod.volumes.get(mount.name()).is_some_and(|volume| volume.image().is_object()) {
+        errors.push(FieldError::invalid(field, options.raw(), "bindMountOptions may not be used with image volumes"));
     }
 }
 

@@ -7,7 +7,9 @@ use kuorum_schema::value::Name;
 
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
-use crate::validators::{invalid_each, non_negative, one_of, required, validate_port, validate_port_or_name};
+use crate::validators::{
+    invalid_each, non_negative, one_of, optional_one_of, required, validate_port, validate_port_or_name,
+};
 
 /// Validates a container's liveness, readiness and startup probes.
 pub fn validate(container: &Container, field: &Path, errors: &mut Errors) {
@@ -73,7 +75,7 @@ pub fn validate_handler(handler: &Value, other: Name, field: &Path, errors: &mut
             Probe::TCP_SOCKET => {
                 validate_port_or_name(TCPSocketAction::of(action).port(), field.child(TCPSocketAction::PORT), errors)
             }
-            Probe::GRPC => validate_port(&GRPCAction::of(action).port().into(), field.child(GRPCAction::PORT), errors),
+            Probe::GRPC => validate_grpc(GRPCAction::of(action), &field, errors),
             _ => {}
         }
     }
@@ -92,4 +94,26 @@ fn validate_http_get(action: &HTTPGetAction, field: &Path, errors: &mut Errors) 
         let name = header.name();
         invalid_each(field.child(HTTPGetAction::HTTP_HEADERS), name, names::validate_http_header_name(name), errors);
     }
+    match action.protocol() {
+        None => {}
+        Some("HTTP2") => validate_h2c(action, field, errors),
+        Some(_) => one_of(action, HTTPGetAction::PROTOCOL, &["HTTP1", "HTTP2"], field, errors),
+    }
+}
+
+/// The kubelet speaks HTTP/2 only in cleartext, and only to the pod.
+fn validate_h2c(action: &HTTPGetAction, field: &Path, errors: &mut Errors) {
+    if action.scheme() != "HTTP" {
+        let detail = "is only supported with HTTP (H2C)";
+        errors.push(FieldError::invalid_named(field.child(HTTPGetAction::PROTOCOL), &"HTTP2".into(), detail));
+    } else if !action.host().is_empty() {
+        let detail = "must be empty when `protocol` is \"HTTP2\"";
+        errors.push(FieldError::invalid(field.child(HTTPGetAction::HOST), &action.host().into(), detail));
+    }
+}
+
+/// Upstream: `validateGRPCAction`.
+fn validate_grpc(action: &GRPCAction, field: &Path, errors: &mut Errors) {
+    validate_port(&action.port().into(), field.child(GRPCAction::PORT), errors);
+    optional_one_of(action, GRPCAction::MODE, &["Plaintext", "TLS"], field, errors);
 }

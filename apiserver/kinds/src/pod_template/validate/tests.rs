@@ -92,3 +92,36 @@ fn claim_template_metadata_allows_only_labels_and_annotations() {
         ["spec.volumes[0].ephemeral.volumeClaimTemplate.metadata.managedFields: Forbidden: cannot be set"]
     );
 }
+
+#[test]
+fn gated_fields_are_validated() {
+    let container = |key: &str, value: Value| json!({"containers": [{"name": "c", "image": "i", key: value}]});
+    let http = |action: Value| container("livenessProbe", json!({"httpGet": action}));
+    let volume = |key: &str, source: Value| json!({"volumes": [{"name": "v", key: source}]});
+    let mount = |options: Value| {
+        let mut spec =
+            container("volumeMounts", json!([{"name": "v", "mountPath": "/v", "bindMountOptions": options}]));
+        spec["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
+        spec
+    };
+    for (spec, expected) in [
+        (json!({"schedulingGroup": {"podGroupName": "a.b"}}), ""),
+        (json!({"schedulingGroup": {}}), "podGroupName: Invalid value: null: must specify one of"),
+        (json!({"workloadRef": {"name": "a.b", "podGroup": "g"}}), ""),
+        (json!({"workloadRef": {"name": "w", "podGroup": "a.b"}}), "workloadRef.podGroup: Invalid value"),
+        (volume("emptyDir", json!({"mode": 0o1777})), ""),
+        (volume("emptyDir", json!({"mode": 0o2000})), "emptyDir.mode: Invalid value: 1024"),
+        (volume("configMap", json!({"name": "m", "defaultUser": -1})), "configMap.defaultUser: Invalid value: -1"),
+        (mount(json!(["noexec", "nodev"])), ""),
+        (mount(json!(["noexec", "noexec"])), "bindMountOptions[1]: Duplicate value"),
+        (mount(json!(["ro"])), "bindMountOptions[0]: Unsupported value"),
+        (http(json!({"port": 80, "protocol": "HTTP2"})), ""),
+        (http(json!({"port": 80, "protocol": "HTTP2", "scheme": "HTTPS"})), "is only supported with HTTP (H2C)"),
+        (http(json!({"port": 80, "protocol": "HTTP2", "host": "h"})), "httpGet.host: Invalid value"),
+        (container("livenessProbe", json!({"grpc": {"port": 80, "mode": "mTLS"}})), "grpc.mode: Unsupported value"),
+    ] {
+        let messages = error_messages(spec);
+        assert!(messages.concat().contains(expected), "{expected}: {messages:?}");
+        assert_eq!(messages.len(), usize::from(!expected.is_empty()), "{messages:?}");
+    }
+}

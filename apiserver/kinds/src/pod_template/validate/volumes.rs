@@ -174,10 +174,7 @@ pub fn validate_source(kind: Name, volume: &Volume, path: &Path, errors: &mut Er
         }
     }
     match kind {
-        Volume::EMPTY_DIR if volume.empty_dir().size_limit().and_then(parse_quantity).is_some_and(|q| q.sign() < 0) => {
-            let detail = "SizeLimit field must be a valid resource quantity";
-            errors.push(FieldError::forbidden(path.child(EmptyDirVolumeSource::SIZE_LIMIT), detail));
-        }
+        Volume::EMPTY_DIR => validate_empty_dir(volume.empty_dir(), path, errors),
         Volume::HOST_PATH => validate_host_path(volume.host_path(), path, errors),
         Volume::GIT_REPO => validate_local_descending_path(
             volume.git_repo().directory(),
@@ -259,6 +256,18 @@ fn required_fields(kind: Name) -> &'static [Name] {
             &[ScaleIOVolumeSource::GATEWAY, ScaleIOVolumeSource::SYSTEM, ScaleIOVolumeSource::VOLUME_NAME]
         }
         _ => &[],
+    }
+}
+
+fn validate_empty_dir(source: &EmptyDirVolumeSource, path: &Path, errors: &mut Errors) {
+    if source.size_limit().and_then(parse_quantity).is_some_and(|limit| limit.sign() < 0) {
+        let detail = "SizeLimit field must be a valid resource quantity";
+        errors.push(FieldError::forbidden(path.child(EmptyDirVolumeSource::SIZE_LIMIT), detail));
+    }
+    // Unlike a file, the directory may have the sticky bit.
+    if let Some(mode) = source.mode().filter(|mode| !(0..=0o1777).contains(mode)) {
+        let detail = "must be a number between 0 and 01777 (octal), both inclusive";
+        errors.push(FieldError::invalid(path.child(EmptyDirVolumeSource::MODE), &mode.into(), detail));
     }
 }
 

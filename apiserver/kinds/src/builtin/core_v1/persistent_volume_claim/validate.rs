@@ -7,13 +7,14 @@ use kuorum_schema::names;
 use kuorum_schema::value::ToValue;
 
 use super::super::storage::CLASS_ANNOTATION;
+use super::super::volume_health;
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::Context;
 use crate::path::Path;
 use crate::pod_template::{claim_spec, resources};
 use crate::validators::invalid_each;
-use crate::{diff, internal};
+use crate::{declarative, diff, internal};
 
 const RESIZE_STATES: [&str; 5] = [
     "ControllerResizeInProgress",
@@ -42,6 +43,15 @@ pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context:
     let mut errors = Errors::new();
     if context.subresource == "status" {
         validate_status(new, &mut errors);
+        let health = PersistentVolumeClaimStatus::HEALTH_STATUS;
+        declarative::validate_field(
+            new.status(),
+            Some(old.status()),
+            health,
+            &Path::STATUS,
+            context.features,
+            &mut errors,
+        );
         return errors;
     }
     validate_spec_update(new, old, &mut errors);
@@ -125,6 +135,8 @@ fn validate_status(claim: &PersistentVolumeClaim, errors: &mut Errors) {
     for (name, size) in status.capacity().iter() {
         validate_non_negative(size, capacity.key(name), errors);
     }
+    let health = path.child(PersistentVolumeClaimStatus::HEALTH_STATUS);
+    volume_health::validate_conditions(status.health_status().health_conditions(), &health, errors);
     let states = path.child(PersistentVolumeClaimStatus::ALLOCATED_RESOURCE_STATUSES);
     for (name, state) in status.allocated_resource_statuses().iter() {
         validate_resource_key(name, states, errors);

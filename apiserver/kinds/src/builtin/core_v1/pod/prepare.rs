@@ -101,7 +101,7 @@ fn restore_from_old(new: &mut Pod, old: &Pod) {
     metadata::reset_for_status(new, old);
 }
 
-/// Keeps only changes to resources and resize policies. Upstream: `dropNonResizeUpdates`.
+/// Keeps only changes to resources, resize policies and volumes. Upstream: `dropNonResizeUpdates`.
 ///
 /// Added, removed or reordered containers are left for validation to reject.
 fn drop_non_resize_updates(new: &mut Pod, old: &Pod, features: Features) {
@@ -125,6 +125,9 @@ fn drop_non_resize_updates(new: &mut Pod, old: &Pod, features: Features) {
     }
     if features.enabled(Gate::InPlacePodLevelResourcesVerticalScaling) {
         spec.resources_mut().copy_from(&requested);
+    }
+    if features.enabled(Gate::InPlacePodVerticalScalingMemoryBackedVolumes) {
+        spec.volumes_mut().copy_from(&requested);
     }
 }
 

@@ -2,6 +2,7 @@
 
 use kuorum_schema::api::core_v1::Pod;
 use kuorum_schema::codec::stored;
+use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::{Value, json};
 
 use super::{HOOKS, status_warnings};
@@ -25,7 +26,11 @@ fn running(container_resources: Value, pod_resources: Value) -> Value {
 
 /// Returns the errors for updating `old` to `new` through `subresource`.
 fn update_errors(new: &Value, old: &Value, subresource: &str) -> Vec<String> {
-    let context = Context { subresource, ..Context::default() };
+    errors_under(Features::default(), new, old, subresource)
+}
+
+fn errors_under(features: Features, new: &Value, old: &Value, subresource: &str) -> Vec<String> {
+    let context = Context { subresource, features, ..Context::default() };
     let mut new = new.clone();
     POD.prepare_update.unwrap()(&mut new, old, &context);
     POD.validate_update.unwrap()(&new, old, &context).iter().map(FieldError::full_message).collect()
@@ -84,4 +89,80 @@ fn status_update_leaves_a_stored_spec_shared() {
     assert!(POD.validate_update.unwrap()(&new, &old, &context).is_empty());
     assert_eq!(new["status"]["podIPs"], json!([{"ip": "10.0.0.1"}]));
     assert!(new["spec"].is_stored() && new["spec"].is_shared_with(&old["spec"]));
+}
+
+/// Requires one error that contains `expected`, or none if that is empty.
+fn assert_reports(errors: &[String], expected: &str) {
+    assert!(errors.concat().contains(expected), "{expected}: {errors:?}");
+    assert_eq!(errors.len(), usize::from(!expected.is_empty()), "{errors:?}");
+}
+
+#[test]
+fn gated_status_fields_are_validated() {
+    let mut old = running(json!({}), Value::Null);
+    old["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {}}]);
+    old["spec"]["resourceClaims"] = json!([{"name": "c", "resourceClaimName": "claim"}]);
+    let claim =
+        |name: &str, key: &str, value: Value| json!([{"resourceClaimName": name, "containers": ["c"], key: value}]);
+    let health =
+        |name: &str, status: &str| json!([{"name": name, "healthConditions": [{"status": status, "reason": "R"}]}]);
+    let image = json!([{"name": "c", "volumeMounts": [{"name": "v", "volumeStatus": {"image": {}}}]}]);
+    let (claims, cpu) = ("nodeAllocatableResourceClaimStatuses", json!([{"name": "cpu", "quantity": "1"}]));
+    for (minor, field, value, expected) in [
+        (36, claims, claim("claim", "resources", json!({"cpu": "1"})), ""),
+        (36, claims, claim("claim", "resources", json!({"cpu": "-1"})), "resources[cpu]: Invalid value"),
+        (37, claims, claim("claim", "mapping", cpu.clone()), ""),
+        (37, claims, claim("other", "mapping", cpu), "no mapping found in pod reference"),
+        (37, claims, claim("claim", "mapping", json!([{"name": "cpu"}])), "quantity: Required value"),
+        (37, claims, claim("claim", "overhead", json!([{"name": "cpu"}])), "at least one of perPod"),
+        (37, "volumeHealth", health("v", "Degraded"), ""),
+        (37, "volumeHealth", health("w", "Degraded"), "name: Not found"),
+        (37, "volumeHealth", health("v", "Fine"), "status: Unsupported value"),
+        (36, "containerStatuses", image, "imageRef must not be empty"),
+    ] {
+        let mut new = old.clone();
+        new["status"][field] = value;
+        let features = Features::defaults(Release::new(minor)).with(Gate::ImageVolumeWithDigest, true);
+        assert_reports(&errors_under(features, &new, &old, "status"), expected);
+    }
+}
+
+#[test]
+fn a_resize_must_cover_node_allocatable_claims() {
+    let pod = |cpu: &str| {
+        let mut pod = running(json!({"requests": {"cpu": "1"}}), json!({"requests": {"cpu": cpu}}));
+        let overhead = json!([{"name": "cpu", "perPod": "500m", "perContainer": "500m"}]);
+        pod["status"]["nodeAllocatableResourceClaimStatuses"] =
+            json!([{"resourceClaimName": "claim", "containers": ["a", "b", "c"], "overhead": overhead}]);
+        pod
+    };
+    for (minor, enabled, cpu, expected) in [
+        (36, true, "3", "cannot be resized"),
+        (37, true, "3", ""),
+        (37, true, "2900m", "pod level request for cpu is insufficient"),
+        (37, false, "2900m", ""),
+    ] {
+        let features = Features::defaults(Release::new(minor)).with(Gate::DRANodeAllocatableResources, enabled);
+        assert_reports(&errors_under(features, &pod(cpu), &pod("4"), "resize"), expected);
+    }
+}
+
+#[test]
+fn only_memory_backed_volumes_are_resized() {
+    let pod = |medium: &str, size: &str| {
+        let mut pod = running(json!({}), Value::Null);
+        pod["spec"]["volumes"] = json!([{"name": "v", "emptyDir": {"medium": medium, "sizeLimit": size}}]);
+        pod
+    };
+    for (enabled, new, old_medium, expected) in [
+        (true, pod("Memory", "2Gi"), "Memory", ""),
+        (true, pod("Memory", "0"), "Memory", "adding or removing sizeLimit"),
+        (true, pod("HugePages", "2Gi"), "HugePages", "only mutable for memory-backed"),
+        (true, pod("Memory", "1Gi"), "HugePages", "only sizeLimit of memory-backed"),
+        (false, pod("HugePages", "2Gi"), "HugePages", ""),
+    ] {
+        let features =
+            Features::defaults(Release::LATEST).with(Gate::InPlacePodVerticalScalingMemoryBackedVolumes, enabled);
+        assert_reports(&errors_under(features, &new, &pod(old_medium, "1Gi"), "resize"), expected);
+    }
 }

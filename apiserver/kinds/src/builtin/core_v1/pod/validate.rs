@@ -1,8 +1,10 @@
 //! Validation of Pod creation and updates.
 
+mod node_allocatable;
 mod resize;
 mod status;
 mod update;
+mod volume_resize;
 
 use std::collections::HashMap;
 
@@ -19,7 +21,8 @@ use crate::{diff, internal};
 /// Upstream: `ValidatePodCreate`.
 pub fn create(pod: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    template::validate_pod(pod, &context.pod_options(None), &mut errors);
+    let options = context.pod_options(None);
+    template::validate_pod(pod, &options, &mut errors);
     let spec = pod.spec();
     if !spec.ephemeral_containers().is_empty() {
         errors.push(FieldError::forbidden("spec.ephemeralContainers", "cannot be set on create"));
@@ -29,6 +32,7 @@ pub fn create(pod: &Pod, context: &Context) -> Errors {
             .push(FieldError::forbidden("spec.nodeName", "cannot be set until all schedulingGates have been cleared"));
     }
     template::annotations::validate_against_fields(pod.metadata(), spec, &Path::SPEC, &mut errors);
+    template::validate_eviction_responders(spec, &options, &Path::SPEC, &mut errors);
     errors
 }
 
@@ -36,7 +40,10 @@ pub fn update(new: &Pod, old: &Pod, context: &Context) -> Errors {
     let mut errors = Errors::new();
     let options = context.pod_options(Some(PodTemplateSpec::of(old)));
     match context.subresource {
-        "" => update::validate_pod_update(new, old, &options, &mut errors),
+        "" => {
+            update::validate_pod_update(new, old, &options, &mut errors);
+            template::validate_eviction_responders(new.spec(), &options, &Path::SPEC, &mut errors);
+        }
         "status" => status::update(new, old, &options, &mut errors),
         "ephemeralcontainers" => validate_ephemeral_update(new, old, &options, &mut errors),
         "resize" => resize::update(new, old, &options, &mut errors),

@@ -6,6 +6,7 @@ use kuorum_schema::api::core_v1::{
     ClusterTrustBundleProjection, DownwardAPIVolumeFile, DownwardAPIVolumeSource, KeyToPath, PodCertificateProjection,
     ProjectedVolumeSource, SecretProjection, SecretVolumeSource, ServiceAccountTokenProjection, VolumeProjection,
 };
+use kuorum_schema::names;
 
 use super::super::env;
 use crate::field::{Errors, FieldError};
@@ -52,6 +53,14 @@ fn validate_file_mode(mode: Option<i64>, path: Path, errors: &mut Errors) {
     }
 }
 
+/// Validates the UID that is to own a file. Upstream: `validateUserField`.
+fn validate_owner(user: Option<i64>, path: Path, errors: &mut Errors) {
+    let Some(user) = user else { return };
+    for message in names::validate_unix_id(user) {
+        errors.push(FieldError::invalid(path, &user.into(), &message));
+    }
+}
+
 /// Upstream: `validateKeyToPath`.
 fn validate_key_to_path(item: &KeyToPath, path: &Path, errors: &mut Errors) {
     required(item, KeyToPath::KEY, path, errors);
@@ -61,11 +70,13 @@ fn validate_key_to_path(item: &KeyToPath, path: &Path, errors: &mut Errors) {
     }
     validate_local_file_path(file_path, path.child(KeyToPath::PATH), errors);
     validate_file_mode(item.mode(), path.child(KeyToPath::MODE), errors);
+    validate_owner(item.user(), path.child(KeyToPath::USER), errors);
 }
 
 /// Upstream: `validateSecretVolumeSource`, `validateConfigMapVolumeSource`.
 pub fn validate_keyed_source(source: &SecretVolumeSource, path: &Path, errors: &mut Errors) {
     validate_file_mode(source.default_mode(), path.child(SecretVolumeSource::DEFAULT_MODE), errors);
+    validate_owner(source.default_user(), path.child(SecretVolumeSource::DEFAULT_USER), errors);
     let list = path.child(SecretVolumeSource::ITEMS);
     for (i, item) in source.items().iter().enumerate() {
         validate_key_to_path(item, &list.index(i), errors);
@@ -98,11 +109,13 @@ fn validate_downward_api_file(item: &DownwardAPIVolumeFile, path: &Path, errors:
         errors.push(FieldError::required(path, "one of fieldRef and resourceFieldRef is required"));
     }
     validate_file_mode(item.mode(), path.child(DownwardAPIVolumeFile::MODE), errors);
+    validate_owner(item.user(), path.child(DownwardAPIVolumeFile::USER), errors);
 }
 
 /// Upstream: `validateDownwardAPIVolumeSource`.
 pub fn validate_downward_api(source: &DownwardAPIVolumeSource, path: &Path, errors: &mut Errors) {
     validate_file_mode(source.default_mode(), path.child(DownwardAPIVolumeSource::DEFAULT_MODE), errors);
+    validate_owner(source.default_user(), path.child(DownwardAPIVolumeSource::DEFAULT_USER), errors);
     for item in source.items() {
         validate_downward_api_file(item, path, errors);
     }
@@ -112,6 +125,7 @@ pub fn validate_downward_api(source: &DownwardAPIVolumeSource, path: &Path, erro
 /// `validateProjectionSources`.
 pub fn validate_projected(source: &ProjectedVolumeSource, any_token_path: bool, path: &Path, errors: &mut Errors) {
     validate_file_mode(source.default_mode(), path.child(ProjectedVolumeSource::DEFAULT_MODE), errors);
+    validate_owner(source.default_user(), path.child(ProjectedVolumeSource::DEFAULT_USER), errors);
     let mut paths: HashSet<&str> = HashSet::new();
     let list = path.child(ProjectedVolumeSource::SOURCES);
     for (i, part) in source.sources().iter().enumerate() {
@@ -226,6 +240,7 @@ fn validate_trust_bundle(source: &ClusterTrustBundleProjection, path: &Path, err
         }
     }
     required(source, ClusterTrustBundleProjection::PATH, path, errors);
+    validate_owner(source.user(), path.child(ClusterTrustBundleProjection::USER), errors);
     validate_local_file_path(source.path(), path.child(ClusterTrustBundleProjection::PATH), errors);
 }
 
@@ -237,6 +252,7 @@ fn validate_certificate(source: &PodCertificateProjection, path: &Path, errors: 
         &path.child(PodCertificateProjection::USER_ANNOTATIONS),
         errors,
     );
+    validate_owner(source.user(), path.child(PodCertificateProjection::USER), errors);
     one_of(source, PodCertificateProjection::KEY_TYPE, &KEY_TYPES, path, errors);
     let longest = signers::longest_expiration_seconds(source.signer_name());
     let (seconds, bound) = match source.max_expiration_seconds() {
@@ -311,4 +327,5 @@ fn validate_token(
     } else if !any_path {
         validate_local_file_path(source.path(), projected.child(ServiceAccountTokenProjection::PATH), errors);
     }
+    validate_owner(source.user(), path.child(ServiceAccountTokenProjection::USER), errors);
 }

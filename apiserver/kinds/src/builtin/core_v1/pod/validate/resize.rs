@@ -1,5 +1,5 @@
 //! Validation of in-place pod resize. Container and pod-level CPU and memory may change if the QoS class stays the
-//! same.
+//! same, and so may the size of memory-backed volumes.
 
 use kuorum_schema::Value;
 use kuorum_schema::api::Entries;
@@ -8,7 +8,7 @@ use kuorum_schema::changes::Change;
 use kuorum_schema::features::Gate;
 use kuorum_schema::value::{Name, ToValue};
 
-use super::{Options, template};
+use super::{Options, node_allocatable, template, volume_resize};
 use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
@@ -44,7 +44,11 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
             return errors.push(FieldError::forbidden("[]", POD_LEVEL_DISABLED));
         }
         validate_pod_level_resize(rest, before, &path, errors);
+        if options.features.enabled(Gate::DRANodeAllocatableResources) {
+            node_allocatable::validate_pod_level_resize(new, options.features, errors);
+        }
     }
+    node_allocatable::validate_resizable(old, options.features, errors);
     if !validate_container_order(after, before, &path, errors) {
         return;
     }
@@ -87,6 +91,10 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
                 errors.push(FieldError::forbidden(field_path.index(i), detail));
             }
         }
+    }
+    if options.features.enabled(Gate::InPlacePodVerticalScalingMemoryBackedVolumes) {
+        volume_resize::validate(after, before, errors);
+        rest.volumes_mut().copy_from(before);
     }
     if !errors.is_empty() {
         return;

@@ -15,7 +15,9 @@ use kuorum_schema::features::{Features, Gate};
 use kuorum_schema::names;
 use kuorum_schema::value::Name;
 
-use super::{Options, template};
+use super::{Options, node_allocatable, template};
+use crate::builtin::core_v1::volume_health;
+use crate::declarative;
 use crate::field::{Errors, FieldError};
 use crate::internal;
 use crate::path::Path;
@@ -24,6 +26,8 @@ use crate::validators::{invalid_each, invalid_each_named, one_of, validate_legac
 
 /// Maximum length of a resource health message.
 const HEALTH_MESSAGE_BYTES_MAX: usize = 1024;
+
+const IMAGE_REF_BYTES_MAX: usize = 256;
 
 /// Conditions that Kubernetes itself sets.
 const SYSTEM_CONDITIONS: [&str; 3] = ["PodScheduled", "Ready", "Initialized"];
@@ -74,6 +78,8 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     }
     validate_claim_statuses(status, new.spec(), errors);
     validate_extended_claim_status(status.extended_resource_claim_status(), new.spec(), errors);
+    node_allocatable::validate_status(new, options.features, errors);
+    volume_health::validate_pod(new, errors);
     validate_ips(status, before, PodStatus::POD_IPS, options.features, errors);
     validate_first_host_ip(status, errors);
     validate_ips(status, before, PodStatus::HOST_IPS, options.features, errors);
@@ -82,6 +88,36 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     }
     for (list, containers) in STATUSES {
         validate_allocated_resources(status, list, containers, new.spec(), errors);
+    }
+    if options.features.enabled(Gate::ImageVolumeWithDigest) {
+        STATUSES.into_iter().for_each(|(list, _)| validate_image_volumes(status, list, errors));
+    }
+    node_allocatable::validate_status_tags(status, before, options.features, errors);
+    if !status.volume_health().is_empty() {
+        declarative::validate_field(
+            status,
+            Some(before),
+            PodStatus::VOLUME_HEALTH,
+            &Path::STATUS,
+            options.features,
+            errors,
+        );
+    }
+}
+
+/// Upstream: `validateImageVolumeStatus`.
+fn validate_image_volumes(status: &PodStatus, list: Name, errors: &mut Errors) {
+    for (i, container) in container_statuses(status, list).iter().enumerate() {
+        for (j, mount) in container.volume_mounts().iter().enumerate() {
+            let Some(image) = mount.volume_status().image().present() else { continue };
+            // Upstream's path has the name of the type instead of `image`.
+            let path = || format!("status.{list}[{i}].volumeMounts[{j}].volumeStatus.imageVolumeStatus.imageRef");
+            if image.image_ref().is_empty() {
+                errors.push(FieldError::required(path(), "imageRef must not be empty"));
+            } else if image.image_ref().len() > IMAGE_REF_BYTES_MAX {
+                errors.push(FieldError::too_long(path(), IMAGE_REF_BYTES_MAX));
+            }
+        }
     }
 }
 

@@ -1,5 +1,5 @@
-//! The storage protection controllers. They remove the protection finalizer from a terminating PVC once no pod uses it,
-//! from a PV once it is not bound, and from a VolumeAttributesClass once no PVC or PV references it.
+//! The protection controllers. They remove the protection finalizer from a terminating PVC or PodGroup once no pod uses
+//! it, from a PV once it is not bound, and from a VolumeAttributesClass once no PVC or PV references it.
 //!
 //! Admission adds the finalizer on creation. Without these controllers such objects could never be deleted, and a PVC
 //! would block the deletion of its namespace.
@@ -48,7 +48,7 @@ pub struct ProtectionController {
 }
 
 pub fn claims(app: Arc<App>) -> Result<ProtectionController, ApiError> {
-    let claims = ("", "persistentvolumeclaims");
+    let claims = ("", "v1", "persistentvolumeclaims");
     ProtectionController::new(
         app,
         "pvc-protection-controller",
@@ -60,7 +60,7 @@ pub fn claims(app: Arc<App>) -> Result<ProtectionController, ApiError> {
 }
 
 pub fn volumes(app: Arc<App>) -> Result<ProtectionController, ApiError> {
-    let volumes = ("", "persistentvolumes");
+    let volumes = ("", "v1", "persistentvolumes");
     ProtectionController::new(
         app,
         "pv-protection-controller",
@@ -72,10 +72,18 @@ pub fn volumes(app: Arc<App>) -> Result<ProtectionController, ApiError> {
 }
 
 pub fn classes(app: Arc<App>) -> Result<ProtectionController, ApiError> {
-    let classes = ("storage.k8s.io", "volumeattributesclasses");
+    let classes = ("storage.k8s.io", "v1", "volumeattributesclasses");
     let users = ["persistentvolumeclaims", "persistentvolumes"];
     let service_account = "volumeattributesclass-protection-controller";
     ProtectionController::new(app, service_account, classes, "kubernetes.io/vac-protection", &users, referenced_classes)
+}
+
+/// Returns `None` unless PodGroups are served.
+pub fn pod_groups(app: Arc<App>) -> Result<Option<ProtectionController>, ApiError> {
+    let Some(kind) = app.served_kind("scheduling.k8s.io", "podgroups") else { return Ok(None) };
+    let groups = (kind.descriptor.group, kind.descriptor.version, kind.descriptor.plural);
+    let (service_account, finalizer) = ("podgroup-protection-controller", "scheduling.k8s.io/podgroup-protection");
+    ProtectionController::new(app, service_account, groups, finalizer, &["pods"], group_of_pod).map(Some)
 }
 
 impl Controller for ProtectionController {
@@ -90,12 +98,12 @@ impl ProtectionController {
     fn new(
         app: Arc<App>,
         service_account: &str,
-        (group, plural): (&str, &str),
+        (group, version, plural): (&str, &str, &str),
         finalizer: &'static str,
         users: &[&str],
         uses: UsesFn,
     ) -> Result<Self, ApiError> {
-        let (kind, objects) = app.resource_named(group, "v1", plural)?;
+        let (kind, objects) = app.resource_named(group, version, plural)?;
         let queue = Arc::new(Queue::new(format!("{plural}_protection")));
         let any_terminating = Arc::new(AtomicBool::default());
         let flag = any_terminating.clone();
@@ -219,6 +227,13 @@ fn claims_of_pod(pod: &Value) -> Vec<String> {
         (!name.is_empty()).then(|| name.to_owned())
     };
     pod.spec().volumes().iter().filter_map(claim).collect()
+}
+
+/// A pod that has ended no longer holds its group.
+fn group_of_pod(pod: &Value) -> Vec<String> {
+    let pod = Pod::of(pod);
+    let group = pod.spec().scheduling_group().pod_group_name();
+    group.filter(|_| !matches!(pod.status().phase(), "Succeeded" | "Failed")).map(str::to_owned).into_iter().collect()
 }
 
 fn itself_if_bound(volume: &Value) -> Vec<String> {

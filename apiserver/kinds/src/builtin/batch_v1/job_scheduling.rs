@@ -1,0 +1,77 @@
+//! Validation of a Job's `scheduling`, from which the Job controller builds a Workload and a PodGroup.
+
+use kuorum_schema::Value;
+use kuorum_schema::api::batch_v1::JobSpec;
+use kuorum_schema::features::Features;
+
+use crate::declarative;
+use crate::field::{Errors, FieldError};
+use crate::path::Path;
+
+/// Checks the rules that relate several fields. Upstream: `validateGangMinCount`, `validateJobScheduling`.
+pub fn validate(spec: &JobSpec, path: &Path, errors: &mut Errors) {
+    let Some(scheduling) = spec.scheduling().present() else { return };
+    let (policy, parallelism) = (scheduling.scheduling_policy(), spec.parallelism().unwrap_or(1));
+    if let Some(count) = policy["gang"]["minCount"].as_i64().filter(|count| *count > parallelism) {
+        let detail = format!("must not be greater than parallelism ({parallelism})");
+        errors.push(FieldError::invalid(
+            path.child("scheduling.schedulingPolicy.gang.minCount"),
+            &count.into(),
+            &detail,
+        ));
+    }
+    let is_basic = policy.is_null() || policy["basic"].is_object();
+    if is_basic && scheduling.disruption_mode()["all"].is_object() {
+        let detail = "the disruptionMode `all` is not supported with the Basic scheduling policy";
+        errors.push(FieldError::invalid(path.child("scheduling.disruptionMode"), &"".into(), detail));
+    }
+}
+
+/// Forbids a Job to switch between the basic and the gang policy. Upstream: `validateJobSchedulingUpdate`.
+pub fn validate_update(new: &JobSpec, old: &JobSpec, errors: &mut Errors) {
+    let [new, old] = [new, old].map(|spec| spec.scheduling().scheduling_policy());
+    if new.is_object() && old.is_object() && new["basic"].is_object() != old["basic"].is_object() {
+        let detail = "the basic/gang policy variant is immutable after creation; only schedulingPolicy.gang.minCount \
+                      may be updated";
+        errors.push(FieldError::invalid("spec.scheduling.schedulingPolicy", &Value::Null, detail));
+    }
+}
+
+/// Checks the rules that are declarative upstream, whose errors follow all others.
+pub fn validate_tags(new: &JobSpec, old: Option<&JobSpec>, path: &Path, features: Features, errors: &mut Errors) {
+    declarative::validate_field(new, old, JobSpec::SCHEDULING, path, features, errors);
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::features::{Gate, Release};
+    use kuorum_schema::json;
+
+    use super::*;
+
+    #[test]
+    fn only_the_size_of_a_gang_may_change() {
+        let policy = |policy: Value| json!({"parallelism": 3, "scheduling": {"schedulingPolicy": policy}});
+        let gang = |count: i64| policy(json!({"gang": {"minCount": count}}));
+        for (enabled, new, old, expected) in [
+            (true, gang(3), None, ""),
+            (true, gang(4), None, "minCount: Invalid value: 4: must not be greater than parallelism (3)"),
+            (true, gang(0), None, "minCount: Invalid value: 0"),
+            (true, policy(json!({})), None, "must specify one of"),
+            (true, json!({"scheduling": {"disruptionMode": {"all": {}}}}), None, "not supported with the Basic"),
+            (true, gang(2), Some(gang(3)), ""),
+            (true, policy(json!({"basic": {}})), Some(gang(3)), "policy variant is immutable"),
+            (true, json!({}), Some(gang(3)), "cannot be cleared once set"),
+            (false, gang(3), Some(gang(3)), ""),
+            (false, gang(2), Some(gang(3)), "spec.scheduling: Forbidden"),
+        ] {
+            let features = Features::defaults(Release::LATEST).with(Gate::WorkloadWithJob, enabled);
+            let (spec, old, mut errors) = (JobSpec::of(&new), old.as_ref().map(JobSpec::of), Errors::new());
+            validate(spec, &Path::SPEC, &mut errors);
+            old.into_iter().for_each(|old| validate_update(spec, old, &mut errors));
+            validate_tags(spec, old, &Path::SPEC, features, &mut errors);
+            let messages: String = errors.iter().map(FieldError::full_message).collect();
+            assert!(messages.contains(expected) && messages.is_empty() == expected.is_empty(), "{new}: {messages}");
+        }
+    }
+}

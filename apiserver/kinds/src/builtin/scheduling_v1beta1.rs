@@ -1,0 +1,36 @@
+//! Resource descriptors for scheduling.k8s.io/v1beta1, in which the Workloads and PodGroups of all releases are stored.
+
+pub(super) mod pod_group;
+mod workload;
+
+use kuorum_schema::features::{Gate, Release};
+
+use crate::descriptor::{ResourceDescriptor, Subresource};
+
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "scheduling.k8s.io",
+    version: "v1beta1",
+    since: Release::new(37),
+    gate: Some(Gate::GenericWorkload),
+    declarative: true,
+    ..ResourceDescriptor::NAMESPACED
+};
+
+pub(super) const POD_GROUP: ResourceDescriptor = ResourceDescriptor {
+    kind: "PodGroup",
+    plural: "podgroups",
+    singular: "podgroup",
+    subresources: &[Subresource::STATUS],
+    hooks: pod_group::HOOKS,
+    ..NAMESPACED
+};
+
+pub(super) const WORKLOAD: ResourceDescriptor = ResourceDescriptor {
+    kind: "Workload",
+    plural: "workloads",
+    singular: "workload",
+    hooks: workload::HOOKS,
+    ..NAMESPACED
+};
+
+pub const KINDS: &[ResourceDescriptor] = &[POD_GROUP, WORKLOAD];

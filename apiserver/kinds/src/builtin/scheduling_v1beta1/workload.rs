@@ -1,0 +1,129 @@
+//! The rules for the tree of templates in a Workload, which have no tag. Upstream: `ValidateWorkloadSpec`.
+
+use std::collections::HashSet;
+
+use kuorum_schema::Value;
+use kuorum_schema::api::Items;
+use kuorum_schema::value::Name;
+use kuorum_schema::value::name::{
+    COMPOSITE_POD_GROUP_TEMPLATES as COMPOSITES, NAME, POD_GROUP_TEMPLATES as LEAVES, PRIORITY, PRIORITY_CLASS_NAME,
+    SPEC,
+};
+
+use crate::field::{Errors, FieldError};
+use crate::hooks::Hooks;
+use crate::path::Path;
+use crate::table::{self, AGE, TablePrinter};
+
+/// The levels of the tree, including its leaves.
+const DEPTH_MAX: usize = 4;
+
+pub const HOOKS: Hooks = Hooks {
+    validate_create: Some(|workload, _| validate(&workload[SPEC])),
+    validate_update: Some(|new, _, _| validate(&new[SPEC])),
+    table: Some(TablePrinter::new(&[table::NAME, AGE], |object, now| {
+        vec![table::name(object), table::age(object, now)]
+    })),
+    ..Hooks::NONE
+};
+
+fn children(parent: &Value, list: Name) -> Items<'_, &Value> {
+    Items::of(&parent[list])
+}
+
+fn name(template: &Value) -> &str {
+    template[NAME].as_str().unwrap_or_default()
+}
+
+fn validate(spec: &Value) -> Errors {
+    let (mut errors, path) = (Errors::new(), Path::SPEC.child(COMPOSITES));
+    validate_names(spec, &Path::SPEC, &mut HashSet::new(), &mut errors);
+    for (index, composite) in children(spec, COMPOSITES).iter().enumerate().filter(|(_, root)| depth(root) >= DEPTH_MAX)
+    {
+        let detail = format!("maximum template hierarchy depth is {DEPTH_MAX}");
+        errors.push(FieldError::invalid(path.index(index), &composite[COMPOSITES], &detail));
+    }
+    let mut priorities = HashSet::new();
+    collect_priorities(spec, &mut priorities);
+    if priorities.len() > 1 {
+        let detail = match children(spec, LEAVES).iter().map(priority).collect::<HashSet<_>>().len() {
+            0 | 1 => "all priority and priorityClassName values must be identical, detected multiple values",
+            _ => "detected multiple priority configurations",
+        };
+        errors.push(FieldError::invalid(Path::SPEC, &Value::Null, detail));
+    }
+    validate_not_empty(spec, &Path::SPEC, &mut errors);
+    errors
+}
+
+/// Reports names that an earlier list has. A tag covers those that one list has twice.
+fn validate_names<'a>(parent: &'a Value, path: &Path, seen: &mut HashSet<&'a str>, errors: &mut Errors) {
+    for list in [LEAVES, COMPOSITES] {
+        let (names, path) = (|| children(parent, list).iter().map(name), path.child(list));
+        for (index, name) in names().enumerate().filter(|(_, name)| seen.contains(name)) {
+            errors.push(FieldError::duplicate(path.index(index).child(NAME), &name.into()));
+        }
+        seen.extend(names());
+    }
+    for (index, composite) in children(parent, COMPOSITES).iter().enumerate() {
+        validate_names(composite, &path.child(COMPOSITES).index(index), seen, errors);
+    }
+}
+
+/// Counts the levels of composite templates.
+fn depth(composite: &Value) -> usize {
+    1 + children(composite, COMPOSITES).iter().map(depth).max().unwrap_or(0)
+}
+
+type Priority<'a> = (&'a str, Option<i64>);
+
+fn priority(template: &Value) -> Priority<'_> {
+    (template[PRIORITY_CLASS_NAME].as_str().unwrap_or_default(), template[PRIORITY].as_i64())
+}
+
+fn collect_priorities<'a>(parent: &'a Value, found: &mut HashSet<Priority<'a>>) {
+    found.extend(children(parent, LEAVES).iter().chain(children(parent, COMPOSITES)).map(priority));
+    children(parent, COMPOSITES).iter().for_each(|composite| collect_priorities(composite, found));
+}
+
+fn validate_not_empty(parent: &Value, path: &Path, errors: &mut Errors) {
+    let list = path.child(COMPOSITES);
+    for (index, composite) in children(parent, COMPOSITES).iter().enumerate() {
+        if !composite[LEAVES].is_set() && !composite[COMPOSITES].is_set() {
+            let detail = "must have at least one child PodGroupTemplate or CompositePodGroupTemplate";
+            errors.push(FieldError::invalid(list.index(index), &name(composite).into(), detail));
+        }
+        validate_not_empty(composite, &list.index(index), errors);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kuorum_schema::json;
+
+    use super::*;
+
+    #[test]
+    fn a_tree_is_shallow_and_has_distinct_names_and_one_priority() {
+        let tree = |levels: usize, leaf: Value| {
+            let above =
+                |child: Value, level| json!({"name": format!("c{level}"), "compositePodGroupTemplates": [child]});
+            let root = (1..levels).fold(json!({"name": "c0", "podGroupTemplates": [leaf]}), above);
+            json!({"compositePodGroupTemplates": [root]})
+        };
+        for (spec, expected) in [
+            (tree(3, json!({"name": "a"})), ""),
+            (tree(4, json!({"name": "a"})), "depth is 4"),
+            (tree(2, json!({"name": "c1"})), r#"podGroupTemplates[0].name: Duplicate value: "c1""#),
+            (tree(1, json!({"name": "a", "priority": 0})), "detected multiple values"),
+            (json!({"podGroupTemplates": [{"name": "a"}, {"name": "b", "priorityClassName": "x"}]}), "configurations"),
+            (json!({"compositePodGroupTemplates": [{"name": "a"}]}), "or CompositePodGroupTemplate"),
+        ] {
+            let messages: Vec<String> = validate(&spec).iter().map(FieldError::full_message).collect();
+            assert!(
+                messages.len() == usize::from(!expected.is_empty()) && messages.concat().ends_with(expected),
+                "{messages:?}"
+            );
+        }
+    }
+}
