@@ -40,7 +40,7 @@ class Run:
     def _report(self, suite: Suite) -> Report:
         report = Report()
         smallest: dict[str, tuple[int, int, list[Exchange]]] = {}  # The size, case and exchanges, by group.
-        for case in self.cases or range(self.count):
+        for case in self.cases or range(min(self.count, suite.cases_max)):
             remaining = self.count - report.compared[ALL]
             if not remaining or len(report.failures) == FAILURES_MAX:
                 break

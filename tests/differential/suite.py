@@ -1,5 +1,6 @@
 """What the runner needs from a generator of requests."""
 
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Iterator
 from random import Random
@@ -9,6 +10,9 @@ from .pair import Exchange, Pair
 
 class Suite(ABC):
     """Suites run one after another on the same servers, so each keeps to namespaces and names of its own."""
+
+    # A suite without random choices needs only one case.
+    cases_max = sys.maxsize
 
     def __init__(self, pair: Pair) -> None:
         """A subclass creates here what all of its cases share."""

@@ -28,10 +28,7 @@ class Catalog:
         return [each for each in load(name) if (each["apiVersion"], each["kind"]) in self.schemas.resources]
 
     def versions(self, sample: Json) -> list[str]:
-        """Leaves out alpha versions, which kuorum does not serve."""
-        return [
-            version for version, kind in self.schemas.resources if kind == sample["kind"] and "alpha" not in version
-        ]
+        return [version for version, kind in self.schemas.resources if kind == sample["kind"]]
 
     def resource(self, sample: Json, version: str = "") -> Resource:
         return self.schemas.resources[version or sample["apiVersion"], sample["kind"]]
