@@ -30,6 +30,9 @@ class Documents(Suite):
         for request in aggregated + [Request("GET", path) for path in paths]:
             yield self.pair.exchange(request, partial(_without_own_texts, request))
 
+    def shrink(self, example: list[Exchange], attempts: int) -> list[Exchange]:
+        return example[-1:]
+
 
 def _without_own_texts(request: Request, server: Server) -> Response:
     def strip(members: Json) -> Json:

@@ -36,7 +36,7 @@ fn every_descriptor_is_well_formed() {
             "{resource}: look-up by kind"
         );
         for column in kind.column_definitions() {
-            // The real server leaves this column's description empty. The catalog describes only GA versions.
+            // The real server leaves this column's description empty, and some of alpha and beta kinds.
             let is_stable = !descriptor.version.contains("alpha") && !descriptor.version.contains("beta");
             let described = !column.description.is_empty() || column.name == "Handler" || !is_stable;
             assert!(described, "{resource}: column {} is not described", column.name);
