@@ -15,7 +15,7 @@ const UNIONS: [(&str, Option<&str>); 6] = [
 ];
 
 /// In every version of `scheduling.k8s.io`, the structs whose names end like this are unions without a discriminator.
-const SCHEDULING_UNIONS: [&str; 3] = ["PodGroupSchedulingPolicy", "DisruptionMode", "PodGroupTemplateReference"];
+const SCHEDULING_UNIONS: [&str; 3] = ["PodGroupSchedulingPolicy", "DisruptionMode", ".PodGroupTemplateReference"];
 
 /// Returns the `x-kubernetes-unions` of a struct.
 pub(super) fn unions(object: &Object) -> Option<Value> {
