@@ -211,7 +211,10 @@ fn one_address_changed() -> Result<()> {
         let next = cluster.unused_url(2);
         operator.set("PEER_URL", &next);
         operator.run(&update, name)?;
-        cluster.wait_for_log(name, &format!("but the cluster has recorded {next}"))?;
+        // The leader turns to the next URL at once, so the member may never receive the update.
+        wait::until("the member to be cut off", || {
+            Ok(operator.shell("kuorum ctl health --cluster", "").err().map(drop))
+        })?;
         wait::until("the next URL", || {
             Ok(operator.shell("kuorum ctl member list", "")?.contains(&next).then_some(()))
         })?;
