@@ -30,7 +30,7 @@ pub fn check(source: &str, features: Features) -> Result<u64, String> {
     }
 }
 
-/// Like [`check`], for the expression of a derived attribute.
+/// Like [`check()`], for the expression of a derived attribute.
 ///
 /// # Errors
 /// The expression does not compile, or no attribute can have its type.
