@@ -61,15 +61,20 @@ fn validate_reason(reason: &str, path: &Path, errors: &mut Errors) {
         errors.push(FieldError::required(path, ""));
         return;
     }
+    validate_reason_format(reason, *path, errors);
+    if reason.len() > REASON_MAX {
+        errors.push(FieldError::too_long(path, REASON_MAX));
+    }
+}
+
+/// Validates a reason unless it is empty. Upstream: `IsValidConditionReason`.
+pub fn validate_reason_format(reason: &str, path: Path, errors: &mut Errors) {
     let word = |b: u8| b.is_ascii_alphanumeric() || b == b'_';
     let well_formed = reason.starts_with(|c: char| c.is_ascii_alphabetic())
         && reason.bytes().all(|b| word(b) || b == b',' || b == b':')
         && reason.bytes().last().is_some_and(word);
-    if !well_formed {
+    if !reason.is_empty() && !well_formed {
         errors.push(FieldError::invalid(path, &reason.into(), REASON));
-    }
-    if reason.len() > REASON_MAX {
-        errors.push(FieldError::too_long(path, REASON_MAX));
     }
 }
 

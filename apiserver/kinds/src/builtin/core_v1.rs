@@ -21,7 +21,7 @@ mod secret;
 pub mod service;
 mod service_account;
 mod storage;
-pub mod volume_health;
+mod volume_health;
 
 use kuorum_schema::Verb;
 

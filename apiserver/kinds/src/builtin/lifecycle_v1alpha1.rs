@@ -32,11 +32,7 @@ const COMMON: ResourceDescriptor = ResourceDescriptor {
 };
 
 const COMMON_HOOKS: Hooks = Hooks {
-    prepare_update: Some(|new, old, context| {
-        if context.subresource == "status" {
-            metadata::reset_for_status(new, old);
-        }
-    }),
+    prepare_update: Some(|new, old, context| metadata::reset_status_metadata(new, old, context.subresource)),
     validate_name: name_is_long_name,
     ..Hooks::NONE
 };

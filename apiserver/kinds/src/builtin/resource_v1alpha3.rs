@@ -7,7 +7,7 @@ use kuorum_schema::features::Release;
 use kuorum_schema::value::name::{DEVICE_CLASS_NAME, DEVICE_SELECTOR, SELECTORS, SPEC};
 
 use super::resource_v1::{self, TAINT_RULE_STORED_AS_BETA};
-use crate::descriptor::{ResourceDescriptor, Subresource};
+use crate::descriptor::{ResourceDescriptor, Subresource, deprecated_version};
 use crate::hooks::Hooks;
 use crate::stash::{self, FieldPath};
 
@@ -19,9 +19,6 @@ pub const KINDS: &[ResourceDescriptor] = &[TAINT_RULE, POOL_STATUS_REQUEST];
 const REMOVED: &[FieldPath] = &[&[SPEC, DEVICE_SELECTOR, DEVICE_CLASS_NAME], &[SPEC, DEVICE_SELECTOR, SELECTORS]];
 
 const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
-    until: Some(Release::new(38)),
-    deprecation: Some("resource.k8s.io/v1alpha3 DeviceTaintRule is deprecated in v1.36+, unavailable in v1.39+"),
-    deprecated_since: Release::new(36),
     subresources: &[],
     unconditional_update: true,
     hooks: Hooks {
@@ -30,7 +27,12 @@ const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
         ..resource_v1::TAINT_RULE.hooks
     },
     changes: &[(Release::new(35), adopt_fields_of_v1), TAINT_RULE_STORED_AS_BETA],
-    ..resource_v1::TAINT_RULE.in_version(VERSION)
+    ..deprecated_version!(
+        resource_v1::TAINT_RULE.in_version(VERSION),
+        "resource.k8s.io/v1alpha3 DeviceTaintRule",
+        36,
+        39
+    )
 };
 
 const POOL_STATUS_REQUEST: ResourceDescriptor = ResourceDescriptor {

@@ -3,7 +3,6 @@
 //! A device has all fields but its name in `basic`, and a request has the fields of v1's `exactly` directly. The rules
 //! are those of v1 and run on the converted object, so errors name v1's fields, as upstream's do.
 
-use kuorum_schema::features::Release;
 use kuorum_schema::value::Name;
 use kuorum_schema::value::name::{
     ALLOCATION_MODE, BASIC, COUNT, DEVICE_CLASS_NAME, DEVICES, EXACTLY, FIRST_AVAILABLE, NAME, REQUESTS, SPEC,
@@ -11,7 +10,7 @@ use kuorum_schema::value::name::{
 use kuorum_schema::{Map, Value};
 
 use super::resource_v1::{CLAIM, CLASS, SLICE, TEMPLATE, unknown_slice_field};
-use crate::descriptor::ResourceDescriptor;
+use crate::descriptor::{ResourceDescriptor, deprecated_version};
 use crate::field::Errors;
 use crate::hooks::Hooks;
 
@@ -47,30 +46,20 @@ macro_rules! converting {
     }};
 }
 
-pub const KINDS: &[ResourceDescriptor] = &[
-    deprecated(CLASS, "resource.k8s.io/v1beta1 DeviceClass is deprecated in v1.35+, unavailable in v1.38+"),
-    deprecated(
-        converting!(CLAIM),
-        "resource.k8s.io/v1beta1 ResourceClaim is deprecated in v1.35+, unavailable in v1.38+",
-    ),
-    deprecated(
-        converting!(TEMPLATE),
-        "resource.k8s.io/v1beta1 ResourceClaimTemplate is deprecated in v1.35+, unavailable in v1.38+",
-    ),
-    deprecated(
-        ResourceDescriptor { unknown_field_error: |field| unknown_slice_field(VERSION, field), ..converting!(SLICE) },
-        "resource.k8s.io/v1beta1 ResourceSlice is deprecated in v1.35+, unavailable in v1.38+",
-    ),
-];
+const CONVERTING_SLICE: ResourceDescriptor =
+    ResourceDescriptor { unknown_field_error: |field| unknown_slice_field(VERSION, field), ..converting!(SLICE) };
 
-const fn deprecated(v1: ResourceDescriptor, warning: &'static str) -> ResourceDescriptor {
-    ResourceDescriptor {
-        until: Some(Release::new(37)),
-        deprecation: Some(warning),
-        deprecated_since: Release::new(35),
-        ..v1.in_version(VERSION)
-    }
-}
+pub const KINDS: &[ResourceDescriptor] = &[
+    deprecated_version!(CLASS.in_version(VERSION), "resource.k8s.io/v1beta1 DeviceClass", 35, 38),
+    deprecated_version!(converting!(CLAIM).in_version(VERSION), "resource.k8s.io/v1beta1 ResourceClaim", 35, 38),
+    deprecated_version!(
+        converting!(TEMPLATE).in_version(VERSION),
+        "resource.k8s.io/v1beta1 ResourceClaimTemplate",
+        35,
+        38
+    ),
+    deprecated_version!(CONVERTING_SLICE.in_version(VERSION), "resource.k8s.io/v1beta1 ResourceSlice", 35, 38),
+];
 
 /// Converts the fields of a ResourceSlice, ResourceClaim or ResourceClaimTemplate to those of v1.
 pub fn to_v1(object: &mut Value) {

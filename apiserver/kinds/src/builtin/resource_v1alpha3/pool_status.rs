@@ -18,11 +18,7 @@ use crate::table::{self, NAME, TablePrinter};
 use crate::{conditions, internal, metadata};
 
 pub const HOOKS: Hooks = Hooks {
-    prepare_update: Some(|new, old, context| {
-        if context.subresource == "status" {
-            metadata::reset_for_status(new, old);
-        }
-    }),
+    prepare_update: Some(|new, old, context| metadata::reset_status_metadata(new, old, context.subresource)),
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => validate_status(new, old, context),
         _ => Errors::new(),

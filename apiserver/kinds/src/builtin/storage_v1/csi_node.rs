@@ -13,18 +13,14 @@ use crate::equality::equal;
 use crate::field::{Errors, FieldError};
 use crate::hooks::{Context, Hooks};
 use crate::internal;
-use crate::metadata::{Pass, reset_for_status};
+use crate::metadata::{Pass, reset_status_metadata};
 use crate::path::Path;
 use crate::pod_template::validate::volumes::validate_csi_driver_name;
 use crate::table::{self, AGE, NAME, TablePrinter};
 use crate::validators::{invalid_each, non_negative};
 
 pub const HOOKS: Hooks<CSINode> = Hooks {
-    prepare_update: Some(|new, old, context| {
-        if context.subresource == "status" {
-            reset_for_status(new, old);
-        }
-    }),
+    prepare_update: Some(|new, old, context| reset_status_metadata(new, old, context.subresource)),
     validate_create: Some(validate),
     validate_update: Some(|new, old, context| match context.subresource {
         "status" => csi_node_status::validate(new),

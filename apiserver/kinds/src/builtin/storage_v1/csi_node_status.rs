@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use kuorum_schema::api::storage_v1::{CSINode, CSINodeStatus, StorageHealth, StorageHealthCondition};
 
-use crate::builtin::core_v1::volume_health::validate_reason_format;
+use crate::conditions::validate_reason_format;
 use crate::field::{Errors, FieldError};
 use crate::path::Path;
 use crate::pod_template::claim_spec::ACCESS_MODES;
