@@ -113,7 +113,8 @@ fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
         ensure!(cluster.admin(1).send("POST", "/api/v1/namespaces/default/podtemplates", &object)?.code == 201);
     }
     let front_end = cluster.crash("apiserver-1")?;
-    let with_mib = |mib: u64| under_ulimit(&format!("-d {}", mib << 10));
+    // This limit also counts stacks and freed address space, so a front-end has two thirds of it.
+    let with_mib = |mib: u64| under_ulimit(&format!("-d {}", (mib << 10) * 3 / 2));
     front_end.spawn_under(&["env".to_owned(), "KUORUM_MEMORY_LIMIT=128Mi".to_owned()])?;
     cluster.wait_for_exit("apiserver-1")?;
     let line = cluster.wait_for_log("apiserver-1", "kuorum: not enough memory")?;

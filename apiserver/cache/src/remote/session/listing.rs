@@ -5,10 +5,11 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::stream::{self, BoxStream};
-use futures_util::{StreamExt, TryFutureExt, TryStreamExt};
+use futures_util::{FutureExt, StreamExt, TryFutureExt, TryStreamExt};
 use kuorum_proto::prefix::REGISTRY;
 use kuorum_proto::v1;
 use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, interval_at};
 use tonic::Status;
 
@@ -24,6 +25,8 @@ use crate::resource::{DecodedValue, Resource};
 const CONCURRENT_RANGES: usize = 4;
 /// Chunks that are being decoded, for each worker. On a busy runtime, this determines the load's share of the CPU.
 const CHUNKS_PER_WORKER: usize = 6;
+/// A chunk counts once more for each so many bytes, because the memory budget covers it only after it is decoded.
+const CHUNK_BYTES: usize = 256 << 10;
 /// How long a load waits for a KMS plugin to decrypt a seed. Values are repaired if it arrives later.
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -82,14 +85,8 @@ impl Reader {
     ) -> Result<(), LoadError> {
         let resources: Arc<Resources> =
             Arc::new(resources.iter().map(|resource| (resource.spec().prefix.clone(), resource.clone())).collect());
-        let mut parts = stream::iter(ranges)
-            .flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range))
-            .map_ok(|chunk| {
-                let decoding = tokio::spawn(self.clone().decode(chunk, resources.clone()));
-                decoding.map_err(|error| Status::internal(error.to_string()))
-            })
-            .try_buffered(CHUNKS_PER_WORKER * Handle::current().metrics().num_workers())
-            .boxed();
+        let chunks = stream::iter(ranges).flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range));
+        let mut parts = decode_concurrently(chunks.boxed(), |chunk| self.clone().decode(chunk, resources.clone()));
         while let Some(part) = parts.try_next().await? {
             listing.append(part);
             let store = self.store.upgrade().ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
@@ -158,6 +155,24 @@ impl Reader {
     }
 }
 
+/// Decodes each chunk in a task of its own, and returns the results in order.
+fn decode_concurrently<'a, F: Future<Output = Listing> + Send + 'static>(
+    chunks: BoxStream<'a, Result<v1::RangeResponse, Status>>,
+    decode: impl Fn(v1::RangeResponse) -> F + Send + 'a,
+) -> BoxStream<'a, Result<Listing, Status>> {
+    let limit = CHUNKS_PER_WORKER * Handle::current().metrics().num_workers();
+    let permits = Arc::new(Semaphore::new(limit));
+    let admitted = chunks.and_then(move |chunk| {
+        let weight = 1 + chunk.kvs.iter().map(v1::KeyValue::data_bytes).sum::<usize>() / CHUNK_BYTES;
+        permits.clone().acquire_many_owned(weight.min(limit) as u32).map(|permit| Ok((chunk, permit)))
+    });
+    let tasks = admitted.map_ok(move |(chunk, permit)| {
+        let task = tokio::spawn(decode(chunk).inspect(move |_| drop(permit)));
+        task.map_err(|error| Status::internal(error.to_string()))
+    });
+    tasks.try_buffered(limit).boxed()
+}
+
 impl Listing {
     fn append(&mut self, part: Listing) {
         (self.revision, self.history) = (part.revision, part.history);
@@ -178,5 +193,28 @@ impl Listing {
     pub fn take(&mut self, resource: &Resource) -> Vec<DecodedValue> {
         self.charge = None;
         self.values.remove(&resource.spec().prefix).unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn fewer_large_chunks_are_decoded_at_once() {
+        for (bytes, expected) in [(1, CHUNKS_PER_WORKER), (CHUNK_BYTES, CHUNKS_PER_WORKER / 2), (5 << 20, 1)] {
+            let kvs = vec![v1::KeyValue { value: vec![0; bytes].into(), ..Default::default() }];
+            let chunks = stream::repeat(v1::RangeResponse { kvs, ..Default::default() }).take(20).map(Ok);
+            let started = AtomicUsize::new(0);
+            let mut parts = decode_concurrently(chunks.boxed(), |_| {
+                started.fetch_add(1, Ordering::Relaxed);
+                std::future::ready(Listing::default())
+            });
+            assert!(parts.next().now_or_never().is_none());
+            assert_eq!(started.load(Ordering::Relaxed), expected);
+            assert_eq!(parts.count().await, 20);
+        }
     }
 }
