@@ -12,6 +12,8 @@ pub const BASE_LEVEL: u64 = 1;
 pub const SUPPORTED_LEVEL: u64 = 3;
 /// The committed level from which the changes of a transaction have consecutive revisions. Below it, they share one.
 pub const REVISION_PER_CHANGE_LEVEL: u64 = 3;
+/// The committed level from which large values are stored in rows of their own.
+pub const BLOB_LEVEL: u64 = 3;
 /// The version of this build.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 

@@ -5,9 +5,10 @@
 //! becomes an *undo row* keyed by (key, revision of the change). An *event row* keyed by (revision, index in its
 //! transaction) records each change. A read at an old revision takes the current state and undoes newer changes.
 //! Compaction deletes event rows as one range and finds the undo rows through them. Both kinds of rows together are the
-//! *change log*, which flags and messages call history, as etcd does.
+//! *change log*, which flags and messages call history, as etcd does. A large value stays in a [`blob`] row throughout.
 
 mod apply;
+mod blob;
 mod change_log;
 mod charge;
 mod clients;
@@ -26,11 +27,12 @@ mod state;
 mod tests;
 
 pub use apply::{Applier, TxnEvents, validate_txn};
+pub use blob::{BLOB_BYTES_MIN, delete_keys_without_blob};
 pub use change_log::{ChangeLogReader, prefix_end, revision_at};
 pub use charge::{Charge, charges};
 pub use clients::{CLIENT_ID_BYTES, CLIENT_IDLE_MS, ClientTable, RecordedOutcome, idle_clients};
-pub use compact::{CLEAN_EVENTS_MAX, clean, compaction_target};
-pub use current::ObjectCursor;
+pub use compact::{CLEAN_EVENTS_MAX, clean, compaction_target, delete_change_log};
+pub use current::{ObjectCursor, stat};
 pub use footprint::{Footprint, deletions, footprints};
 pub use hash::hash_at;
 pub use history_row::HistoryRow;

@@ -338,9 +338,8 @@ impl Store {
                 }
                 let (_, user_key) =
                     key::expiry_parts(row_key).ok_or_else(|| engine::Error::bad_row("expiry", row_key))?;
-                let row = view.get(&key::current(user_key))?.unwrap_or_default();
-                if let Some(meta) = mvcc::row::Meta::decode(&row) {
-                    bytes += row.len();
+                if let Some((meta, size)) = mvcc::stat(view, user_key)? {
+                    bytes += size;
                     expired.push(v1::command::ExpiredKey {
                         key: user_key.to_vec().into(),
                         mod_revision: meta.mod_revision,

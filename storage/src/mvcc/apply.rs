@@ -2,6 +2,7 @@
 //! publishes the events.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 
 use bytes::Bytes;
 use kuorum_proto::CommandResult;
@@ -11,9 +12,9 @@ use kuorum_proto::v1::{self, command, event, op, txn_result};
 use super::charge::Charge;
 use super::clients::{CLIENT_ID_BYTES, RecordedOutcome, SeqStatus};
 use super::key_cache::KeyCache;
-use super::row::{EventRow, Meta, Object};
+use super::row::{EventRow, Meta, Object, Value};
 use super::state::{Alarm, MvccState, encode_alarms};
-use super::{KEY_BYTES_MAX, TXN_OPS_MAX, VALUE_BYTES_MAX, key};
+use super::{KEY_BYTES_MAX, TXN_OPS_MAX, VALUE_BYTES_MAX, blob, key};
 use crate::engine::{Batch, Engine, Error, Result};
 
 /// Quota cost of a row of the change log in addition to its key and value.
@@ -35,6 +36,8 @@ pub struct Applier<'a> {
     batch: Batch,
     /// Keys read or changed in this batch, whose changes the engine does not have yet.
     overlay: HashMap<Bytes, Option<Object>>,
+    /// The last blob that this batch has read or written for each key.
+    blobs: HashMap<Bytes, Bytes>,
     events: Vec<TxnEvents>,
     /// The value of `change_log_bytes` after each change of this batch, with its revision.
     change_log_marks: Vec<(u64, u64)>,
@@ -60,6 +63,7 @@ impl<'a> Applier<'a> {
             state,
             cache,
             overlay: HashMap::new(),
+            blobs: HashMap::new(),
             events: Vec::new(),
             change_log_marks: Vec::new(),
             wall_time_ms: 0,
@@ -182,7 +186,7 @@ impl<'a> Applier<'a> {
     }
 
     fn compare_failed(&mut self, seq: u64, index: u32, revision: u64, key: &Bytes) -> Result<v1::TxnResult> {
-        let current = self.object(key)?.map(|object| key_value(detach(key), object));
+        let current = self.key_value(key)?;
         let failed = txn_result::CompareFailed { index, current, revision };
         Ok(v1::TxnResult { seq, outcome: Some(txn_result::Outcome::Failed(failed)) })
     }
@@ -229,7 +233,7 @@ impl<'a> Applier<'a> {
         if expires_ms != 0 {
             self.batch.put(&key::expiry(expires_ms, &key), b"");
         }
-        let object = Object { meta, value: value.clone() };
+        let object = Object { meta, value: self.store_value(revision, &key, &value) };
         object.encode(&mut self.scratch);
         self.batch.put(&key::current(&key), &self.scratch);
         self.cache.insert(&key, Some(meta));
@@ -246,6 +250,16 @@ impl<'a> Applier<'a> {
         })
     }
 
+    /// Writes a large value as a blob. Returns what the current row is to hold.
+    fn store_value(&mut self, revision: u64, key: &Bytes, value: &Bytes) -> Value {
+        if !blob::is_blob(value, self.state.feature_level) {
+            return Value::Inline(value.clone());
+        }
+        self.batch.put(&key::blob(key, revision), value);
+        self.blobs.insert(key.clone(), value.clone());
+        Value::Blob { size: value.len() }
+    }
+
     fn delete(&mut self, revision: u64, index: u32, key: Bytes, previous: Object) -> Result<v1::Event> {
         let create_revision = previous.meta.create_revision;
         self.charge(revision, &key, Some(&previous), None);
@@ -259,7 +273,7 @@ impl<'a> Applier<'a> {
 
     fn charge(&mut self, revision: u64, key: &Bytes, previous: Option<&Object>, value_bytes: Option<usize>) {
         if let Some(charges) = &mut self.charges {
-            charges.push((key.clone(), Charge::new(key, revision, previous.map(|p| p.value.len()), value_bytes)));
+            charges.push((key.clone(), Charge::new(key, revision, previous.map(|p| p.value.size()), value_bytes)));
         }
     }
 
@@ -268,8 +282,9 @@ impl<'a> Applier<'a> {
         let mut change_log_bytes = ROW_OVERHEAD_BYTES + key.len() as u64;
         let prev_revision = previous.as_ref().map_or(0, |p| p.meta.mod_revision);
         let create_revision = new_meta.or(previous.as_ref().map(|p| p.meta)).map_or(revision, |m| m.create_revision);
+        let replaces_blob = previous.as_ref().is_some_and(Object::has_blob);
         if let Some(previous) = previous {
-            let bytes = (key.len() + previous.value.len()) as u64;
+            let bytes = (key.len() + previous.value.size()) as u64;
             change_log_bytes += ROW_OVERHEAD_BYTES + bytes;
             self.state.live_bytes = self.state.live_bytes.saturating_sub(bytes);
             if previous.meta.expires_ms != 0 {
@@ -284,6 +299,7 @@ impl<'a> Applier<'a> {
             create_revision,
             version: new_meta.map_or(0, |m| m.version),
             prev_revision,
+            replaces_blob,
             change_log_bytes: self.state.change_log_bytes,
             time_ms: self.wall_time_ms,
             key: key.to_vec(),
@@ -382,6 +398,18 @@ impl<'a> Applier<'a> {
         Ok(meta)
     }
 
+    fn key_value(&mut self, key: &Bytes) -> Result<Option<v1::KeyValue>> {
+        let Some(Object { meta, value }) = self.object(key)? else { return Ok(None) };
+        let value = match value {
+            Value::Inline(value) => value,
+            Value::Blob { .. } => match self.blobs.entry(key.clone()) {
+                Entry::Occupied(known) => known.get().clone(),
+                Entry::Vacant(unknown) => unknown.insert(blob::read(self.engine, key, meta)?.into()).clone(),
+            },
+        };
+        Ok(Some(meta.key_value(detach(key), value)))
+    }
+
     fn object(&mut self, key: &Bytes) -> Result<Option<Object>> {
         if let Some(object) = self.overlay.get(key) {
             return Ok(object.clone());
@@ -440,15 +468,4 @@ fn detach(slice: &[u8]) -> Bytes {
 fn rejected(seq: u64, code: txn_result::rejected::Code, message: &str) -> v1::TxnResult {
     let rejected = txn_result::Rejected { code: code as i32, message: message.into() };
     v1::TxnResult { seq, outcome: Some(txn_result::Outcome::Rejected(rejected)) }
-}
-
-/// Converts a key and its object to a protobuf `KeyValue`.
-pub fn key_value(key: Bytes, object: Object) -> v1::KeyValue {
-    v1::KeyValue {
-        key,
-        value: object.value,
-        create_revision: object.meta.create_revision,
-        mod_revision: object.meta.mod_revision,
-        version: object.meta.version,
-    }
 }

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use kuorum_proto::v1::{Event, event};
 
 use super::apply::TxnEvents;
+use super::blob::{missing_value, value_of};
 use super::row::{EventRow, Object};
 use super::{Error, Result, key};
 use crate::engine::{Cursor, Error as EngineError, Read};
@@ -75,8 +76,12 @@ impl<'a> ChangeLogReader<'a> {
     }
 
     fn event(&self, revision: u64, row: EventRow) -> Result<Event> {
-        let written = if row.delete { None } else { Some(self.object_at(&row, revision)?) };
-        let (expires_ms, value) = written.map_or((0, Bytes::new()), |object| (object.meta.expires_ms, object.value));
+        let (expires_ms, value) = if row.delete {
+            (0, Bytes::new())
+        } else {
+            let written = self.object_at(&row, revision)?;
+            (written.meta.expires_ms, value_of(self.view, &row.key, written)?)
+        };
         let mut event = Event {
             kind: if row.delete { event::Kind::Delete } else { event::Kind::Put } as i32,
             value,
@@ -89,9 +94,10 @@ impl<'a> ChangeLogReader<'a> {
         };
         if self.with_previous && row.prev_revision != 0 {
             let undo = key::undo(&row.key, revision);
-            let object = self.view.get(&undo)?.and_then(Object::decode).ok_or_else(|| missing(&row.key, revision))?;
+            let object =
+                self.view.get(&undo)?.and_then(Object::decode).ok_or_else(|| missing_value(&row.key, revision))?;
             event.prev_revision = row.prev_revision;
-            event.prev_value = object.value;
+            event.prev_value = value_of(self.view, &row.key, object)?;
         }
         event.key = row.key.into();
         Ok(event)
@@ -114,7 +120,7 @@ impl<'a> ChangeLogReader<'a> {
         }
         let next = self.view.first(&key::undo(user_key, revision + 1), &key::undo(user_key, u64::MAX))?;
         let object = next.and_then(|(_, row)| Object::decode(row)).filter(|o| o.meta.mod_revision == revision);
-        object.ok_or_else(|| missing(user_key, revision))
+        object.ok_or_else(|| missing_value(user_key, revision).into())
     }
 }
 
@@ -136,11 +142,6 @@ pub fn revision_at(view: &dyn Read, time_ms: u64, newest: u64, compacted: u64) -
         }
     }
     Ok(Some(found))
-}
-
-fn missing(user_key: &[u8], revision: u64) -> Error {
-    let message = format!("no value of {} at revision {revision}", user_key.escape_ascii());
-    Error::Engine(EngineError::Corrupt(message))
 }
 
 #[cfg(test)]

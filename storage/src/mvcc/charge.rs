@@ -48,7 +48,7 @@ pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Ch
         let ((key, revision), (meta, value)) = parts.ok_or_else(|| Error::bad_row("undo", row_key))?;
         // Compacted rows remain until they are cleaned up in the background.
         if revision > compacted {
-            visit_version(&key, meta, Charge { removed: 0, ..Charge::new(&key, revision, Some(value.len()), None) });
+            visit_version(&key, meta, Charge { removed: 0, ..Charge::new(&key, revision, Some(value.size()), None) });
         }
         undo.advance()?;
     }

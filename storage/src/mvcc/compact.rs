@@ -2,14 +2,14 @@
 //! deletes them in the background, off the apply path. No read uses these rows, so the timing is not observable.
 
 use super::row::EventRow;
-use super::{MvccState, key};
-use crate::engine::{Engine, Error, Read, Result};
+use super::{MvccState, blob, key};
+use crate::engine::{Batch, Engine, Error, Read, Result};
 
 /// Maximum events per batch. A batch takes a few milliseconds, so it never delays apply for long.
 pub const CLEAN_EVENTS_MAX: usize = 2_048;
 
-/// Deletes up to about [`CLEAN_EVENTS_MAX`] event rows at or below `compact_revision`, with their undo rows. Returns
-/// whether more remain.
+/// Deletes up to about [`CLEAN_EVENTS_MAX`] event rows at or below `compact_revision`, with their undo rows and
+/// blobs. Returns whether more remain.
 pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
     let cleaned = match engine.get(key::CLEANED)? {
         Some(row) => {
@@ -37,6 +37,7 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
             if row.prev_revision != 0 {
                 batch.delete(&key::undo(&row.key, revision));
             }
+            blob::delete_replaced(&row, &mut batch);
             seen += 1;
             last = revision;
             cursor.advance()?;
@@ -46,6 +47,20 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
     batch.put(key::CLEANED, &reached.to_le_bytes());
     engine.write(batch)?;
     Ok(more)
+}
+
+/// Deletes the whole change log, with the blobs to which only it refers.
+pub fn delete_change_log(view: &dyn Read, batch: &mut Batch) -> Result<()> {
+    let events = (key::event(0, 0), key::event(u64::MAX, u32::MAX));
+    let mut cursor = view.cursor(&events.0, &events.1)?;
+    while let Some((row_key, row)) = cursor.current()? {
+        blob::delete_replaced(&EventRow::decode(row).ok_or_else(|| Error::bad_row("event", row_key))?, batch);
+        cursor.advance()?;
+    }
+    for (start, end) in [events, key::undo_table()] {
+        batch.delete_range(&start, &end);
+    }
+    Ok(())
 }
 
 /// Returns the oldest revision whose compaction is certain to leave at most `keep_bytes` of the change log.

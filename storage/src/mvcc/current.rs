@@ -1,29 +1,50 @@
-//! Walks the current version of each key, without copying it.
+//! Reads the current versions of keys.
 
-use super::row::{Meta, Object};
-use super::{Bounds, key};
+use super::row::{Meta, Object, Value};
+use super::{Bounds, blob, key};
 use crate::engine::{Cursor, Error, Read, Result};
 
 /// A key, its metadata and its value.
 pub type Entry<'a> = (&'a [u8], Meta, &'a [u8]);
 
-/// A position among the current objects, in key order.
-pub struct ObjectCursor<'a>(Box<dyn Cursor + 'a>);
+/// Returns a key's metadata and the size of its value, without reading a blob.
+pub fn stat(view: &dyn Read, user_key: &[u8]) -> Result<Option<(Meta, usize)>> {
+    let row_key = key::current(user_key);
+    let Some(row) = view.get(&row_key)? else { return Ok(None) };
+    let (meta, value) = Object::split(&row).ok_or_else(|| Error::bad_row("object", &row_key))?;
+    Ok(Some((meta, value.size())))
+}
+
+/// A position among the current objects, in key order. It copies no value but blobs.
+pub struct ObjectCursor<'a> {
+    view: &'a dyn Read,
+    rows: Box<dyn Cursor + 'a>,
+    blob: Vec<u8>,
+}
 
 impl<'a> ObjectCursor<'a> {
     /// Starts on the first key in `bounds`.
     pub fn new(view: &'a dyn Read, bounds: &Bounds) -> Result<Self> {
-        view.cursor(&key::current(&bounds.start), &key::current(&bounds.end)).map(Self)
+        let rows = view.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
+        Ok(Self { view, rows, blob: Vec::new() })
     }
 
     /// Returns `None` past the end.
     pub fn current(&mut self) -> Result<Option<Entry<'_>>> {
-        let Some((row_key, row)) = self.0.current()? else { return Ok(None) };
+        let Some((row_key, row)) = self.rows.current()? else { return Ok(None) };
         let (meta, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
-        Ok(Some((key::current_user(row_key), meta, value)))
+        let user_key = key::current_user(row_key);
+        let value = match value {
+            Value::Inline(value) => value,
+            Value::Blob { .. } => {
+                self.blob = blob::read(self.view, user_key, meta)?;
+                &self.blob
+            }
+        };
+        Ok(Some((user_key, meta, value)))
     }
 
     pub fn advance(&mut self) -> Result<()> {
-        self.0.advance()
+        self.rows.advance()
     }
 }

@@ -50,7 +50,7 @@ pub fn footprints(
         let Some((row_key, row)) = undo.current()? else { return Ok(None) };
         let parts = key::undo_parts(row_key).zip(Object::split(row));
         let ((user_key, revision), (meta, value)) = parts.ok_or_else(|| EngineError::bad_row("undo", row_key))?;
-        let change = Undo { key: user_key, revision, meta, value_bytes: value.len() as u64 };
+        let change = Undo { key: user_key, revision, meta, value_bytes: value.size() as u64 };
         undo.advance()?;
         Ok(Some(change))
     };
@@ -63,7 +63,7 @@ pub fn footprints(
         let (mut footprint, key_bytes) = (Footprint::default(), user_key.len() as u64);
         if let Some((row_key, row)) = row.filter(|(row_key, _)| key::current_user(row_key) == user_key) {
             let (meta, value) = Object::split(row).ok_or_else(|| EngineError::bad_row("object", row_key))?;
-            (footprint.exists, footprint.bytes) = (true, key_bytes + value.len() as u64);
+            (footprint.exists, footprint.bytes) = (true, key_bytes + value.size() as u64);
             footprint.add_create(key_bytes, meta, compacted, since);
             current.advance()?;
         }

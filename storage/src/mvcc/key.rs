@@ -5,6 +5,7 @@
 //! | `k` | user key | the current object |
 //! | `e` | revision, index | what one operation of that revision changed |
 //! | `u` | escaped user key, revision | what the key was before that revision |
+//! | `v` | escaped user key, revision | a blob: the large value that this revision wrote |
 //! | `x` | expiry in ms, user key | (empty) keys with a time to live |
 //! | `c` | client id | results of a client's latest transactions |
 //! | `m` | name | counters, alarms, consensus state |
@@ -22,6 +23,7 @@ pub const CLEANED: &[u8] = b"mcleaned";
 const CURRENT: u8 = b'k';
 const EVENT: u8 = b'e';
 const UNDO: u8 = b'u';
+const BLOB: u8 = b'v';
 const EXPIRY: u8 = b'x';
 const CLIENT: u8 = b'c';
 
@@ -72,7 +74,15 @@ fn push_escaped(key: &mut Vec<u8>, user_key: &[u8]) {
 }
 
 pub fn undo(user_key: &[u8], revision: u64) -> Vec<u8> {
-    let mut key = tagged(UNDO, user_key.len() + 10);
+    versioned(UNDO, user_key, revision)
+}
+
+pub fn blob(user_key: &[u8], revision: u64) -> Vec<u8> {
+    versioned(BLOB, user_key, revision)
+}
+
+fn versioned(tag: u8, user_key: &[u8], revision: u64) -> Vec<u8> {
+    let mut key = tagged(tag, user_key.len() + 10);
     push_escaped(&mut key, user_key);
     key.extend_from_slice(&TERMINATOR);
     key.extend_from_slice(&revision.to_be_bytes());

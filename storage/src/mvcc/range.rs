@@ -2,12 +2,10 @@
 
 use std::cmp::Ordering;
 
-use bytes::Bytes;
 use kuorum_proto::v1::KeyValue;
 
-use super::apply::key_value;
 use super::row::Object;
-use super::{Error, Result, key};
+use super::{Error, Result, blob, key};
 use crate::engine::{Cursor, Error as EngineError, Read};
 
 /// `[start, end)` of user keys.
@@ -36,6 +34,7 @@ impl Bounds {
 
 /// Walks a range at one revision. All reads must come from one view.
 pub struct RangeReader<'a> {
+    view: &'a dyn Read,
     revision: u64,
     current: Box<dyn Cursor + 'a>,
     /// `None` when the revision is the newest: there is nothing to undo.
@@ -56,7 +55,7 @@ impl<'a> RangeReader<'a> {
         }
         let current = view.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
         let undo = if revision == newest { None } else { Some(UndoCursor::new(view, bounds, revision)?) };
-        Ok(Self { revision, current, undo })
+        Ok(Self { view, revision, current, undo })
     }
 
     /// The next key, in order.
@@ -72,7 +71,7 @@ impl<'a> RangeReader<'a> {
             };
             let candidate = if let (Ordering::Greater, Some((row_key, row))) = (order, current) {
                 let object = Object::decode(row.to_vec()).ok_or_else(|| EngineError::bad_row("object", row_key))?;
-                let candidate = key_value(Bytes::copy_from_slice(key::current_user(row_key)), object);
+                let candidate = (key::current_user(row_key).to_vec(), object);
                 self.current.advance()?;
                 Some(candidate)
             } else {
@@ -85,8 +84,10 @@ impl<'a> RangeReader<'a> {
                 }
             };
             // A key with a later mod revision did not exist then.
-            if let Some(candidate) = candidate.filter(|kv| kv.mod_revision <= self.revision) {
-                return Ok(Some(candidate));
+            if let Some((user_key, object)) = candidate.filter(|(_, object)| object.meta.mod_revision <= self.revision)
+            {
+                let (meta, value) = (object.meta, blob::value_of(self.view, &user_key, object)?);
+                return Ok(Some(meta.key_value(user_key.into(), value)));
             }
         }
     }
@@ -122,7 +123,7 @@ impl<'a> UndoCursor<'a> {
     }
 
     /// Returns the current key's previous state and advances to the next key.
-    fn take(&mut self, revision: u64) -> Result<Option<KeyValue>> {
+    fn take(&mut self, revision: u64) -> Result<Option<(Vec<u8>, Object)>> {
         let Some((user_key, object)) = self.pending.take() else { return Ok(None) };
         while let Some((row_key, _)) = self.rows.current()? {
             let (other, _) = key::undo_parts(row_key).ok_or_else(|| EngineError::bad_row("undo", row_key))?;
@@ -132,6 +133,6 @@ impl<'a> UndoCursor<'a> {
             self.rows.advance()?;
         }
         self.seek_change_after(revision)?;
-        Ok(Some(key_value(user_key.into(), object)))
+        Ok(Some((user_key, object)))
     }
 }

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use kuorum_proto::Record;
+use kuorum_proto::v1::KeyValue;
 
 /// The metadata of an existing key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -15,32 +16,78 @@ pub struct Meta {
 }
 
 const META_BYTES: usize = 32;
+/// Precedes a row that has the size of a blob instead of a value. Other rows begin with a revision, which is never 0.
+const BLOB_MARKER: [u8; 8] = [0; 8];
+
+/// What a row holds of its value.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Value<B = Bytes> {
+    Inline(B),
+    /// The value is in the blob row of the key and its mod revision.
+    Blob {
+        size: usize,
+    },
+}
+
+impl<B: AsRef<[u8]>> Value<B> {
+    /// Returns the size of the value in bytes.
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Inline(value) => value.as_ref().len(),
+            Self::Blob { size } => *size,
+        }
+    }
+}
 
 /// The content of a current row or an undo row.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Object {
     pub meta: Meta,
-    pub value: Bytes,
+    pub value: Value,
 }
 
 impl Object {
+    pub fn has_blob(&self) -> bool {
+        matches!(self.value, Value::Blob { .. })
+    }
+
     pub fn encode(&self, out: &mut Vec<u8>) {
+        let Meta { create_revision, mod_revision, version, expires_ms } = self.meta;
         out.clear();
-        out.reserve(META_BYTES + self.value.len());
-        for number in [self.meta.create_revision, self.meta.mod_revision, self.meta.version, self.meta.expires_ms] {
+        if self.has_blob() {
+            out.extend_from_slice(&BLOB_MARKER);
+        }
+        for number in [create_revision, mod_revision, version, expires_ms] {
             out.extend_from_slice(&number.to_le_bytes());
         }
-        out.extend_from_slice(&self.value);
+        match &self.value {
+            Value::Inline(value) => out.extend_from_slice(value),
+            Value::Blob { size } => out.extend_from_slice(&(*size as u64).to_le_bytes()),
+        }
     }
 
     /// Returns the parts of a row without copying its value.
-    pub fn split(row: &[u8]) -> Option<(Meta, &[u8])> {
-        Some((Meta::decode(row)?, row.get(META_BYTES..)?))
+    pub fn split(row: &[u8]) -> Option<(Meta, Value<&[u8]>)> {
+        let (row, value) = match row.strip_prefix(&BLOB_MARKER) {
+            Some(row) => (row, Value::Blob { size: read_u64(row, META_BYTES)?.try_into().ok()? }),
+            None => (row, Value::Inline(row.get(META_BYTES..)?)),
+        };
+        let meta = Meta {
+            create_revision: read_u64(row, 0)?,
+            mod_revision: read_u64(row, 8)?,
+            version: read_u64(row, 16)?,
+            expires_ms: read_u64(row, 24)?,
+        };
+        Some((meta, value))
     }
 
     pub fn decode(row: Vec<u8>) -> Option<Self> {
-        let meta = Meta::decode(&row)?;
-        Some(Self { meta, value: Bytes::from(row).slice(META_BYTES..) })
+        let (meta, value) = Self::split(&row)?;
+        let value = match value {
+            Value::Inline(_) => Value::Inline(Bytes::from(row).slice(META_BYTES..)),
+            Value::Blob { size } => Value::Blob { size },
+        };
+        Some(Self { meta, value })
     }
 }
 
@@ -49,14 +96,9 @@ fn read_u64(bytes: &[u8], offset: usize) -> Option<u64> {
 }
 
 impl Meta {
-    /// Reads the header of an object's row.
-    pub fn decode(row: &[u8]) -> Option<Self> {
-        Some(Self {
-            create_revision: read_u64(row, 0)?,
-            mod_revision: read_u64(row, 8)?,
-            version: read_u64(row, 16)?,
-            expires_ms: read_u64(row, 24)?,
-        })
+    pub fn key_value(self, key: Bytes, value: Bytes) -> KeyValue {
+        let Self { create_revision, mod_revision, version, .. } = self;
+        KeyValue { key, value, create_revision, mod_revision, version }
     }
 
     /// Returns the key as a record, with the time to live that remains at the store time `now_ms`.
@@ -83,6 +125,8 @@ pub struct EventRow {
     pub version: u64,
     /// Mod revision before the change; 0 when the key did not exist.
     pub prev_revision: u64,
+    /// Whether the value before the change is a blob, which is deleted with this row.
+    pub replaces_blob: bool,
     /// Cumulative bytes of the change log, including this row. Subtracting two rows gives the size between them.
     pub change_log_bytes: u64,
     /// The leader's wall clock, in milliseconds since the Unix epoch; 0 if unknown.
@@ -94,11 +138,15 @@ const EVENT_BYTES: usize = 33;
 /// The bits of an event row's first byte. A time precedes the key only from feature level 2.
 const IS_DELETE: u8 = 1;
 const HAS_TIME: u8 = 2;
+const REPLACES_BLOB: u8 = 4;
 
 impl EventRow {
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.clear();
-        out.push(if self.delete { IS_DELETE } else { 0 } | if self.time_ms != 0 { HAS_TIME } else { 0 });
+        let flag = |bit, is_set| if is_set { bit } else { 0 };
+        out.push(
+            flag(IS_DELETE, self.delete) | flag(HAS_TIME, self.time_ms != 0) | flag(REPLACES_BLOB, self.replaces_blob),
+        );
         for number in [self.create_revision, self.version, self.prev_revision, self.change_log_bytes] {
             out.extend_from_slice(&number.to_le_bytes());
         }
@@ -109,7 +157,7 @@ impl EventRow {
     }
 
     pub fn decode(row: &[u8]) -> Option<Self> {
-        let flags = row.first().filter(|flags| **flags & !(IS_DELETE | HAS_TIME) == 0)?;
+        let flags = row.first().filter(|flags| **flags & !(IS_DELETE | HAS_TIME | REPLACES_BLOB) == 0)?;
         let (time_ms, key_offset) = match flags & HAS_TIME {
             0 => (0, EVENT_BYTES),
             _ => (read_u64(row, EVENT_BYTES)?, EVENT_BYTES + size_of::<u64>()),
@@ -119,6 +167,7 @@ impl EventRow {
             create_revision: read_u64(row, 1)?,
             version: read_u64(row, 9)?,
             prev_revision: read_u64(row, 17)?,
+            replaces_blob: flags & REPLACES_BLOB != 0,
             change_log_bytes: read_u64(row, 25)?,
             time_ms,
             key: row.get(key_offset..)?.to_vec(),
@@ -134,18 +183,23 @@ mod tests {
     fn rows_round_trip_and_short_rows_are_rejected() {
         let object = Object {
             meta: Meta { create_revision: 1, mod_revision: 5, version: 3, expires_ms: 9 },
-            value: Bytes::from_static(b"v"),
+            value: Value::Inline(Bytes::from_static(b"v")),
         };
         let mut row = Vec::new();
         object.encode(&mut row);
-        assert_eq!(Object::decode(row.clone()), Some(object));
+        assert_eq!(Object::decode(row.clone()), Some(object.clone()));
         assert_eq!(Object::decode(row[..31].to_vec()), None);
+        let object = Object { value: Value::Blob { size: 70_000 }, ..object };
+        object.encode(&mut row);
+        assert_eq!(Object::decode(row.clone()), Some(object));
+        assert_eq!(Object::decode(row[..47].to_vec()), None);
 
         let event = EventRow {
             delete: true,
             create_revision: 1,
             version: 0,
             prev_revision: 4,
+            replaces_blob: false,
             change_log_bytes: 77,
             time_ms: 0,
             key: b"/a".to_vec(),
@@ -153,12 +207,12 @@ mod tests {
         event.encode(&mut row);
         assert_eq!((row[0], row.len()), (1, 35), "without a time, the row is that of release 0.1");
         assert_eq!(EventRow::decode(&row), Some(event.clone()));
-        let event = EventRow { time_ms: 1_800_000_000_000, ..event };
+        let event = EventRow { time_ms: 1_800_000_000_000, replaces_blob: true, ..event };
         event.encode(&mut row);
         assert_eq!(EventRow::decode(&row), Some(event));
         assert_eq!(EventRow::decode(&row[..40]), None);
         assert_eq!(EventRow::decode(&row[..32]), None);
-        row[0] = 4;
+        row[0] = 8;
         assert_eq!(EventRow::decode(&row), None);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use kuorum_proto::release::{BASE_LEVEL, REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
+use kuorum_proto::release::{BASE_LEVEL, BLOB_LEVEL, REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
 use kuorum_proto::v1::{self, Event, KeyValue, command, event, op, txn_result};
 use kuorum_storage_testing::MemoryEngine;
 use proptest::prelude::*;
@@ -11,6 +11,8 @@ use prost::Message;
 
 use super::*;
 use crate::engine::{Engine, Read, RocksEngine};
+
+mod blobs;
 
 /// A store without Raft that applies commands directly.
 struct Fixture {
@@ -79,6 +81,14 @@ impl Fixture {
         }
         rows
     }
+
+    fn raise_level(&mut self, level: u64) {
+        self.apply(0, vec![command::Body::FeatureLevel(command::FeatureLevel { level })]);
+    }
+
+    fn blob_count(&self) -> usize {
+        self.rows().iter().filter(|(key, _)| key.starts_with(b"v")).count()
+    }
 }
 
 fn batch(txns: Vec<v1::Txn>) -> command::Body {
@@ -89,6 +99,10 @@ fn batch(txns: Vec<v1::Txn>) -> command::Body {
 fn put(key: &str, value: &str, ttl_seconds: u64) -> v1::Op {
     let put = op::Put { key: key.to_string().into(), value: value.to_string().into(), ttl_seconds };
     v1::Op { op: Some(op::Op::Put(put)) }
+}
+
+fn large(seed: u8) -> String {
+    format!("{seed:4}").repeat(BLOB_BYTES_MIN / 4)
 }
 
 fn delete(key: &str) -> v1::Op {
@@ -316,7 +330,7 @@ fn key_name(key: u8) -> String {
 }
 
 fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
-    fixture.apply(0, vec![command::Body::FeatureLevel(command::FeatureLevel { level })]);
+    fixture.raise_level(level);
     let (states, shares_revisions) = (vec![Objects::new(); 2], level < REVISION_PER_CHANGE_LEVEL);
     let mut model = Model { states, txn_ends: Vec::new(), shares_revisions, compacted: 0, time_ms: 0 };
     let mut seq = 0;
@@ -397,12 +411,13 @@ fn run_txn(
         }
         match change {
             Change::Put(_, value, ttl) => {
-                request.ops.push(put(&name, &value.to_string(), u64::from(*ttl)));
+                let value = if value % 8 == 0 { large(*value) } else { value.to_string() };
+                request.ops.push(put(&name, &value, u64::from(*ttl)));
                 let expires = if *ttl == 0 { 0 } else { model.time_ms + u64::from(*ttl) * 1000 };
                 if holds {
                     model.change(before, |objects, revision| {
                         let (create, version) = objects.get(&name).map_or((revision, 0), |o| (o.1, o.3));
-                        objects.insert(name, (value.to_string(), create, revision, version + 1, expires));
+                        objects.insert(name, (value, create, revision, version + 1, expires));
                     });
                 }
             }
@@ -483,6 +498,9 @@ proptest! {
         let mut fixture = Fixture::memory();
         let model = run(&steps, level, &mut fixture);
         check(&model, &fixture);
+        let versions = model.states[model.compacted as usize..].iter().flatten();
+        let blobs = versions.filter(|(_, object)| object.0.len() >= BLOB_BYTES_MIN && level >= BLOB_LEVEL);
+        prop_assert_eq!(fixture.blob_count(), BTreeSet::from_iter(blobs.map(|(key, object)| (key, object.2))).len());
         // A restart finds the same counters.
         let reloaded = MvccState::load(fixture.engine.as_ref() as &dyn Read).unwrap();
         prop_assert_eq!(reloaded.encode(), fixture.state.encode());

@@ -9,7 +9,7 @@ use kuorum_proto::Record;
 use super::scratch::Scratch;
 use super::{RestoreOptions, SnapshotEncoder, SnapshotInfo, database_files, describe, restore};
 use crate::engine::{Batch, Engine, Error, Result, RocksEngine};
-use crate::mvcc::row::{Meta, Object};
+use crate::mvcc::row::{Meta, Object, Value};
 use crate::mvcc::{Bounds, KEY_BYTES_MAX, MvccState, ObjectCursor, VALUE_BYTES_MAX, key};
 
 /// The store time of the result. Only differences matter, and a constant gives every member the same state.
@@ -79,7 +79,7 @@ impl Builder {
             expires_ms: if ttl_ms == 0 { 0 } else { ttl_ms.saturating_add(TIME_MS) },
         };
         let mut row = Vec::new();
-        Object { meta, value: record.value.clone() }.encode(&mut row);
+        Object { meta, value: Value::Inline(record.value.clone()) }.encode(&mut row);
         self.batch.put(&key::current(&record.key), &row);
         self.batch_bytes += record.key.len() + row.len();
         if self.batch_bytes >= BATCH_BYTES { self.write_batch() } else { Ok(()) }

@@ -12,7 +12,7 @@ use super::decode::unpack;
 use super::scratch::Scratch;
 use crate::engine::data_dir::{DataDir, Identity};
 use crate::engine::{Engine, Error, LogTuning, RaftLog, Result, StateLocation, encode_applied};
-use crate::mvcc::{HistoryRow, MvccState, key};
+use crate::mvcc::{HistoryRow, MvccState, delete_change_log, key};
 use crate::timing::wall_clock_us;
 
 /// Options for restoring one member. All members are restored from the same file, each with its own name and directory.
@@ -107,9 +107,9 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     state.compact_revision = state.revision;
     state.change_log_floor = state.change_log_bytes;
     let mut batch = engine.batch();
-    for (start, end) in [(key::event(0, 0), key::event(u64::MAX, u32::MAX)), key::undo_table(), key::client_table()] {
-        batch.delete_range(&start, &end);
-    }
+    delete_change_log(engine, &mut batch)?;
+    let (start, end) = key::client_table();
+    batch.delete_range(&start, &end);
     batch.delete(key::ALARMS);
     HistoryRow::restored(state.revision).save(&mut batch);
     batch.put(key::STATE, &state.encode());

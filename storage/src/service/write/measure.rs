@@ -13,7 +13,7 @@ use prost::Message;
 use crate::consensus::cost;
 use crate::engine::Read;
 use crate::machine::Store;
-use crate::mvcc::{self, KEY_BYTES_MAX, key, validate_txn};
+use crate::mvcc::{self, KEY_BYTES_MAX, validate_txn};
 use crate::tenant::PrefixRestriction;
 
 /// Maximum size of a confined transaction, and so of the events of its revision: the largest value, and small ones.
@@ -94,7 +94,7 @@ fn add_stored_bytes(view: &dyn Read, txn: &Txn, mut cost: usize) -> mvcc::Result
         if cost > TXN_COST_MAX {
             break;
         }
-        cost += view.get(&key::current(user_key))?.map_or(0, |row| row.len());
+        cost += mvcc::stat(view, user_key)?.map_or(0, |(_, size)| size);
     }
     Ok(cost)
 }

@@ -14,7 +14,7 @@ use crate::engine::{
     Batch, Cursor, DamagedDatabase, Engine, Gap, Read, Result, StateLocation, Unreadable, decode_applied,
 };
 use crate::machine::{Machine, load_applied};
-use crate::mvcc::{MvccState, hash_at, key};
+use crate::mvcc::{MvccState, delete_keys_without_blob, hash_at, key};
 use crate::snapshot::Builder;
 use crate::snapshot::contents::records;
 use crate::snapshot::scratch::Scratch;
@@ -25,7 +25,7 @@ pub struct Loss {
     pub saved_keys: u64,
     /// `None` if the store's count of its keys is lost too.
     pub missing_keys: Option<u64>,
-    /// Every missing key is in one of these ranges.
+    /// Every missing key is in one of these ranges, or among `keys`.
     pub ranges: Vec<Gap>,
     /// The missing keys whose names are known. Some of them may have been deleted.
     pub keys: Vec<Vec<u8>>,
@@ -104,6 +104,7 @@ impl PartialState {
         let counters = MvccState::load_counters(self.rows.as_ref())?;
         // Without the store's time, the keys that have a time to live expire at once.
         let time_ms = if has_counters { counters.time_ms } else { u64::MAX };
+        let without_blob = delete_keys_without_blob(self.rows.as_ref())?;
         let mut builder = Builder::beside(temporary)?;
         records(self.rows.as_ref(), b"", time_ms).try_for_each(|record| builder.put(&record?))?;
         let (encoder, info, scratch) = builder.encode(counters.revision)?;
@@ -114,7 +115,7 @@ impl PartialState {
             saved_keys: info.keys,
             missing_keys: has_counters.then(|| counters.live_keys.saturating_sub(info.keys)),
             ranges: gaps.into_iter().filter_map(user_range).collect(),
-            keys: unreadable.keys.iter().filter_map(|row_key| user_key(row_key)).collect(),
+            keys: unreadable.keys.iter().filter_map(|row_key| user_key(row_key)).chain(without_blob).collect(),
             skipped_entries,
             may_be_outdated,
         };

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 
+use kuorum_proto::release::BLOB_LEVEL;
 use kuorum_proto::v1::{self, command};
 use kuorum_raft::ports::{LogDisk, LogEntry, LogId, LogOp, Payload};
 use kuorum_storage_testing::damage::{lose_row, tear_manifest};
@@ -15,18 +16,24 @@ use rand::{RngExt, SeedableRng};
 use super::*;
 use crate::engine::data_dir::{DataDir, Identity};
 use crate::engine::{LogTuning, RaftLog};
+use crate::mvcc::BLOB_BYTES_MIN;
 use crate::snapshot::Contents;
 
-/// A step of the member's life: a transaction, or the flush of a table file.
+/// A step of the member's life: a transaction, a new feature level, or the flush of a table file.
 enum Step {
     Commit(Vec<v1::Op>),
+    RaiseLevel(u64),
     Flush,
 }
+
+/// The values of this seed and higher ones are large enough for blobs.
+const LARGE: u64 = 20;
 
 /// Returns an incompressible value that fills a block.
 fn value(seed: u64) -> Vec<u8> {
     let mut random = StdRng::seed_from_u64(seed);
-    (0..20_000).map(|_| random.random()).collect()
+    let bytes = if seed < LARGE { 20_000 } else { BLOB_BYTES_MIN };
+    (0..bytes).map(|_| random.random()).collect()
 }
 
 /// The keys `/0` to `/7` in one table file, each with the value of its number.
@@ -48,16 +55,21 @@ impl Stopped {
         let (mut machine, store) = Machine::open(StateLocation::Disk(directory.state())).unwrap();
         let (mut pending, mut index) = (Vec::new(), 0);
         for step in steps {
-            let Step::Commit(ops) = step else {
-                machine.apply(&pending).unwrap();
-                store.checkpoint(&root.path().join(format!("flush-{index}"))).unwrap();
-                let last = pending.drain(..).next_back().map(|entry: LogEntry| LogOp::Purge(entry.id));
-                log.write(last.filter(|_| is_purged).as_slice(), true).unwrap();
-                continue;
-            };
-            let txn = Some(v1::Txn { seq: index + 1, ops, ..Default::default() });
-            let txns = vec![command::ClientTxn { client_id: vec![1; 16].into(), txn, ..Default::default() }];
-            let body = Some(command::Body::Batch(command::Batch { txns }));
+            let body = Some(match step {
+                Step::Commit(ops) => {
+                    let txn = Some(v1::Txn { seq: index + 1, ops, ..Default::default() });
+                    let txns = vec![command::ClientTxn { client_id: vec![1; 16].into(), txn, ..Default::default() }];
+                    command::Body::Batch(command::Batch { txns })
+                }
+                Step::RaiseLevel(level) => command::Body::FeatureLevel(command::FeatureLevel { level }),
+                Step::Flush => {
+                    machine.apply(&pending).unwrap();
+                    store.checkpoint(&root.path().join(format!("flush-{index}"))).unwrap();
+                    let last = pending.drain(..).next_back().map(|entry: LogEntry| LogOp::Purge(entry.id));
+                    log.write(last.filter(|_| is_purged).as_slice(), true).unwrap();
+                    continue;
+                }
+            });
             let payload = Payload::Command(v1::Command { body, ..Default::default() }.encode_to_vec().into());
             let entry = LogEntry { id: LogId { term: 1, node_id: 1, index }, payload };
             log.write(&[LogOp::Append(vec![entry.clone()])], true).unwrap();
@@ -93,7 +105,7 @@ impl Stopped {
         assert!(LocalSnapshot::of_directory(&root.join("data"), root, false).is_err(), "nothing is damaged");
         let (mut snapshot, loss) = LocalSnapshot::salvage(&root.join("data"), root, false).unwrap();
         std::io::copy(&mut snapshot, &mut fs::File::create(&file).unwrap()).unwrap();
-        let seeds: BTreeMap<_, _> = (0..20).map(|seed| (value(seed), seed)).collect();
+        let seeds: BTreeMap<_, _> = (0..LARGE + 5).map(|seed| (value(seed), seed)).collect();
         let contents = Contents::open(&file, root).unwrap();
         let records = contents.records(b"").map(Result::unwrap);
         let saved = records.map(|record| format!("{}={}", record.key.escape_ascii(), seeds[&record.value[..]]));
@@ -194,4 +206,17 @@ fn a_key_that_has_vanished_is_counted_as_missing() {
     let (saved, loss) = member.salvage();
     assert_eq!(saved, "/0=0 /1=1 /2=2 /4=4 /5=5 /6=6 /7=7");
     assert_eq!(loss.unwrap().missing_keys, Some(1));
+}
+
+#[test]
+fn a_damaged_blob_loses_only_its_key_unless_the_log_replaces_it() {
+    let puts = (0..4).map(|number| put(&format!("/{number}"), value(LARGE + number))).collect();
+    let logged = Step::Commit(vec![put("/2", value(LARGE + 4))]);
+    let member = Stopped::after([Step::RaiseLevel(BLOB_LEVEL), Step::Commit(puts), Step::Flush, logged], true);
+    member.damage(LARGE + 1);
+    member.damage(LARGE + 2);
+    let (saved, loss) = member.salvage();
+    assert_eq!(saved, "/0=20 /2=24 /3=23");
+    let loss = loss.unwrap();
+    assert_eq!((loss.keys, loss.missing_keys, loss.skipped_entries), (vec![b"/1".to_vec()], Some(1), Some(0)));
 }
