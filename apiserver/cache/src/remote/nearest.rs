@@ -16,6 +16,8 @@ use super::survey::{SEARCH_INTERVAL, SURVEY_INTERVAL};
 /// measured in quick succession, and the last ones cover ten minutes.
 const SAMPLES_MIN: usize = 8;
 const SAMPLES_MAX: usize = 150;
+/// The first samples are refined by probes, and then one in so many.
+const PROBED_INTERVAL: usize = 16;
 /// A session moves to a member that takes at most half as long and saves this much. It stays for half the advantage.
 const SAVING_MIN: Duration = Duration::from_micros(500);
 /// A member with this round trip is in another zone.
@@ -50,6 +52,8 @@ struct Report {
     /// `None` if the last request has failed.
     answer: Option<Answer>,
     round_trips: VecDeque<Duration>,
+    /// The number of round trips that were ever sampled.
+    samples: usize,
     /// When the last regular request ended, and the front-end's revision before it.
     sampled: Option<(Instant, u64)>,
     /// Whether the member still lacks events that the front-end had one request earlier.
@@ -81,12 +85,18 @@ impl Reports {
         sampled_at.elapsed() >= if is_hurried { SEARCH_INTERVAL / 2 } else { SURVEY_INTERVAL }
     }
 
+    /// Returns whether the next sample is to be refined by probes.
+    pub fn needs_probes(&self, url: &str) -> bool {
+        self.0.get(url).is_none_or(|report| report.samples < SAMPLES_MIN || report.samples % PROBED_INTERVAL == 0)
+    }
+
     /// Records the outcome of a request before which the front-end was at `revision`.
     pub fn record(&mut self, url: &str, answer: Option<Answer>, is_sample: bool, revision: u64) {
         let report = self.0.entry(url.to_owned()).or_default();
         if is_sample {
             let earlier = report.sampled.replace((Instant::now(), revision)).map_or(0, |(_, revision)| revision);
             report.lags = answer.as_ref().is_some_and(|answer| answer.status.revision < earlier);
+            report.samples += usize::from(answer.is_some());
             report.round_trips.extend(answer.as_ref().map(|answer| answer.round_trip));
             if report.round_trips.len() > SAMPLES_MAX {
                 report.round_trips.pop_front();
@@ -208,6 +218,16 @@ mod tests {
         let mut reports = measured([100; 3]);
         (0..SAMPLES_MAX / 2).for_each(|_| reports.record("leader", Some(answer(1, 50_000)), true, 10));
         assert_eq!(choice(&reports, &URLS, "leader"), "leader");
+    }
+
+    #[test]
+    fn a_leader_that_is_slow_to_report_its_status_keeps_the_session() {
+        let mut reports = measured([100; 3]);
+        for _ in 0..3 * SAMPLES_MAX {
+            let micros = if reports.needs_probes("leader") { 100 } else { 2000 };
+            reports.record("leader", Some(answer(1, micros)), true, 10);
+            assert_eq!(choice(&reports, &URLS, "b"), "leader");
+        }
     }
 
     #[test]

@@ -26,6 +26,9 @@ pub(super) const SEARCH_INTERVAL: Duration = Duration::from_millis(200);
 /// Interval at other times. These requests also keep a member from sending a ping, which would wait behind bulk data.
 pub(super) const SURVEY_INTERVAL: Duration = Duration::from_secs(4);
 const STATUS_TIMEOUT: Duration = Duration::from_secs(3);
+const PROBES: usize = 5;
+/// The probes end after this time. Beside a longer round trip, a member's own delay does not matter.
+const PROBES_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// Runs until the store is dropped.
 pub(super) async fn run(
@@ -73,12 +76,16 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
     if matches!(answer, Ok(None)) {
         members.discard(&url);
     }
-    let answer = answer.ok().flatten().filter(|answer| !position.conflicts_with(answer.status.history));
+    let mut answer = answer.ok().flatten().filter(|answer| !position.conflicts_with(answer.status.history));
     if answer.is_some() {
         contact.record_status();
     }
     if let Some(Answer { status, .. }) = answer.as_ref().filter(|answer| answer.leads()) {
         members.confirm_leader(status.leader_id, status.term, &url);
+    }
+    let needs_probes = is_sample && members.reports().needs_probes(&url);
+    if let Some(answer) = answer.as_mut().filter(|answer| needs_probes && answer.round_trip < PROBES_TIMEOUT) {
+        let _ = tokio::time::timeout(PROBES_TIMEOUT, probe(members, &url, &mut answer.round_trip)).await;
     }
     members.reports().record(&url, answer, is_sample, revision);
     url
@@ -89,4 +96,16 @@ async fn query(members: &Members, url: &str) -> Option<Answer> {
     let asked_at = Instant::now();
     let status = client.status(v1::StatusRequest {}).await.ok()?.into_inner();
     Some(Answer { status, asked_at, round_trip: asked_at.elapsed() })
+}
+
+/// Lowers `round_trip` to the shortest of a few cheap requests in a row. A status waits for several threads to wake up,
+/// which can take longer than the way to another zone.
+async fn probe(members: &Members, url: &str, round_trip: &mut Duration) -> Option<()> {
+    let mut client = ClusterClient::new(members.channel(url).await.ok()?);
+    for _ in 0..PROBES {
+        let asked_at = Instant::now();
+        client.member_list(v1::MemberListRequest::default()).await.ok()?;
+        *round_trip = asked_at.elapsed().min(*round_trip);
+    }
+    Some(())
 }
