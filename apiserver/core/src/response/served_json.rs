@@ -32,7 +32,9 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
 
 /// Replaces `apiVersion`, if the object has another one and its versions differ in nothing else.
 fn in_api_version(kind: &Kind, object: &Object) -> Option<Variant> {
-    let document = kind.has_equal_versions().then(|| object.document())?;
+    // This spares a replica the copy of its document.
+    let is_in_version = || object.json_starts_with(["{\"apiVersion\":\"", &kind.api_version, "\""].concat().as_bytes());
+    let document = (kind.has_equal_versions() && !is_in_version()).then(|| object.document())?;
     let json = &document.text()[..object.json_len()];
     let version = stored::member(json, "apiVersion")?.trim_matches('"');
     let start = version.as_ptr().addr() - json.as_ptr().addr();

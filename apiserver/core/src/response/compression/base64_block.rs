@@ -13,10 +13,10 @@ const END_OF_BLOCK: usize = 256;
 
 /// The Huffman code of each byte and of the end of a block.
 static CODES: LazyLock<[Code; 257]> = LazyLock::new(canonical_codes);
-/// The packed codes of any two bytes, by their little-endian value. This halves the shifts, which take most of the time.
-static PAIRS: LazyLock<Box<[u32]>> = LazyLock::new(|| {
-    let pairs = (0..=u16::MAX).map(|pair| pair.to_le_bytes().map(|byte| CODES[usize::from(byte)]));
-    pairs.map(|[first, second]| first.then(second).pack()).collect()
+/// The codes of two bytes that take six bits each, by their little-endian value. Any other pair has all bits set.
+static SHORT_PAIRS: LazyLock<Box<[i16]>> = LazyLock::new(|| {
+    let codes = (0..=u16::MAX).map(|pair| Code::of_pair(&CODES, pair.to_le_bytes()));
+    codes.map(|code| if code.len == 12 { code.bits as i16 } else { -1 }).collect()
 });
 
 /// Bits that are written from the lowest, and their number.
@@ -27,9 +27,6 @@ struct Code {
 }
 
 impl Code {
-    /// What a [`BitWriter`] takes at once.
-    const LEN_MAX: u32 = 56;
-
     fn new(bits: u32, len: u32) -> Self {
         Code { bits: bits.into(), len }
     }
@@ -39,17 +36,12 @@ impl Code {
         Code::new(code.reverse_bits() >> (32 - len), len)
     }
 
+    fn of_pair(codes: &[Code; 257], [first, second]: [u8; 2]) -> Self {
+        codes[usize::from(first)].then(codes[usize::from(second)])
+    }
+
     fn then(self, next: Code) -> Self {
         Code { bits: self.bits | next.bits << self.len, len: self.len + next.len }
-    }
-
-    /// Fits a code of up to 27 bits into less cache.
-    fn pack(self) -> u32 {
-        (self.bits as u32) << 5 | self.len
-    }
-
-    fn unpack(packed: u32) -> Self {
-        Code::new(packed >> 5, packed & 31)
     }
 }
 
@@ -65,24 +57,21 @@ pub fn append(input: &[u8], output: &mut Vec<u8>) -> bool {
 
 /// Returns the length of the block, if it fits.
 fn encode(input: &[u8], buffer: &mut [u8]) -> Option<usize> {
-    let pairs = PAIRS.first_chunk::<{ 1 << 16 }>()?;
-    let pair = |bytes| Code::unpack(pairs[usize::from(u16::from_le_bytes(bytes))]);
+    let (codes, short_pairs) = (&*CODES, SHORT_PAIRS.first_chunk::<{ 1 << 16 }>()?);
+    let short = |pair| i64::from(short_pairs[usize::from(u16::from_le_bytes(pair))]);
     let mut out = BitWriter { bytes: buffer, end: 0, pending: Code::default() };
     write_header(&mut out)?;
-    let (groups, rest) = input.as_chunks();
-    for &[a, b, c, d, e, f, g, h] in groups {
-        let (first, second) = (pair([a, b]).then(pair([c, d])), pair([e, f]).then(pair([g, h])));
-        // Each write waits for the previous one, and eight characters of Base64 need only one.
-        if first.len + second.len <= Code::LEN_MAX {
-            out.write(first.then(second))?;
-        } else {
-            out.write(first)?;
-            out.write(second)?;
+    let (groups, _) = input.as_chunks().0.as_chunks();
+    for &[a, b, c, d] in groups {
+        // Most groups have only short codes, which need no shifts by a varying distance.
+        match u64::try_from(short(a) | short(b) << 12 | short(c) << 24 | short(d) << 36) {
+            Ok(bits) => out.write(Code { bits, len: 48 })?,
+            Err(_) => [a, b, c, d].into_iter().try_for_each(|pair| out.write(Code::of_pair(codes, pair)))?,
         }
     }
-    rest.iter().try_for_each(|byte| out.write(CODES[usize::from(*byte)]))?;
+    input[size_of_val(groups)..].iter().try_for_each(|byte| out.write(codes[usize::from(*byte)]))?;
     // An empty stored block leads to the byte boundary.
-    out.write(CODES[END_OF_BLOCK].then(Code::new(0, 3)))?;
+    out.write(codes[END_OF_BLOCK].then(Code::new(0, 3)))?;
     out.write(Code::new(0, (8 - out.pending.len) % 8).then(Code::new(0xffff_0000, 32)))?;
     Some(out.end)
 }
@@ -98,19 +87,19 @@ pub fn is_random_base64(input: &[u8]) -> bool {
     share(u8::is_ascii_alphanumeric) >= 90 && (25..75).contains(&share(u8::is_ascii_uppercase)) && !has_repetitions()
 }
 
-/// The lengths use all codes, which decoders require: 60 of 6 bits, 4 of 7, 63 of 12 and 130 of 13.
+/// The lengths use all codes, which decoders require: 63 of 6 bits, one of 7, 63 of 14 and 130 of 15.
 fn canonical_codes() -> [Code; 257] {
     let mut others = 0;
     let lengths: [u32; 257] = std::array::from_fn(|symbol| match u8::try_from(symbol) {
-        Ok(b'8' | b'9' | b'+' | b'/') => 7,
-        Ok(byte) if byte.is_ascii_alphanumeric() => 6,
+        Ok(b'+') => 7,
+        Ok(byte) if byte.is_ascii_alphanumeric() || byte == b'/' => 6,
         _ => {
             others += 1;
-            if others <= 63 { 12 } else { 13 }
+            if others <= 63 { 14 } else { 15 }
         }
     });
     let (mut codes, mut next) = ([Code::default(); 257], 0);
-    for len in 1..=13 {
+    for len in 1..=15 {
         next <<= 1;
         for symbol in (0..codes.len()).filter(|symbol| lengths[*symbol] == len) {
             codes[symbol] = Code::huffman(next, len);
@@ -137,7 +126,7 @@ struct BitWriter<'b> {
 }
 
 impl BitWriter<'_> {
-    /// Returns `None` if the buffer is full.
+    /// Takes up to 56 bits. Returns `None` if the buffer is full.
     #[inline]
     fn write(&mut self, code: Code) -> Option<()> {
         let Code { bits, len } = self.pending.then(code);
