@@ -6,7 +6,7 @@ use kuorum_schema::{Map, Value, codec};
 
 use crate::metadata::{object_meta, object_meta_mut, remove_annotation};
 
-const ANNOTATION: &str = "kuorum/alpha-fields";
+pub const ANNOTATION: &str = "kuorum/alpha-fields";
 
 /// The way from the root of an object to a field.
 pub type FieldPath = &'static [Name];

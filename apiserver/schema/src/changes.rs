@@ -41,6 +41,10 @@ impl Change {
     pub const SHORT_CIRCUIT_VALIDATION: Self = Self(Release::new(35));
     /// The shared counters of a pool are in other ResourceSlices than its devices.
     pub const SEPARATE_COUNTER_SLICES: Self = Self(Release::new(35));
+    /// One extended resource of a container may map to several device requests.
+    pub const SEVERAL_EXTENDED_RESOURCE_REQUESTS: Self = Self(Release::new(35));
+    /// A write to a custom resource's status leaves the spec to managers of other versions too.
+    pub const STATUS_RESETS_ALL_VERSIONS: Self = Self(Release::new(35));
     /// An eviction that a disruption budget forbids quotes the budget's condition.
     pub const DETAILED_BUDGET_CAUSE: Self = Self(Release::new(35));
     /// An init container that is not a sidecar may not have the resize policy `RestartContainer`.

@@ -10,6 +10,7 @@ use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 use tokio::time::Instant;
 
+use crate::custom_resources::{APPLY, create_crd, widget, widget_crd};
 use crate::harness::{CONFIG_MAPS, MERGE, Server, TIMEOUT, config_map, emulating, without_service_accounts};
 
 const V1_34: Release = Release::new(34);
@@ -306,4 +307,35 @@ async fn a_kind_that_is_served_only_as_beta_is_stored_as_v1() {
     new.get(BETA).await.is(404);
     let read = new.get(&sample.path().replace(BETA, V1)).await.is(200).json();
     assert_eq!((&read["apiVersion"], &read["spec"]), (&json!("certificates.k8s.io/v1"), &created["spec"]));
+}
+
+#[tokio::test]
+async fn a_taint_rule_of_1_34_has_no_status_and_shows_no_stashed_fields() {
+    let rules = "/apis/resource.k8s.io/v1alpha3/devicetaintrules";
+    for (release, has_status) in [(V1_34, false), (V1_35, true)] {
+        let server = Server::with_config(with_apis(emulating(release), "resource.k8s.io/v1alpha3=true")).await;
+        let spec = json!({"deviceSelector": {"deviceClassName": "c"}, "taint": {"key": "k", "effect": "NoSchedule"}});
+        server.post(rules, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(201);
+        assert_eq!(server.get(rules).await.json()["items"][0]["status"].is_object(), has_status);
+        let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
+        let table = server.call_with("GET", rules, &accept, None::<String>).await.is(200).json();
+        let metadata = &table["rows"][0]["object"]["metadata"];
+        assert!(metadata["name"] == "a" && metadata["annotations"].is_null(), "{metadata}");
+    }
+}
+
+#[tokio::test]
+async fn under_1_34_the_spec_in_an_applied_status_conflicts_with_another_version() {
+    for (release, code) in [(V1_34, 409), (V1_35, 200)] {
+        let server = Server::with_config(emulating(release)).await;
+        let mut crd = widget_crd(json!({"type": "integer"}));
+        let mut v2 = crd["spec"]["versions"][0].clone();
+        (v2["name"], v2["storage"]) = ("v2".into(), false.into());
+        crd["spec"]["versions"].as_array_mut().unwrap().push(v2);
+        create_crd(&server, &crd).await;
+        server.post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", 1.into())).await.is(201);
+        let config = json!({"apiVersion": "example.com/v2", "kind": "Widget", "metadata": {"name": "a"}, "spec": 2});
+        let status = "/apis/example.com/v2/namespaces/default/widgets/a/status?fieldManager=other";
+        server.patch(status, APPLY, &config).await.is(code);
+    }
 }

@@ -13,6 +13,7 @@ use kuorum_kinds::registry::Registry;
 use kuorum_schema::Schema;
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
+use kuorum_schema::changes::Change;
 use kuorum_schema::fields::{
     ApplyError, FieldTracker, ResetFields, SingleVersion, VersionConverter, equal_ignoring_timestamps,
     managed_fields_of, set_managed_fields, take_managed_fields,
@@ -105,6 +106,11 @@ impl VersionConverter for RegistryVersions<'_> {
         let mut object = object.clone();
         to.convert_for_field_manager(from, &mut object);
         Some((object, to.schema.clone()))
+    }
+
+    /// Upstream: `getStatusResetFields`.
+    fn resets_fields_on_status(&self) -> bool {
+        self.registry.features().has(Change::STATUS_RESETS_ALL_VERSIONS)
     }
 }
 

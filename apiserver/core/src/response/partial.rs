@@ -45,7 +45,7 @@ pub fn metadata<'j>(kind: &Kind, json: &'j [u8]) -> Cow<'j, str> {
 }
 
 fn without_hidden_annotation<'j>(kind: &Kind, metadata: &'j str) -> Cow<'j, str> {
-    if hides_annotation(kind) { without_annotation(metadata, TEMPLATE_GENERATION).into() } else { metadata.into() }
+    kind.hidden_annotation().map_or(metadata.into(), |key| without_annotation(metadata, key).into())
 }
 
 fn stored_metadata(json: &[u8]) -> &str {
@@ -56,14 +56,6 @@ fn stored_metadata(json: &[u8]) -> &str {
 pub fn cached_metadata<'d>(kind: &Kind, document: &'d Document) -> Cow<'d, str> {
     without_hidden_annotation(kind, document.member("metadata").unwrap_or("{}"))
 }
-
-/// Returns whether objects of `kind` may have an annotation that a PartialObjectMetadata lacks.
-pub fn hides_annotation(kind: &Kind) -> bool {
-    (kind.descriptor.kind, kind.descriptor.group) == ("DaemonSet", "apps")
-}
-
-/// apps/v1 stores this DaemonSet field as an annotation. It is not part of the object's real metadata.
-const TEMPLATE_GENERATION: &str = "deprecated.daemonset.template.generation";
 
 fn without_annotation(metadata: &str, key: &str) -> String {
     let Some(text) = stored::member(metadata, "annotations") else { return metadata.to_owned() };

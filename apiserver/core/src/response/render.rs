@@ -132,7 +132,7 @@ impl Renderer {
                 out.into()
             }
             View::Object | View::Table => object.message(&self.kind.schema),
-            _ if partial::hides_annotation(&self.kind) => {
+            _ if self.kind.hidden_annotation().is_some() => {
                 Message::of_metadata(&parse_own(partial::cached_metadata(&self.kind, &object.document()).as_bytes()))
             }
             View::PartialObjectMetadata | View::PartialObjectMetadataList => object.metadata_message(),
@@ -143,7 +143,7 @@ impl Renderer {
     fn is_message_cacheable(&self) -> bool {
         match self.view {
             View::Object | View::Table => !self.convert,
-            View::PartialObjectMetadata | View::PartialObjectMetadataList => !partial::hides_annotation(&self.kind),
+            View::PartialObjectMetadata | View::PartialObjectMetadataList => self.kind.hidden_annotation().is_none(),
         }
     }
 

@@ -13,6 +13,7 @@ use super::resource_v1::{CLAIM, CLASS, SLICE, TEMPLATE, unknown_slice_field};
 use crate::descriptor::{ResourceDescriptor, deprecated_version};
 use crate::field::Errors;
 use crate::hooks::Hooks;
+use crate::stash;
 
 const VERSION: &str = "v1beta1";
 
@@ -120,8 +121,7 @@ fn requests(object: &mut Value) -> impl Iterator<Item = &mut Map> {
 }
 
 fn items<'a>(object: &'a mut Value, path: &'static [Name]) -> impl Iterator<Item = &'a mut Map> {
-    let list = path.iter().try_fold(object, |parent, name| parent.get_mut(name));
-    list.and_then(Value::as_array_mut).into_iter().flatten().filter_map(Value::as_object_mut)
+    stash::items(object, path).filter_map(Value::as_object_mut)
 }
 
 /// Moves the fields of the struct in field `name` up into `outer`.

@@ -45,6 +45,11 @@ impl ResetFields<'_> {
 pub trait VersionConverter {
     /// Returns the converted object and its schema, or `None` if the kind does not have that version.
     fn convert(&self, object: &Value, api_version: &str) -> Option<(Value, Arc<Schema>)>;
+
+    /// Whether a custom resource's `/status` ignores its reset fields in the other versions too.
+    fn resets_fields_on_status(&self) -> bool {
+        true
+    }
 }
 
 /// The converter for a kind with a single version.
@@ -244,7 +249,8 @@ impl<'t> VersionedComparisons<'t> {
             is_custom(&schema) && !(validate::conforms(&schema, &old) && validate::conforms(&schema, &new));
         let comparison = compare(&schema, &old, &new);
         // For a custom resource, upstream declares the reset fields of other versions only on `/status`.
-        let resets_nothing = is_custom(&schema) && self.tracker.subresource.is_empty();
+        let resets_nothing =
+            is_custom(&schema) && (self.tracker.subresource.is_empty() || !versions.resets_fields_on_status());
         Some(if resets_nothing { comparison } else { self.tracker.without_reset_fields(comparison) })
     }
 }

@@ -18,9 +18,10 @@ use crate::value::Key;
 const TYPES: &str = include_str!("../../catalog/types.tsv");
 
 /// The kinds and paths of the fields whose zero value is encoded only by some releases. It decodes as unset in all.
-const ZERO_BY_RELEASE: [(&str, &[&str]); 3] = [
+const ZERO_BY_RELEASE: [(&str, &[&str]); 4] = [
     ("CustomResourceDefinition", &["status", "observedGeneration"]),
     ("CustomResourceDefinition", &["status", "conditions", "observedGeneration"]),
+    ("DeviceTaintRule", &["status"]),
     ("ResourceSlice", &["spec", "devices"]),
 ];
 

@@ -223,7 +223,8 @@ fn validate_counters(
 ) {
     if name.is_empty() {
         errors.push(FieldError::required(path.child(name_field), ""));
-    } else {
+    } else if name_field == "name" || features.has(Change::SEPARATE_COUNTER_SLICES) {
+        // A reference within a slice is looked up instead.
         invalid_each(path.child(name_field), name, validate_dns1123_label(name), errors);
     }
     let field_path = path.child("counters");

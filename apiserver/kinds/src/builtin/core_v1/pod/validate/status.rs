@@ -77,7 +77,7 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         validate_state_transitions(status, before, list, containers, options, errors);
     }
     validate_claim_statuses(status, new.spec(), errors);
-    validate_extended_claim_status(status.extended_resource_claim_status(), new.spec(), errors);
+    validate_extended_claim_status(status.extended_resource_claim_status(), new.spec(), options.features, errors);
     node_allocatable::validate_status(new, options.features, errors);
     volume_health::validate_pod(new, errors);
     validate_ips(status, before, PodStatus::POD_IPS, options.features, errors);
@@ -220,7 +220,12 @@ fn policy_restarts(policy: &str, exit_code: i64) -> bool {
 }
 
 /// Upstream: `validatePodExtendedResourceClaimStatus`.
-fn validate_extended_claim_status(claim: &PodExtendedResourceClaimStatus, spec: &PodSpec, errors: &mut Errors) {
+fn validate_extended_claim_status(
+    claim: &PodExtendedResourceClaimStatus,
+    spec: &PodSpec,
+    features: Features,
+    errors: &mut Errors,
+) {
     if !claim.is_object() {
         return;
     }
@@ -261,8 +266,9 @@ fn validate_extended_claim_status(claim: &PodExtendedResourceClaimStatus, spec: 
             names::validate_dns1123_label(request),
             errors,
         );
-        if !seen.insert([name, resource, request]) {
-            for (key, value) in [("containerName", name), ("resourceName", resource), ("requestName", request)] {
+        let request_key = features.has(Change::SEVERAL_EXTENDED_RESOURCE_REQUESTS).then_some(("requestName", request));
+        if !seen.insert((name, resource, request_key)) {
+            for (key, value) in [("containerName", name), ("resourceName", resource)].into_iter().chain(request_key) {
                 errors.push(FieldError::duplicate(field_path.child(key), &value.into()));
             }
         }
