@@ -132,6 +132,17 @@ class Life(unittest.TestCase):
                 # All but the last chunk have had their time.
                 self.assertGreater(time.monotonic() - began, 1.5, pod)
 
+    def test_a_revoked_certificate_loses_its_streams(self):
+        with cluster_with_pods() as cluster, contextlib.ExitStack() as stack:
+            cats = [stack.enter_context(running(cluster.command("exec", "-i", pod, "--", "cat"))) for pod in NODES]
+            for cat in cats:
+                cat.stdin.write(b"open")
+                expect(cat.stdout, b"open")
+            revoke = "pki", "revoke", "--dir", cluster.dir / "pki", cluster.dir / "kubeconfig-1"
+            subprocess.run([os.environ["KUORUM_BIN"], *revoke], check=True, capture_output=True)
+            until("the end of both sessions", lambda: all(cat.poll() is not None for cat in cats))
+            self.assertIn("Unauthorized", cluster.kubectl("get", "--raw=/api", code=1))
+
     def test_a_stream_outlives_certificates_and_the_store_and_ends_with_the_drain(self):
         with cluster_with_pods("--shutdown-delay-duration=3s") as cluster, running(cluster.command("exec", "-i", "plain", "--", "cat")) as cat:
             def is_alive(when):

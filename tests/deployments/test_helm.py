@@ -197,6 +197,24 @@ class Helm(Case):
         for text in template(), template(*UNUSUAL, release="x" * 37), extended(), secrets:
             run(*kubectl, "create", "--dry-run=server", "--validate=strict", "-f-", input=text)
 
+    def test_a_revoked_administrator_gets_401_and_a_new_certificate(self):
+        def kubectl(name):
+            (self.dir / name).write_bytes(self.secrets["kuorum-admin"]["kubeconfig"])
+            return os.environ["KUBECTL"], f"--kubeconfig={self.dir / name}", "--server=https://127.0.0.1:6443"
+
+        self.issue("store.replicas=1")
+        leaked = kubectl("leaked")
+        serial = run("openssl", "x509", "-noout", "-serial", "-in", self.dir / "job/work/pki/admin.crt")
+        settings = "store.replicas=1", "certificates.revoke[0]=" + serial.strip().removeprefix("serial=")
+        self.assertEqual(self.issue(*settings), {"kuorum-admin", "kuorum-serving"})
+        self.assertEqual(self.issue(*settings, kind="CronJob"), set())
+        self.start_pod("kuorum-store-0", pod(template(*settings), "StatefulSet"))
+        self.start_pod("apiserver", pod(template(*settings), "Deployment", "apiserver"))
+        run(*kubectl("renewed"), "get", "--raw=/api")
+        self.assertIn("Unauthorized", run(*leaked, "get", "--raw=/api", code=1))
+        for conflict in "certificates.generate=false", "apiserver.flags.client-ca-crl-file=other":
+            self.assertIn("certificates.revoke", template(*settings, conflict, code=1))
+
     def test_certificates_change_only_for_a_reason(self):
         everything = self.issue()
         self.assertEqual(self.issue(), set())

@@ -38,6 +38,7 @@ done
 
 kuorum pki rotate --dir . --days "$DAYS" --expiring-within "$RENEW_BEFORE_DAYS"
 for signer in $REPLACE_SIGNERS; do kuorum pki replace "$signer" --phase "$REPLACE_PHASE" --dir . --days "$DAYS"; done
+for serial in $REVOKE; do kuorum pki revoke --serial "$serial" --dir . --days "$DAYS"; done
 kuorum pki list --dir .
 kuorum kubeconfig --pki-dir . --name "$NAME" --server "$SERVER" >../kubeconfig
 tar -cf ../archive.tar -- *
@@ -53,9 +54,9 @@ secret() {
     done
 }
 
-# tls_secret NAME CERTIFICATE CA
+# tls_secret NAME CERTIFICATE CA [KEY=FILE]
 tls_secret() {
-    secret "$1" "tls.crt=$2.crt" "tls.key=$2.key" "ca.crt=$3.crt"
+    secret "$1" "tls.crt=$2.crt" "tls.key=$2.key" "ca.crt=$3.crt" ${4:+"$4"}
     echo "type: kubernetes.io/tls"
 }
 
@@ -64,7 +65,7 @@ tls_secret() {
     secret "$NAME-pki" archive.tar=../archive.tar
     secret "$NAME-admin" kubeconfig=../kubeconfig
     secret "$NAME-service-account" tls.key=sa.key
-    tls_secret "$NAME-serving" apiserver ca
+    tls_secret "$NAME-serving" apiserver ca "${REVOKE:+ca.crl=ca.crl}"
     tls_secret "$NAME-front-proxy" front-proxy-client front-proxy-ca
     tls_secret "$NAME-apiserver-metrics" metrics ca
     for client in front-end backup operator metrics; do tls_secret "$NAME-store-$client" "store/$client" store/ca; done

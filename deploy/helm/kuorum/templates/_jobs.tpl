@@ -36,6 +36,7 @@ initContainers:
       {{- $replace := .Values.certificates.replace | default dict }}
       - {name: REPLACE_SIGNERS, value: {{ $replace.signers | default list | join " " | quote }}}
       - {name: REPLACE_PHASE, value: {{ $replace.phase | default "" | quote }}}
+      - {name: REVOKE, value: {{ .Values.certificates.revoke | default list | join " " | quote }}}
     volumeMounts:
       - {name: pki, mountPath: /kuorum/pki, readOnly: true}
       - {name: serving, mountPath: /kuorum/serving, readOnly: true}

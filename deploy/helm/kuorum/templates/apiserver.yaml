@@ -33,6 +33,9 @@ containers:
       - --storage-certfile=/kuorum/store-front-end/tls.crt
       - --storage-keyfile=/kuorum/store-front-end/tls.key
       - --client-ca-file=/kuorum/serving/ca.crt
+      {{- if .Values.certificates.revoke }}
+      - --client-ca-crl-file=/kuorum/serving/ca.crl
+      {{- end }}
       - --tls-cert-file=/kuorum/serving/tls.crt
       - --tls-private-key-file=/kuorum/serving/tls.key
       - --service-account-signing-key-file=/kuorum/service-account/tls.key

@@ -8,8 +8,13 @@
 {{- if ge (int .renewBeforeDays) (int .days) }}
 {{- fail "certificates.renewBeforeDays must be less than certificates.days" }}
 {{- end }}
-{{- if and .extraSANs (not .generate) }}
-{{- fail "certificates.extraSANs needs certificates.generate" }}
+{{- range $key, $value := pick . "extraSANs" "revoke" }}
+{{- if and $value (not $.Values.certificates.generate) }}
+{{- fail (printf "certificates.%s needs certificates.generate" $key) }}
+{{- end }}
+{{- end }}
+{{- if and .revoke (hasKey $.Values.apiserver.flags "client-ca-crl-file") }}
+{{- fail "apiserver.flags.client-ca-crl-file would replace the list of certificates.revoke" }}
 {{- end }}
 {{- end }}
 
