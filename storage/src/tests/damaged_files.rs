@@ -5,8 +5,8 @@ use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
-use kuorum_proto::v1;
-use kuorum_storage_testing::{Client, put};
+use kuorum_proto::v1::{self, txn_result::Outcome};
+use kuorum_storage_testing::{Client, compare, put};
 
 use super::catch_up::{caught_up, outrun_log, short_log};
 use super::cluster::Cluster;
@@ -114,8 +114,10 @@ async fn a_hash_stops_the_member() {
 async fn a_write_stops_the_member() {
     let (mut cluster, _) = damaged_member(false).await;
     let client = Client::new(cluster.front_end());
+    // A conflict returns the value, whereas a put would replace a blob without reading it.
+    let conflict = client.write(vec![compare("/value/4", 0)], vec![put("/value/4", "")]);
     tokio::select! {
-        Ok(revision) = client.commit(vec![], vec![put("/value/4", "")]) => panic!("committed at {revision}"),
+        Ok(Outcome::Failed(_) | Outcome::Committed(_)) = conflict => panic!("the transaction was applied"),
         () = assert_stops(&mut cluster, "m1") => {}
     }
 }
