@@ -3,10 +3,12 @@
 //! A lazily generated body is compressed lazily, so a slow client holds only one chunk.
 
 mod base64_block;
+mod block;
 mod encoder;
+mod huffman;
+mod matcher;
 
 use bytes::Bytes;
-use flate2::Compression;
 use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_LENGTH, VARY};
 use http::{HeaderMap, HeaderValue};
 
@@ -16,8 +18,6 @@ use crate::context::Response;
 use crate::overload::cpu_isolation;
 use encoder::Encoder;
 
-/// Gives about the size of Go's level 1, which kube-apiserver uses. zlib-rs has only fixed Huffman codes at its level 1.
-pub const LEVEL: Compression = Compression::new(2);
 /// Smaller bodies are not worth the CPU.
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
 /// Size of the input chunks.
@@ -56,7 +56,7 @@ pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
         current: Bytes::new(),
         input: head.into_iter(),
         rest: Some(body),
-        encoder: Some(Encoder::new(LEVEL)),
+        encoder: Some(Encoder::new()),
     });
     let headers = response.headers_mut();
     headers.remove(CONTENT_LENGTH);

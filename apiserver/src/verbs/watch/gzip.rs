@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use flate2::Crc;
+use flate2::{Compression, Crc};
 use futures_util::{Stream, StreamExt};
 use http::HeaderValue;
 use http::header::{CONTENT_ENCODING, VARY};
@@ -16,11 +16,13 @@ use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
 use kuorum_apiserver_core::documents::compressed::{GZIP_HEAD, deflate_blocks, gzip_tail};
 use kuorum_apiserver_core::request::upgrade::is_websocket;
-use kuorum_apiserver_core::response::compression::{LEVEL, accepts_gzip};
+use kuorum_apiserver_core::response::compression::accepts_gzip;
 use kuorum_schema::features::Gate;
 
 use super::EventStream;
 
+/// Gives about the size of Go's level 1, which kube-apiserver uses. zlib-rs has only fixed Huffman codes at its level 1.
+const LEVEL: Compression = Compression::new(2);
 /// Smaller batches are not worth setting up a compressor.
 const COMPRESS_BYTES_MIN: usize = 4 << 10;
 

@@ -1,62 +1,47 @@
-//! Writes a gzip stream whose blocks come from zlib or, for Base64 of random data, from [`base64_block`].
+//! Writes a gzip stream.
 
-use flate2::{Compress, Compression, Crc, FlushCompress};
+use flate2::Crc;
 
 use super::base64_block;
+use super::block::Block;
+use super::matcher::Matcher;
+use crate::documents::compressed::{GZIP_HEAD, gzip_tail};
 
-/// DEFLATE, without a name or a time, from an unknown system.
-const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 0xff];
-/// The room that zlib gets for its output at a time.
-const OUTPUT_BYTES: usize = 48 << 10;
+/// In a smaller block, the codes would take a notable share of both the size and the time.
+const BLOCK_BYTES: usize = 80 << 10;
 
 pub struct Encoder {
     /// What has been encoded and not been taken.
     pub output: Vec<u8>,
-    zlib: Compress,
-    /// Whether zlib has had input since it last ended a block.
-    has_open_block: bool,
+    matcher: Matcher,
+    block: Block,
     crc: Crc,
 }
 
 impl Encoder {
-    pub fn new(level: Compression) -> Self {
-        Encoder { output: HEADER.into(), zlib: Compress::new(level, false), has_open_block: false, crc: Crc::new() }
+    pub fn new() -> Self {
+        Encoder { output: GZIP_HEAD.into(), matcher: Matcher::new(), block: Block::default(), crc: Crc::new() }
     }
 
     pub fn write(&mut self, input: &[u8]) {
         self.crc.update(input);
         if base64_block::is_random_base64(input) {
-            if std::mem::take(&mut self.has_open_block) {
-                // This also keeps zlib from referring to earlier bytes, whose distance it would misjudge.
-                self.deflate(&[], FlushCompress::Full);
-            }
+            self.block.flush(&mut self.output);
             if base64_block::append(input, &mut self.output) {
-                return;
+                // The matcher would misjudge a distance across these bytes.
+                return self.matcher.reset();
             }
         }
-        self.has_open_block = true;
-        self.deflate(input, FlushCompress::None);
+        self.matcher.parse(input, &mut self.block);
+        if self.block.memory_bytes() >= BLOCK_BYTES {
+            self.block.flush(&mut self.output);
+        }
     }
 
     pub fn finish(mut self) -> Vec<u8> {
-        self.deflate(&[], FlushCompress::Finish);
-        self.output.extend([self.crc.sum(), self.crc.amount()].map(u32::to_le_bytes).as_flattened());
+        self.block.flush(&mut self.output);
+        self.output.extend(gzip_tail(&self.crc));
         self.output
-    }
-
-    fn deflate(&mut self, mut input: &[u8], flush: FlushCompress) {
-        loop {
-            if self.output.capacity() - self.output.len() < OUTPUT_BYTES / 4 {
-                self.output.reserve_exact(OUTPUT_BYTES);
-            }
-            let before = self.zlib.total_in();
-            // Only a misuse of the stream is an error.
-            let Ok(_) = self.zlib.compress_vec(input, &mut self.output, flush) else { return };
-            input = &input[(self.zlib.total_in() - before) as usize..];
-            if input.is_empty() && self.output.len() < self.output.capacity() {
-                return;
-            }
-        }
     }
 }
 
@@ -70,32 +55,73 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn any_sequence_of_text_and_base64_is_restored() {
-        let random = &mut StdRng::seed_from_u64(1);
-        for _ in 0..20 {
-            let (mut encoder, mut expected) = (Encoder::new(Compression::new(2)), Vec::new());
-            for _ in 0..random.random_range(0..12) {
-                let noise: Vec<u8> = (0..random.random_range(0..24_000)).map(|_| random.random()).collect();
-                let part = match random.random_range(0..4) {
-                    0 => br#"{"kind":"Secret"}"#.repeat(noise.len() / 100),
-                    1 => noise,
-                    // Every byte has a code.
-                    _ => BASE64_STANDARD.encode(&noise).bytes().chain(0..=255).collect(),
-                };
-                encoder.write(&part);
-                expected.extend(part);
-            }
-            let mut restored = Vec::new();
-            flate2::read::GzDecoder::new(&*encoder.finish()).read_to_end(&mut restored).unwrap();
-            assert!(restored == expected);
+    /// Returns the compressed size, after zlib has restored the parts.
+    fn round_trip<'p>(parts: impl IntoIterator<Item = &'p [u8]>) -> usize {
+        let (mut encoder, mut expected, mut restored) = (Encoder::new(), Vec::new(), Vec::new());
+        for part in parts {
+            encoder.write(part);
+            expected.extend_from_slice(part);
+        }
+        let compressed = encoder.finish();
+        flate2::read::GzDecoder::new(&*compressed).read_to_end(&mut restored).unwrap();
+        assert!(restored == expected);
+        compressed.len()
+    }
+
+    fn noise(random: &mut StdRng, len: usize) -> Vec<u8> {
+        (0..len).map(|_| random.random()).collect()
+    }
+
+    fn any_part(random: &mut StdRng) -> Vec<u8> {
+        let len = random.random_range(0..24_000) >> [0, 0, 5, 12][random.random_range(0..4)];
+        let noise = noise(random, len);
+        match random.random_range(0..6) {
+            0 => br#"{"kind":"Secret"}"#.repeat(len / 10),
+            1 => noise,
+            // Short matches at all distances.
+            2 => noise.iter().map(|byte| byte % 5).collect(),
+            // The rarest bytes would get too long a code.
+            3 => noise.iter().flat_map(|byte| [*byte | 0xc0, random.random::<u32>().leading_zeros() as u8]).collect(),
+            // Every byte has a code, and too many others overflow the block.
+            4 => BASE64_STANDARD.encode(&noise).bytes().chain(0..=255).collect(),
+            _ => [&noise[..len / 2], BASE64_STANDARD.encode(&noise).as_bytes()].concat(),
         }
     }
 
     #[test]
-    fn only_base64_without_repetitions_bypasses_zlib() {
+    fn any_sequence_of_text_and_base64_is_restored() {
+        let random = &mut StdRng::seed_from_u64(1);
+        for count in 0..40 {
+            let parts: Vec<_> = (0..count).map(|_| any_part(random)).collect();
+            round_trip(parts.iter().map(Vec::as_slice));
+        }
+    }
+
+    #[test]
+    fn matches_of_any_length_and_around_the_largest_distance_are_restored() {
+        for len in 0..600 {
+            round_trip([&*vec![b'a'; len]]);
+        }
+        let random = &mut StdRng::seed_from_u64(3);
+        for period in [32_767, 32_768, 32_769, 65_536] {
+            let part = [noise(random, 1000), vec![0; period - 1000]].concat();
+            assert_eq!(round_trip([&*part; 10]) < 5000, period <= 32_768, "{period}");
+        }
+    }
+
+    #[test]
+    fn similar_objects_take_little_more_than_their_differences() {
+        let random = &mut StdRng::seed_from_u64(4);
+        let template = noise(random, 9000);
+        let mut object = || [&template[..100], &noise(random, 20), &template[100..]].concat();
+        let list: Vec<u8> = (0..200).flat_map(|_| object()).collect();
+        assert!(round_trip(list.chunks(32 << 10)) < template.len() + 200 * 120);
+    }
+
+    #[test]
+    fn only_base64_without_repetitions_gets_the_fixed_code() {
         let random = &mut StdRng::seed_from_u64(2);
-        let noise: Vec<u8> = (0..24_000).map(|_| random.random()).collect();
+        let noise = noise(random, 24_000);
         let text = BASE64_STANDARD.encode(&noise);
         let encode = |input: &[u8]| {
             let mut block = Vec::new();
