@@ -108,6 +108,8 @@ pub struct Hooks<T = Value> {
     pub restore_stored: Option<RestoreHook>,
     /// Returns why upstream cannot convert an object to its internal type, where some annotations are fields.
     pub conversion_error: Option<fn(&T) -> Option<String>>,
+    /// The annotation that stands for fields of this kind, and that a PartialObjectMetadata therefore lacks.
+    pub hidden_annotation: Option<&'static str>,
     /// The fields that lead to the kind's pod template, if it has one.
     pub pod_template: Option<&'static [Name]>,
     /// Where the object's name appears in its pods, if anywhere. Used to warn about names that are not DNS labels.
@@ -168,6 +170,7 @@ impl<T> Hooks<T> {
         to_storage: None,
         restore_stored: None,
         conversion_error: None,
+        hidden_annotation: None,
         pod_template: None,
         name_used_in: None,
         validates_create_metadata: true,

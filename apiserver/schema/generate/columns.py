@@ -17,7 +17,7 @@ PRINTERS = "pkg/printers/internalversion"
 # The minor version of the release that descriptions.json describes.
 DESCRIBED_MINOR = 36
 # The columns of these types have the same text in every release that serves them.
-UNCHANGED = ("CertificateSigningRequest", "ClusterRoleBinding", "DeviceTaint", "RoleBinding")
+UNCHANGED = ("CertificateSigningRequest", "ClusterRoleBinding", "RoleBinding")
 
 
 def shown(checkout: Path) -> Iterator[tuple[str, str, str]]:
@@ -33,11 +33,11 @@ def shown(checkout: Path) -> Iterator[tuple[str, str, str]]:
 
 
 def update(checkout: Path, release: str) -> None:
-    # Of the stable versions of a type, the latest sorts last.
+    # Of the stable versions of a type, the latest sorts last. A StorageVersion has none.
     described = {
         definition.rpartition(".")[2]: texts
         for definition, texts in json.loads((CATALOG / "descriptions.json").read_text()).items()
-        if re.search(r"(?<!events)\.v\d+\.", definition)
+        if re.search(r"(?<!events)\.v\d+\.|\.apiserverinternal\.", definition)
     }
     table = json.loads(TABLE.read_text())
     table[release] = {

@@ -69,6 +69,8 @@ impl Change {
     pub const POD_RESIZE_VALIDATOR: Self = Self(Release::new(36));
     /// A new effect of a DeviceTaintRule resets the time at which its taint was added.
     pub const TAINT_EFFECT_RESETS_TIME: Self = Self(Release::new(36));
+    /// An update of a StorageClass without parameters may send an empty map.
+    pub const EMPTY_STORAGE_CLASS_PARAMETERS: Self = Self(Release::new(36));
     /// NamespaceLifecycle admits updates in a namespace that no longer exists.
     pub const UPDATES_NEED_NO_NAMESPACE: Self = Self(Release::new(37));
     /// The syntax of a patch is checked first, with other messages.

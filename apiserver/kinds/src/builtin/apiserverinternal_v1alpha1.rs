@@ -147,7 +147,7 @@ fn validate_api_version(api_version: &str, path: Path, errors: &mut Errors) {
     let messages = match api_version.split_once('/') {
         None => of_version(api_version).collect(),
         Some((_, version)) if version.contains('/') => {
-            let rule = names::validate_dns1035_label("/").concat();
+            let rule = names::validate_dns1035_label("/").concat().replacen(" must", ", which must", 1);
             vec![format!(
                 "an apiVersion is {rule} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyVersion')"
             )]

@@ -24,6 +24,7 @@ const TAINT_RULE: ResourceDescriptor = ResourceDescriptor {
     hooks: Hooks {
         from_storage: Some(|rule| stash::restore(rule, REMOVED)),
         to_storage: Some(|rule| stash::hide(rule, REMOVED)),
+        hidden_annotation: Some(stash::ANNOTATION),
         ..resource_v1::TAINT_RULE.hooks
     },
     changes: &[(Release::new(35), adopt_fields_of_v1), TAINT_RULE_STORED_AS_BETA],

@@ -24,6 +24,7 @@ const STASHED: &[FieldPath] = &[&[SPEC, RESOURCE, VERSION], &[SPEC, CONTINUE_TOK
 const HOOKS: Hooks = Hooks {
     from_storage: Some(from_v1),
     to_storage: Some(to_v1),
+    hidden_annotation: Some(stash::ANNOTATION),
     validate_create: Some(|migration, _| validate(migration)),
     validate_update: Some(validate_update),
     table: Some(TABLE),

@@ -49,6 +49,7 @@ macro_rules! untyped {
                 from_storage: $hooks.from_storage,
                 to_storage: $hooks.to_storage,
                 restore_stored: $hooks.restore_stored,
+                hidden_annotation: $hooks.hidden_annotation,
                 pod_template: $hooks.pod_template,
                 name_used_in: $hooks.name_used_in,
                 validates_create_metadata: $hooks.validates_create_metadata,

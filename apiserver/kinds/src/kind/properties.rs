@@ -65,14 +65,8 @@ impl Kind {
         self.custom.as_ref().is_some_and(|version| version.conversion_webhook.is_none() && version.has_one_schema())
     }
 
-    /// Returns the annotation that stands for fields of this kind, and that a PartialObjectMetadata therefore lacks.
     pub fn hidden_annotation(&self) -> Option<&'static str> {
-        match (self.descriptor.kind, &*self.api_version) {
-            ("DaemonSet", "apps/v1") => Some("deprecated.daemonset.template.generation"),
-            ("DeviceTaintRule", "resource.k8s.io/v1alpha3")
-            | ("StorageVersionMigration", "storagemigration.k8s.io/v1alpha1") => Some(crate::stash::ANNOTATION),
-            _ => None,
-        }
+        self.descriptor.hooks.hidden_annotation
     }
 
     /// Like [`Kind::id`], but shared by the versions of [`Kind::has_equal_versions`].

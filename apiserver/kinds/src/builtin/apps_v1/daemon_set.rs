@@ -24,6 +24,7 @@ pub const HOOKS: Hooks<DaemonSet> = Hooks {
     default: Some(default_template_generation),
     default_spec: Some(default_spec),
     conversion_error: Some(|set| parse_int(set.metadata().annotations().get(TEMPLATE_GENERATION)?).err()),
+    hidden_annotation: Some(TEMPLATE_GENERATION),
     prepare_create: Some(prepare_create),
     prepare_update: Some(prepare_update),
     validate_create: Some(validate_create),

@@ -113,7 +113,11 @@ fn validate_device(
     let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
     let (consumed, list) = (device.consumes_counters(), path.child(Device::CONSUMES_COUNTERS));
     validate_set(consumed, CONSUMED_SETS_MAX, by_set, &list, errors, |item, path, errors| {
-        validate_counters(item.counter_set(), "counterSet", item.counters(), features, path, errors);
+        // A reference within a slice is looked up instead.
+        if item.counter_set().is_empty() || features.has(Change::SEPARATE_COUNTER_SLICES) {
+            validate_counter_set_name(item.counter_set(), path.child(DeviceCounterConsumption::COUNTER_SET), errors);
+        }
+        validate_counters(item.counters(), features, path, errors);
     });
     if !features.has(Change::SEPARATE_COUNTER_SLICES) {
         local_counters::validate_device(device, spec, path, errors);
@@ -208,25 +212,20 @@ fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path,
 /// Upstream: `validateCounterSet`.
 pub fn validate_shared_counters(sets: Items<&CounterSet>, features: Features, path: &Path, errors: &mut Errors) {
     validate_set(sets, COUNTER_SETS_MAX, by_name, path, errors, |set, path, errors| {
-        validate_counters(set.name(), "name", set.counters(), features, path, errors)
+        validate_counter_set_name(set.name(), path.child(CounterSet::NAME), errors);
+        validate_counters(set.counters(), features, path, errors);
     });
 }
 
-/// Validates a counter set whose name is in `name_field`.
-fn validate_counters(
-    name: &str,
-    name_field: &str,
-    counters: Entries<&Counter>,
-    features: Features,
-    path: &Path,
-    errors: &mut Errors,
-) {
+fn validate_counter_set_name(name: &str, path: Path, errors: &mut Errors) {
     if name.is_empty() {
-        errors.push(FieldError::required(path.child(name_field), ""));
-    } else if name_field == "name" || features.has(Change::SEPARATE_COUNTER_SLICES) {
-        // A reference within a slice is looked up instead.
-        invalid_each(path.child(name_field), name, validate_dns1123_label(name), errors);
+        errors.push(FieldError::required(path, ""));
+    } else {
+        invalid_each(path, name, validate_dns1123_label(name), errors);
     }
+}
+
+fn validate_counters(counters: Entries<&Counter>, features: Features, path: &Path, errors: &mut Errors) {
     let field_path = path.child("counters");
     match counters.len() {
         0 => errors.push(FieldError::required(field_path, "")),

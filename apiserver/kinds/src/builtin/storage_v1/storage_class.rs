@@ -4,8 +4,10 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use kuorum_schema::api::core_v1::{TopologySelectorLabelRequirement, TopologySelectorTerm};
 use kuorum_schema::api::storage_v1::StorageClass;
+use kuorum_schema::changes::Change;
+use kuorum_schema::features::Features;
 
-use crate::equality::equal_field;
+use crate::equality::{equal_field, identical_field};
 use crate::field::{Errors, FieldError};
 use crate::hooks::Hooks;
 use crate::metadata::Pass;
@@ -16,7 +18,7 @@ use crate::table::{self, AGE, NAME, TablePrinter};
 pub const HOOKS: Hooks<StorageClass> = Hooks {
     default: Some(default),
     validate_create: Some(|class, _| validate(class)),
-    validate_update: Some(|new, old, _| validate_update(new, old)),
+    validate_update: Some(|new, old, context| validate_update(new, old, context.features)),
     warnings: Some(warnings),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataCreate, Pass::ObjectCreate, Pass::MetadataUpdate],
@@ -133,7 +135,8 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
 }
 
 /// Upstream: `ValidateStorageClassUpdate`.
-fn validate_update(new: &StorageClass, old: &StorageClass) -> Errors {
+fn validate_update(new: &StorageClass, old: &StorageClass, features: Features) -> Errors {
+    let is_unchanged = if features.has(Change::EMPTY_STORAGE_CLASS_PARAMETERS) { equal_field } else { identical_field };
     let mut errors = Errors::new();
     for key in [
         StorageClass::PARAMETERS,
@@ -141,7 +144,7 @@ fn validate_update(new: &StorageClass, old: &StorageClass) -> Errors {
         StorageClass::RECLAIM_POLICY,
         StorageClass::VOLUME_BINDING_MODE,
     ] {
-        if !equal_field(new, old, key) {
+        if !is_unchanged(new, old, key) {
             errors.push(match key {
                 StorageClass::PROVISIONER => {
                     FieldError::invalid(key.as_str(), &new.provisioner().into(), "field is immutable")
@@ -156,6 +159,7 @@ fn validate_update(new: &StorageClass, old: &StorageClass) -> Errors {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use kuorum_schema::features::Release;
     use kuorum_schema::json;
 
     #[test]
@@ -170,5 +174,14 @@ mod tests {
                 "allowedTopologies[0].matchLabelExpressions[1].key: deprecated since v1.17; use \"topology.kubernetes.io/zone\" instead"
             ]
         );
+    }
+
+    #[test]
+    fn empty_parameters_are_a_change_before_1_36() {
+        let (new, old) = (json!({"parameters": {}}), json!({}));
+        for (minor, errors) in [(35, 1), (36, 0)] {
+            let features = Features::defaults(Release::new(minor));
+            assert_eq!(validate_update(StorageClass::of(&new), StorageClass::of(&old), features).len(), errors);
+        }
     }
 }
