@@ -95,7 +95,9 @@ pub fn revoke(layout: &Layout, certificates: &[(Audience, Serial)], days: u32) -
     for (audience, serial) in certificates {
         extend_list(layout, *audience, Some(serial), &mut written)?;
     }
-    for leaf in renew::leaves(layout)? {
+    // A directory without the store's certificates belongs to another program, such as kubeadm, which renews its own.
+    let leaves = if layout.store_dir().exists() { renew::leaves(layout)? } else { Vec::new() };
+    for leaf in leaves {
         let serial = pem::certificates(leaf.pem.as_bytes()).first().and_then(|der| Serial::of(der));
         if certificates.iter().any(|(_, revoked)| Some(revoked) == serial.as_ref()) {
             let ca = load_ca(&leaf.ca)?;

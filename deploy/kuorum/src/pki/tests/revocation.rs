@@ -31,6 +31,18 @@ fn a_certificate_goes_into_the_list_of_its_ca_and_is_renewed() {
 }
 
 #[test]
+fn in_the_directory_of_kubeadm_only_the_list_is_written() {
+    let dir = tempfile::tempdir().unwrap();
+    let layout = Layout::new(dir.path());
+    init(&layout, &spec(), false).unwrap();
+    fs::rename(layout.store_dir(), dir.path().join("etcd")).unwrap();
+    let leaked = layout.kubelet_client().cert;
+    let written = revoke(&layout, &certificates_of(&layout, &leaked).unwrap(), 30).unwrap();
+    assert_eq!(written, [layout.revocation_list()]);
+    assert!(revokes(&written[0], &read(&leaked).unwrap()));
+}
+
+#[test]
 fn other_files_are_refused_and_a_damaged_list_is_kept() {
     let (dir, other_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let [layout, other] = [&dir, &other_dir].map(|dir| Layout::new(dir.path()));
