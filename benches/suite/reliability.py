@@ -135,7 +135,7 @@ def fuzz(runner: Runner) -> Iterator[Block]:
 
 def conformance(runner: Runner) -> Iterator[Block]:
     tests = runner.tool("e2e.test")
-    flags = r"--focus=\[Conformance\]", "--procs=16", "--timeout=6h", "--no-color"
+    flags = r"--focus=\[Conformance\]", "--procs=12", "--timeout=6h", "--no-color"
     job = runner.start(
         runner.tool("ginkgo"), *flags, tests, "--", f"--kubeconfig={runner.options.kubeconfig.absolute()}"
     )
