@@ -13,6 +13,9 @@ use crate::MESSAGE_BYTES_MAX;
 
 /// Shorter messages have too few repetitions.
 const COMPRESSED_BYTES_MIN: usize = 1024;
+/// A longer message is compressed only if a sample of it shrinks.
+const SAMPLED_BYTES_MIN: usize = 64 << 10;
+const SAMPLE_BYTES: usize = 8 << 10;
 /// The encoded key of the field `compressed`.
 const FIELD_KEY: [u8; 2] = [0xfa, 0x7f];
 const ACCEPTS: &str = "kuorum-accepts-lz4";
@@ -32,8 +35,16 @@ pub fn compress(message: &impl Message) -> Option<Bytes> {
     if length < COMPRESSED_BYTES_MIN {
         return None;
     }
-    let compressed = lz4_flex::block::compress_prepend_size(&message.encode_to_vec());
-    (compressed.len() < length - length / 8).then(|| compressed.into())
+    let encoded = message.encode_to_vec();
+    if length >= SAMPLED_BYTES_MIN {
+        shrink(&encoded[length / 2..][..SAMPLE_BYTES])?;
+    }
+    shrink(&encoded)
+}
+
+fn shrink(bytes: &[u8]) -> Option<Bytes> {
+    let compressed = lz4_flex::block::compress_prepend_size(bytes);
+    (compressed.len() < bytes.len() - bytes.len() / 8).then(|| compressed.into())
 }
 
 /// Returns the encoded message within `received` if that is compressed, and otherwise `received` itself.
@@ -65,16 +76,19 @@ mod tests {
 
     #[test]
     fn a_large_message_is_compressed_and_restored() {
-        let message = append(b"repeated ".repeat(500));
-        let sent = wrap(compress(&message).unwrap());
-        assert!(sent.len() < 100, "{} bytes", sent.len());
-        assert_eq!(decompress(sent).unwrap(), message.encode_to_vec());
+        for count in [500, SAMPLED_BYTES_MIN] {
+            let message = append(b"repeated ".repeat(count));
+            let sent = wrap(compress(&message).unwrap());
+            assert!(sent.len() < count / 5, "{} bytes", sent.len());
+            assert_eq!(decompress(sent).unwrap(), message.encode_to_vec());
+        }
     }
 
     #[test]
     fn short_and_random_messages_stay_as_they_are() {
-        let random = (0..1000_u32).flat_map(|index| crc32fast::hash(&index.to_le_bytes()).to_le_bytes()).collect();
-        for message in [append(vec![0; 100]), append(random)] {
+        let random =
+            |words: u32| (0..words).flat_map(|index| crc32fast::hash(&index.to_le_bytes()).to_le_bytes()).collect();
+        for message in [append(vec![0; 100]), append(random(1000)), append(random(20_000))] {
             assert_eq!(compress(&message), None);
             assert_eq!(decompress(message.encode_to_vec().into()).unwrap(), message.encode_to_vec());
         }

@@ -21,11 +21,11 @@ use encoder::Encoder;
 /// Smaller bodies are not worth the CPU.
 const COMPRESS_BYTES_MIN: u64 = 128 * 1024;
 /// Size of the input chunks.
-const CHUNK_BYTES: usize = 32 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 /// Compressed data is sent in parts of this size, each of which may cost two thread switches.
-const PART_BYTES: usize = 96 * 1024;
+const PART_BYTES: usize = 128 * 1024;
 /// Approximate memory use of an encoder.
-const ENCODER_BYTES: usize = 400 << 10;
+const ENCODER_BYTES: usize = 512 << 10;
 
 /// Compresses the response if it is large enough and the client accepts gzip. A watch compresses its own events.
 pub fn compress(request_headers: &HeaderMap, response: &mut Response) {

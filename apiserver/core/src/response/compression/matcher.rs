@@ -7,7 +7,7 @@ use super::block::Block;
 
 const DISTANCE_MAX: usize = 32 << 10;
 /// The larger the window, the less often its end is moved to the front.
-const WINDOW_BYTES: usize = 4 * DISTANCE_MAX;
+const WINDOW_BYTES: usize = 5 * DISTANCE_MAX;
 /// A shorter match saves little, and often hides a long one.
 const MATCH_BYTES_MIN: usize = 6;
 const HASH_BITS: u32 = 13;
