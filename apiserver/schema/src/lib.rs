@@ -6,6 +6,7 @@
 //! Modules are listed in dependency order: none uses a module of a later group, and there are no cycles.
 
 // Text, names and scalars, which know nothing of objects.
+mod common_prefix;
 pub mod der;
 pub mod features;
 mod json_text;
@@ -46,6 +47,7 @@ pub mod fields;
 pub mod openapi;
 pub mod request;
 
+pub use common_prefix::common_prefix_len;
 pub use model::catalog::{Catalog, catalog};
 pub use model::value::{Map, Number, Value};
 pub use model::{

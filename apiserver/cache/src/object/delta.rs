@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use kuorum_schema::common_prefix_len;
 use memchr::memmem;
 
 /// A shorter common part is not worth a run.
@@ -84,13 +85,6 @@ fn find_match(base: &[u8], text: &[u8], skipped_max: usize) -> Option<(usize, us
         skipped += MATCH_BYTES_MIN / 2 + skipped / 4;
     }
     None
-}
-
-fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
-    const CHUNK: usize = 32;
-    let chunks = a.as_chunks::<CHUNK>().0.iter().zip(b.as_chunks::<CHUNK>().0);
-    let len = CHUNK * chunks.take_while(|(a, b)| a == b).count();
-    len + a[len..].iter().zip(&b[len..]).take_while(|(a, b)| a == b).count()
 }
 
 #[cfg(test)]

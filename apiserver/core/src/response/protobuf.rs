@@ -9,7 +9,6 @@ use kuorum_cache::Message;
 use kuorum_schema::api::meta_v1::PartialObjectMetadata;
 use kuorum_schema::value::name;
 use kuorum_schema::{Schema, Value, catalog, protobuf};
-use prost::encoding::encoded_len_varint;
 
 use super::parse_own;
 
@@ -68,18 +67,13 @@ pub fn encode_frame(kind: &str, out: &mut Vec<u8>, write: impl FnOnce(&mut Vec<u
     // The head depends on the object's length, so it is written last and then moved to the front.
     out.extend_from_slice(&[0; 4]);
     protobuf::write_string(1, kind, out);
-    protobuf::write_field_head(2, field_len(object_len), out);
+    protobuf::write_field_head(2, protobuf::field_len(object_len), out);
     protobuf::write_field_head(1, object_len, out);
     let frame = &mut out[start..];
     frame.rotate_left(object_len);
     // Objects are limited to a few MiB.
     let len = u32::try_from(frame.len() - 4).unwrap_or(u32::MAX);
     frame[..4].copy_from_slice(&len.to_be_bytes());
-}
-
-/// Returns the size of a field of `len` bytes with its head. The field's number must be below 16.
-pub fn field_len(len: usize) -> usize {
-    1 + encoded_len_varint(len as u64) + len
 }
 
 static LIST_META: LazyLock<Option<Arc<Schema>>> =

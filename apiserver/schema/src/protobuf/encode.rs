@@ -96,6 +96,12 @@ pub fn write_field_head(number: u32, len: usize, out: &mut Vec<u8>) {
     push_varint(len as u64, out);
 }
 
+/// Returns the size of a field of `len` bytes with its head. The field's number must be below 16.
+#[inline]
+pub fn field_len(len: usize) -> usize {
+    1 + encoded_len_varint(len as u64) + len
+}
+
 #[inline]
 fn write_key(number: u32, wire_type: WireType, out: &mut Vec<u8>) {
     push_varint(u64::from(number) << 3 | wire_type as u64, out);

@@ -6,10 +6,9 @@
 use std::ops::Range;
 
 use base64::Engine as _;
-use prost::encoding::encoded_len_varint;
 use smallvec::SmallVec;
 
-use super::encode::{write_field, write_field_head, write_fields, write_nested, write_string};
+use super::encode::{field_len, write_field, write_field_head, write_fields, write_nested, write_string};
 use crate::json_text::reader::NotJson;
 use crate::model::depth::DOCUMENT_DEPTH_MAX;
 use crate::model::lazy::{Parser, Source};
@@ -37,7 +36,6 @@ pub(super) fn transcode_byte_map(number: u32, source: &Source, schema: &Schema, 
 }
 
 fn write_byte_entry(number: u32, key: &str, base64: &str, out: &mut Vec<u8>) -> Result<(), NotJson> {
-    let field_len = |len: usize| 1 + encoded_len_varint(len as u64) + len;
     let len = base64.trim_end_matches('=').len() * 3 / 4;
     write_field_head(number, field_len(key.len()) + field_len(len), out);
     write_string(1, key, out);

@@ -37,7 +37,7 @@ impl ProtobufList {
         let items_len = items.total(|object| {
             let len = renderer.message_len(object);
             is_cached &= renderer.has_cached_message(object);
-            protobuf::field_len(len)
+            wire::field_len(len)
         });
         let len = metadata.len() + items_len;
         let (api_version, kind) = match renderer.view() {

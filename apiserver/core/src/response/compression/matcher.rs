@@ -3,6 +3,8 @@
 //! It therefore tries the distance of the last match first, and indexes no position within a match. Where nothing matches,
 //! as in compressed data, its steps grow.
 
+use kuorum_schema::common_prefix_len;
+
 use super::block::Block;
 
 const DISTANCE_MAX: usize = 32 << 10;
@@ -85,15 +87,4 @@ fn prefix(window: &[u8], at: usize) -> Option<u64> {
 /// Fibonacci hashing.
 fn hash(prefix: u64) -> usize {
     (prefix.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (64 - HASH_BITS)) as usize
-}
-
-fn common_prefix_len(a: &[u8], b: &[u8]) -> usize {
-    let mut len = 0;
-    for (a, b) in a.as_chunks().0.iter().zip(b.as_chunks().0) {
-        if a != b {
-            return len + (u128::from_le_bytes(*a) ^ u128::from_le_bytes(*b)).trailing_zeros() as usize / 8;
-        }
-        len += a.len();
-    }
-    len + a[len..].iter().zip(&b[len..]).take_while(|(a, b)| a == b).count()
 }
