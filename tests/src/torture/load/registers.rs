@@ -26,6 +26,9 @@ const WORKERS_PER_OBJECT: usize = 3;
 const OPERATIONS: usize = 150;
 /// Padding that gives the objects a realistic size.
 const PADDING_BYTES: usize = 300;
+/// One value in this many is so large that the store keeps it in a blob row.
+const LARGE_VALUE_INTERVAL: Value = 50;
+const LARGE_PADDING_BYTES: usize = 32 << 10;
 /// The delay after a request that was rejected or not sent.
 const BACKOFF: Duration = Duration::from_millis(20);
 
@@ -250,7 +253,8 @@ fn choose_call(register: &ActiveRegister, rng: &mut StdRng) -> (Call, u64) {
 fn build_request(name: &str, call: Call, revision: u64) -> (Method, String, String) {
     let path = format!("{}/{name}", RegisterObject::PATH);
     let object = |value: Value, revision: Option<String>| {
-        let padding = "x".repeat(PADDING_BYTES);
+        let is_large = value.is_multiple_of(LARGE_VALUE_INTERVAL);
+        let padding = "x".repeat(if is_large { LARGE_PADDING_BYTES } else { PADDING_BYTES });
         json!({
             "apiVersion": "v1", "kind": "ConfigMap",
             "metadata": {"name": name, "resourceVersion": revision},
