@@ -46,7 +46,7 @@ dist: ## An optimised binary as .deb, tarball and images, in DIST (deploy/out/di
 	  else echo "no Docker engine responds: the images were not built"; fi
 
 .PHONY: release
-release: ## Build deploy/out/release for amd64 and arm64, to be uploaded to BASE_URL and IMAGE; docs/releasing.md
+release: ## Build deploy/out/release for ARCHITECTURES (amd64 arm64), to be uploaded to BASE_URL and IMAGE; docs/releasing.md
 	deploy/release/build $(STEPS)
 
 .PHONY: release-test

@@ -60,6 +60,14 @@ class Mirrored(Case):
 class Pack(Case):
     """Runs the step in a repository of its own, with mocks for the scripts that it starts."""
 
+    def setUp(self):
+        super().setUp()
+        self.checkout = self.dir / "checkout"
+        shutil.copytree(ROOT / "deploy/release", self.checkout / "deploy/release")
+        self.inside("git", "init")
+        self.commit("bin/uname", script="echo x86_64")
+        self.commit("deploy/scripts/setup")
+
     def commit(self, *files, script=""):
         for file in (self.checkout / name for name in files):
             file.parent.mkdir(parents=True, exist_ok=True)
@@ -74,19 +82,21 @@ class Pack(Case):
         path = f"{self.checkout}/bin:{os.environ['PATH']}"
         return run(*command, code=code, cwd=self.checkout, env=variables | {"PATH": path})
 
-    def pack(self, compiled_from):
+    def pack(self, compiled_from, *variables, binaries=("amd64", "arm64")):
         (self.dir / "cross").mkdir(exist_ok=True)
-        for architecture in "amd64", "arm64":
+        for architecture in binaries:
             (self.dir / f"cross/kuorum-{architecture}").touch(0o755)
             (self.dir / f"cross/kuorum-{architecture}.commit").write_text(f"{architecture} {compiled_from}\n")
-        return self.inside("deploy/release/build", "pack", code=1)
+        return self.inside("env", *variables, "deploy/release/build", "pack", code=1)
+
+    def test_arm64_is_left_out_only_on_request(self):
+        compiled = self.commit("deploy/release/with-toolchain", script='echo "$@"; exit 1')
+        pack = functools.partial(self.pack, compiled, binaries=["amd64"])
+        self.assertIn("kuorum-arm64 is missing", pack())
+        self.assertEqual(pack("ARCHITECTURES=amd64").split()[-2:], [MIRROR, f"{self.dir}/cross/kuorum-amd64"])
+        self.assertIn("ARCHITECTURES must be", pack("ARCHITECTURES=arm64"))
 
     def test_binaries_must_be_of_the_same_sources(self):
-        self.checkout = self.dir / "checkout"
-        shutil.copytree(ROOT / "deploy/release", self.checkout / "deploy/release")
-        self.inside("git", "init")
-        self.commit("bin/uname", script="echo x86_64")
-        self.commit("deploy/scripts/setup")
         compiled = self.commit("deploy/release/with-toolchain", script="echo packing; exit 1")
 
         self.commit("docs/a.md", "benches/results.json", "deploy/helm/a", "deploy/release/image")
