@@ -96,7 +96,7 @@ class Image(InContainer):
         self.assertIn(name, run(TOOLS / "helm/bin/helm", "template", RELEASE / f"kuorum-{VERSION}.tgz"))
 
 
-@unittest.skipUnless("arm64" in (RELEASE / "COMMITS").read_text().split(), "the release was built without arm64")
+@unittest.skipUnless("arm64" in (RELEASE / "SHA256SUMS").read_text(), "the release was built without arm64")
 class Arm64(Case):
     def unpack(self, archive):
         run("tar", "-C", self.dir, "-xf", archive)
