@@ -1,7 +1,7 @@
 //! Polls a future again at once if it wakes itself.
 //!
-//! hyper does that for every request body and for every message of a stream. tokio takes it for a yield, and wakes an
-//! idle worker thread to steal the task, which costs more than the message.
+//! hyper does that for every request body, every part of a response and every message of a stream. tokio takes it for a
+//! yield, and wakes an idle worker thread to steal the task, which costs more than the message.
 
 use std::future::poll_fn;
 use std::pin::pin;

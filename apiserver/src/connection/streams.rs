@@ -54,8 +54,8 @@ impl<F: Future<Output = ()> + Send + 'static> Executor<F> for Streams {
             counts.open += 1;
         }
         let open = OpenStreamGuard(self.clone());
-        // An async block would hold the stream's future twice.
-        tokio::spawn(resettable(stream).map(move |()| drop(open)));
+        // The stream's future is boxed, because an async function holds its argument twice.
+        tokio::spawn(kuorum_cache::repolled(Box::pin(resettable(stream))).map(move |()| drop(open)));
     }
 }
 

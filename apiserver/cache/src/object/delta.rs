@@ -50,21 +50,23 @@ impl Delta {
     #[inline]
     pub fn for_each_part<'d>(&'d self, wanted: Range<usize>, mut visit: impl FnMut(Part<'d>)) {
         let (mut runs, mut offset) = (&*self.0, 0);
-        // Returns which of the next `len` bytes are wanted.
-        let mut advance = |len: usize| {
+        // Returns which of the `len` bytes at `offset` are wanted.
+        let overlap = |offset: usize, len: usize| {
             let [start, end] = [wanted.start, wanted.end].map(|bound| bound.clamp(offset, offset + len) - offset);
-            offset += len;
             (start < end).then_some(start..end)
         };
-        while let Some((header, rest)) = runs.split_first_chunk::<HEADER_BYTES>() {
+        while offset < wanted.end
+            && let Some((header, rest)) = runs.split_first_chunk::<HEADER_BYTES>()
+        {
             let [literal_len, start, end] =
                 [0, 1, 2].map(|field| u32::from_le_bytes(header.as_chunks().0[field]) as usize);
-            if let Some(range) = advance(literal_len) {
+            if let Some(range) = overlap(offset, literal_len) {
                 visit(Part::Literal(&rest[range]));
             }
-            if let Some(range) = advance(end - start) {
+            if let Some(range) = overlap(offset + literal_len, end - start) {
                 visit(Part::Base(start + range.start..start + range.end));
             }
+            offset += literal_len + end - start;
             runs = &rest[literal_len..];
         }
     }
