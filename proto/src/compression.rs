@@ -31,15 +31,13 @@ pub fn is_accepted(metadata: &MetadataMap) -> bool {
 
 /// Returns the value of the field `compressed` for `message`, unless that would save little, as with encrypted values.
 pub fn compress(message: &impl Message) -> Option<Bytes> {
-    let length = message.encoded_len();
-    if length < COMPRESSED_BYTES_MIN {
-        return None;
-    }
-    let encoded = message.encode_to_vec();
-    if length >= SAMPLED_BYTES_MIN {
-        shrink(&encoded[length / 2..][..SAMPLE_BYTES])?;
-    }
-    shrink(&encoded)
+    let encoded = (message.encoded_len() >= COMPRESSED_BYTES_MIN).then(|| message.encode_to_vec())?;
+    if is_incompressible(&encoded) { None } else { shrink(&encoded) }
+}
+
+/// Returns whether `bytes` are long, and a sample of them does not shrink.
+pub fn is_incompressible(bytes: &[u8]) -> bool {
+    bytes.len() >= SAMPLED_BYTES_MIN && shrink(&bytes[bytes.len() / 2..][..SAMPLE_BYTES]).is_none()
 }
 
 fn shrink(bytes: &[u8]) -> Option<Bytes> {

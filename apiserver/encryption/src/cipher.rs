@@ -2,7 +2,7 @@
 
 use aws_lc_rs::aead::{self, Aad, LessSafeKey, UnboundKey};
 use aws_lc_rs::cipher::{
-    self, DecryptionContext, EncryptionContext, PaddedBlockDecryptingKey, PaddedBlockEncryptingKey, UnboundCipherKey,
+    self, DecryptionContext, EncryptingKey, EncryptionContext, PaddedBlockDecryptingKey, UnboundCipherKey,
 };
 use crypto_secretbox::XSalsa20Poly1305;
 use crypto_secretbox::aead::{Aead, KeyInit};
@@ -49,7 +49,7 @@ pub enum Cipher {
 
 /// An AES key of any of its three lengths.
 pub struct CbcKey {
-    encrypting: Box<PaddedBlockEncryptingKey>,
+    encrypting: Box<EncryptingKey>,
     decrypting: Box<PaddedBlockDecryptingKey>,
 }
 
@@ -119,20 +119,22 @@ impl CbcKey {
         };
         let unbound = || UnboundCipherKey::new(algorithm, key);
         Ok(CbcKey {
-            encrypting: unbound().and_then(PaddedBlockEncryptingKey::cbc_pkcs7).map_err(|_| size)?.into(),
+            encrypting: unbound().and_then(EncryptingKey::cbc).map_err(|_| size)?.into(),
             decrypting: unbound().and_then(PaddedBlockDecryptingKey::cbc_pkcs7).map_err(|_| size)?.into(),
         })
     }
 
     fn encrypt(&self, nonce: &Nonce, plaintext: &[u8], out: &mut Vec<u8>) -> Result<(), CipherError> {
         let iv: [u8; BLOCK_LEN] = nonce.bytes();
-        let mut buffer = Vec::with_capacity(plaintext.len() + BLOCK_LEN);
-        buffer.extend_from_slice(plaintext);
-        let context = EncryptionContext::Iv128(iv.into());
-        self.encrypting.less_safe_encrypt(&mut buffer, context).map_err(|_| CipherError::Encrypt)?;
-        out.reserve(iv.len() + buffer.len());
+        // The library pads only a buffer of its own, which would take another copy.
+        let padding = BLOCK_LEN - plaintext.len() % BLOCK_LEN;
+        out.reserve(iv.len() + plaintext.len() + padding);
         out.extend_from_slice(&iv);
-        out.extend_from_slice(&buffer);
+        let start = out.len();
+        out.extend_from_slice(plaintext);
+        out.resize(out.len() + padding, padding as u8);
+        let context = EncryptionContext::Iv128(iv.into());
+        self.encrypting.less_safe_encrypt(&mut out[start..], context).map_err(|_| CipherError::Encrypt)?;
         Ok(())
     }
 

@@ -2,7 +2,7 @@
 
 use aws_lc_rs::agreement::{self, ECDH_P521, PrivateKey, PublicKey, UnparsedPublicKey};
 use rustls::crypto::{ActiveKeyExchange, CryptoProvider, GetRandomFailed, SharedSecret, SupportedKxGroup};
-use rustls::{Error, NamedGroup, PeerMisbehaved};
+use rustls::{CipherSuite, Error, NamedGroup, PeerMisbehaved};
 
 use crate::signature::UNCOMPRESSED;
 
@@ -10,6 +10,8 @@ use crate::signature::UNCOMPRESSED;
 pub fn provider() -> CryptoProvider {
     let mut provider = rustls::crypto::aws_lc_rs::default_provider();
     provider.kx_groups.push(&P521);
+    // Go also offers AES-128 first, which takes less CPU time. A member follows its client's order.
+    provider.cipher_suites.sort_by_key(|suite| suite.suite() != CipherSuite::TLS13_AES_128_GCM_SHA256);
     provider
 }
 
@@ -62,6 +64,12 @@ mod tests {
         use NamedGroup::{X25519, X25519MLKEM768, secp256r1, secp384r1, secp521r1};
         let groups: Vec<_> = provider().kx_groups.iter().map(|group| group.name()).collect();
         assert_eq!(groups, [X25519MLKEM768, X25519, secp256r1, secp384r1, secp521r1]);
+    }
+
+    #[test]
+    fn aes_128_is_offered_first() {
+        let suites: Vec<_> = provider().cipher_suites.iter().map(|suite| suite.suite()).collect();
+        assert_eq!(suites[..2], [CipherSuite::TLS13_AES_128_GCM_SHA256, CipherSuite::TLS13_AES_256_GCM_SHA384]);
     }
 
     #[test]

@@ -22,10 +22,6 @@ impl Read for ClosedEngine {
 }
 
 impl Engine for ClosedEngine {
-    fn batch(&self) -> Batch {
-        Batch::Ops(Vec::new())
-    }
-
     fn write(&self, _batch: Batch) -> Result<()> {
         closed("write")
     }

@@ -11,7 +11,7 @@ use rocksdb::{DB, DBRawIterator, Options};
 
 use crate::options::{self, db_error};
 use crate::verify::{table_files, unlisted_table};
-use crate::{Engine, Error, Result, location, manifest, verify};
+use crate::{Batch, Engine, Error, Result, location, manifest, verify};
 
 /// Rows between these two may be missing. `None` stands for the start or the end of the database.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -213,7 +213,7 @@ fn copy_rows(rows: &mut DBRawIterator<'_>, target: &dyn Engine) -> Result<Option
 }
 
 fn put(target: &dyn Engine, key: &[u8], row: &[u8]) -> Result<()> {
-    let mut batch = target.batch();
+    let mut batch = Batch::default();
     batch.put(key, row);
     target.write(batch)
 }

@@ -62,9 +62,6 @@ pub trait Cursor {
 /// Batches become visible atomically and in order, and become durable as a prefix of that order: after a crash the
 /// engine holds the first N batches for some N, never a later batch without an earlier one.
 pub trait Engine: Read + Send + Sync + 'static {
-    /// An empty batch of the kind that this engine writes without conversion.
-    fn batch(&self) -> Batch;
-
     /// Applies the batch atomically, without waiting for the disk.
     fn write(&self, batch: Batch) -> Result<()>;
 

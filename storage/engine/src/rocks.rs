@@ -2,12 +2,12 @@
 
 use std::io;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use rocksdb::checkpoint::Checkpoint;
-use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode, WriteBatch, WriteOptions};
+use rocksdb::{DB, DBRawIteratorWithThreadMode, ReadOptions, SnapshotWithThreadMode, WriteOptions};
 
 use crate::options::{self, db_error};
 use crate::sizes::Sizes;
@@ -21,8 +21,6 @@ const OUT_OF_SPACE_HOLD: Duration = Duration::from_secs(2);
 const CHECKPOINT_MARGIN_BYTES: u64 = 1 << 20;
 /// The files and directories that a flush and a checkpoint create.
 const CHECKPOINT_INODES: u64 = 16;
-/// One huge batch must not inflate the next.
-const RESERVED_BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// A directory with one RocksDB database.
 pub struct RocksEngine {
@@ -32,8 +30,6 @@ pub struct RocksEngine {
     unsynced: WriteOptions,
     /// Write options that fail instead of blocking on a RocksDB write stall.
     no_slowdown: WriteOptions,
-    /// The size of the last batch. The next one gets room for more, because growing would copy it several times.
-    batch_bytes: AtomicUsize,
     sizes: Mutex<Sizes>,
     /// When RocksDB last reported ENOSPC.
     out_of_space_at: Mutex<Option<Instant>>,
@@ -87,7 +83,6 @@ impl RocksEngine {
             files,
             unsynced: unsynced(),
             no_slowdown,
-            batch_bytes: AtomicUsize::new(0),
             sizes: Mutex::new(Sizes::SMALL),
             out_of_space_at: Mutex::default(),
         }
@@ -141,8 +136,8 @@ impl RocksEngine {
         db_error(operation)(error)
     }
 
-    fn write_blocking(&self, batch: &[u8]) -> Result<()> {
-        match self.db.write_opt(WriteBatch::from_data(batch), &self.unsynced) {
+    fn write_blocking(&self, batch: &Batch) -> Result<()> {
+        match self.db.write_opt(batch.to_rocks(), &self.unsynced) {
             Err(error) if self.note_if_full(&error) => self.retry_until_space(batch),
             written => written.map_err(db_error("write state machine")),
         }
@@ -150,11 +145,11 @@ impl RocksEngine {
 
     /// Retries until there is disk space. After a failed flush RocksDB rejects whole batches, and it recovers by
     /// itself.
-    fn retry_until_space(&self, batch: &[u8]) -> Result<()> {
+    fn retry_until_space(&self, batch: &Batch) -> Result<()> {
         tracing::error!("the disk of {} is full: the state machine is waiting for space", self.directory().display());
         loop {
             std::thread::sleep(FULL_DISK_RETRY);
-            match self.db.write_opt(WriteBatch::from_data(batch), &self.unsynced) {
+            match self.db.write_opt(batch.to_rocks(), &self.unsynced) {
                 Err(error) if self.note_if_full(&error) => {}
                 written => {
                     if written.is_ok() {
@@ -230,19 +225,10 @@ impl Read for RocksEngine {
 }
 
 impl Engine for RocksEngine {
-    fn batch(&self) -> Batch {
-        let bytes = RESERVED_BATCH_BYTES_MAX.min(2 * self.batch_bytes.load(Ordering::Relaxed));
-        Batch::Rocks(WriteBatch::with_capacity_bytes(bytes))
-    }
-
     fn write(&self, batch: Batch) -> Result<()> {
-        let batch = batch.into_rocks()?;
-        // RocksDB consumes the batch even if the write fails, so keep a copy for the retry.
-        let copy = batch.data().to_vec();
-        self.batch_bytes.store(copy.len(), Ordering::Relaxed);
-        match self.db.write_opt(batch, &self.no_slowdown) {
+        match self.db.write_opt(batch.to_rocks(), &self.no_slowdown) {
             Err(error) if is_full(&error) || error.kind() == rocksdb::ErrorKind::Incomplete => {
-                kuorum_raft::may_block(|| self.write_blocking(&copy))
+                kuorum_raft::may_block(|| self.write_blocking(&batch))
             }
             written => written.map_err(db_error("write state machine")),
         }
@@ -310,7 +296,7 @@ mod tests {
         let value = |number: u16| number.to_be_bytes().repeat(5000);
         let files_after = |numbers: std::ops::Range<u16>| {
             for number in numbers {
-                let mut batch = engine.batch();
+                let mut batch = Batch::default();
                 batch.put(&number.to_be_bytes(), &value(number));
                 engine.write(batch).unwrap();
                 // A flush that starts late merges two memtables into one file.

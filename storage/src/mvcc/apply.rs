@@ -58,7 +58,7 @@ enum Change {
 impl<'a> Applier<'a> {
     pub fn new(engine: &'a dyn Engine, state: &'a mut MvccState, cache: &'a mut KeyCache) -> Self {
         Self {
-            batch: engine.batch(),
+            batch: Batch::default(),
             engine,
             state,
             cache,
@@ -255,7 +255,7 @@ impl<'a> Applier<'a> {
         if !blob::is_blob(value, self.state.feature_level) {
             return Value::Inline(value.clone());
         }
-        self.batch.put(&key::blob(key, revision), value);
+        self.batch.put_shared(&key::blob(key, revision), value.clone());
         self.blobs.insert(key.clone(), value.clone());
         Value::Blob { size: value.len() }
     }

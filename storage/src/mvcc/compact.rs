@@ -20,7 +20,7 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
     if cleaned >= compact_revision {
         return Ok(false);
     }
-    let mut batch = engine.batch();
+    let mut batch = Batch::default();
     let mut reached = compact_revision;
     let mut more = false;
     {

@@ -68,7 +68,7 @@ mod tests {
         let engine = MemoryEngine::new();
         let mut state = MvccState { revision: 10, ..MvccState::default() };
         let mut apply = |id, first_revision| {
-            let mut batch = engine.batch();
+            let mut batch = Batch::default();
             state.set_history(SetHistory { id, first_revision }, &mut batch);
             engine.write(batch).unwrap();
             assert_eq!(HistoryRow::load(&engine).unwrap(), state.history);

@@ -37,7 +37,7 @@ impl Builder {
     pub fn beside(target: &Path) -> Result<Self> {
         let scratch = Scratch::beside(target)?;
         let engine = RocksEngine::open(&scratch.path().join("database"))?;
-        Ok(Self { batch: engine.batch(), batch_bytes: 0, source: String::new(), engine, scratch })
+        Ok(Self { batch: Batch::default(), batch_bytes: 0, source: String::new(), engine, scratch })
     }
 
     /// Names where the records come from, if their times to live depend on that. The state's hash does not cover those,
@@ -87,7 +87,7 @@ impl Builder {
 
     fn write_batch(&mut self) -> Result<()> {
         self.batch_bytes = 0;
-        self.engine.write(std::mem::replace(&mut self.batch, self.engine.batch()))
+        self.engine.write(std::mem::take(&mut self.batch))
     }
 
     /// Writes a snapshot file whose revision is at least `revision`. Only its owner can read it.
@@ -149,7 +149,7 @@ fn index(engine: &dyn Engine) -> Result<MvccState> {
         state.live_keys += 1;
         state.live_bytes += (user_key.len() + value.len()) as u64;
         if meta.expires_ms != 0 {
-            let mut batch = engine.batch();
+            let mut batch = Batch::default();
             batch.put(&key::expiry(meta.expires_ms, user_key), b"");
             engine.write(batch)?;
         }

@@ -11,7 +11,7 @@ use super::SnapshotInfo;
 use super::decode::unpack;
 use super::scratch::Scratch;
 use crate::engine::data_dir::{DataDir, Identity};
-use crate::engine::{Engine, Error, LogTuning, RaftLog, Result, StateLocation, encode_applied};
+use crate::engine::{Batch, Engine, Error, LogTuning, RaftLog, Result, StateLocation, encode_applied};
 use crate::mvcc::{HistoryRow, MvccState, delete_change_log, key};
 use crate::timing::wall_clock_us;
 
@@ -106,7 +106,7 @@ fn rewrite(engine: &dyn Engine, applied: &Applied) -> Result<()> {
     state.feature_level = SUPPORTED_LEVEL;
     state.compact_revision = state.revision;
     state.change_log_floor = state.change_log_bytes;
-    let mut batch = engine.batch();
+    let mut batch = Batch::default();
     delete_change_log(engine, &mut batch)?;
     let (start, end) = key::client_table();
     batch.delete_range(&start, &end);

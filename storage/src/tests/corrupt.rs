@@ -9,7 +9,7 @@ use kuorum_test_support::wait::{until_some, until_true};
 use tonic::Code;
 
 use super::cluster::Cluster;
-use crate::engine::StateLocation;
+use crate::engine::{Batch, StateLocation};
 use crate::mvcc::{Alarm, key};
 
 /// Flips a bit of a value on a stopped member. The write goes through RocksDB, so block checksums cannot detect it.
@@ -18,7 +18,7 @@ fn damage(cluster: &Cluster, name: &str, user_key: &str) {
     let row_key = key::current(user_key.as_bytes());
     let mut row = engine.get(&row_key).unwrap().expect("the key is there");
     *row.last_mut().unwrap() ^= 1;
-    let mut batch = engine.batch();
+    let mut batch = Batch::default();
     batch.put(&row_key, &row);
     engine.write(batch).unwrap();
     engine.flush().unwrap();

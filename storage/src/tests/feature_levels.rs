@@ -25,8 +25,8 @@ use super::embedded;
 use super::format::unpack;
 use crate::config::Config;
 use crate::consensus::propose;
-use crate::engine::StateLocation;
 use crate::engine::data_dir::DataDir;
+use crate::engine::{Batch, StateLocation};
 use crate::machine::{Machine, STATE_FILES};
 use crate::mvcc::{MvccState, key};
 
@@ -118,7 +118,7 @@ fn snapshot_raises_the_format_or_is_refused() {
         let directory = root.path().join(feature_level.to_string());
         std::fs::create_dir(&directory).unwrap();
         let engine = StateLocation::Disk(directory.clone()).open().unwrap();
-        let mut batch = engine.batch();
+        let mut batch = Batch::default();
         batch.put(key::STATE, &MvccState { revision: 1, feature_level, ..Default::default() }.encode());
         engine.write(batch).unwrap();
         engine.checkpoint(&directory.join(STATE_FILES)).unwrap();

@@ -105,7 +105,8 @@ async fn connect(
         return Ok(stream);
     };
     let server = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;
-    let stream = TlsConnector::from(tls.client()).connect(server, stream).await?;
+    let mut stream = TlsConnector::from(tls.client()).connect(server, stream).await?;
+    stream.get_mut().1.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
     let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
     let (leaf, intermediates) = chain.ok_or_else(|| io::Error::other(format!("{target}: no certificate")))?;
     tls.check_server(leaf, intermediates).map_err(|error| io::Error::other(format!("{target}: {error}")))?;

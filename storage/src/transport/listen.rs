@@ -192,7 +192,8 @@ async fn handshake_connection(stream: Box<dyn Stream>, tls: Option<Arc<Tls>>) ->
         return Ok(Connection::new(Coalesced::new(stream), Identity::local()));
     };
     let stream = BufReader::with_capacity(kuorum_proto::TRANSFER_BYTES as usize, stream);
-    let stream = TlsAcceptor::from(tls.server()).accept(stream).await?;
+    let mut stream = TlsAcceptor::from(tls.server()).accept(stream).await?;
+    stream.get_mut().1.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let leaf = certificates.first().ok_or_else(|| io::Error::other("no client certificate"))?;
     let identity = tls.identify(leaf).map_err(io::Error::other)?;

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use kuorum_storage_engine::{Engine, RocksEngine};
+use kuorum_storage_engine::{Batch, Engine, RocksEngine};
 
 /// A record of a manifest begins with a checksum, a length of two bytes, and a type.
 const HEADER_BYTES: usize = 7;
@@ -32,7 +32,7 @@ pub fn tear_manifest(database: &Path) {
 /// If the database cannot be written.
 pub fn lose_row(database: &Path, key: &[u8]) {
     let engine = RocksEngine::open(database).unwrap();
-    let mut batch = engine.batch();
+    let mut batch = Batch::default();
     batch.delete(key);
     engine.write(batch).and_then(|()| engine.flush()).unwrap();
 }

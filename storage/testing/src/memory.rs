@@ -44,7 +44,7 @@ impl MemoryEngine {
         };
         let mut map = Map::new();
         while let (Some(key), Some(value)) = (next(), next()) {
-            map.insert(key, value);
+            map.insert(key, value.into());
         }
         Ok(Self { map: RwLock::new(Arc::new(map)) })
     }
@@ -126,18 +126,13 @@ impl Read for MemoryEngine {
 }
 
 impl Engine for MemoryEngine {
-    fn batch(&self) -> Batch {
-        Batch::Ops(Vec::new())
-    }
-
     fn write(&self, batch: Batch) -> Result<()> {
-        let Batch::Ops(ops) = batch else { panic!("the batch was built for another engine") };
         let mut guard = self.map.write();
         let map = Arc::make_mut(&mut guard);
-        for op in ops {
+        for op in batch.0 {
             match op {
                 BatchOp::Put(key, value) => {
-                    map.insert(key, value);
+                    map.insert(key, value.into());
                 }
                 BatchOp::Delete(key) => {
                     map.remove(&key);

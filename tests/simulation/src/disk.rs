@@ -175,10 +175,6 @@ impl Read for State {
 }
 
 impl Engine for State {
-    fn batch(&self) -> Batch {
-        self.rows.batch()
-    }
-
     fn write(&self, mut batch: Batch) -> engine::Result<()> {
         if self.disk.world.defect == Some(Defect::DivergedMember) && self.disk.member == 1 {
             defects::add_stray_object(&self.rows, &mut batch)?;

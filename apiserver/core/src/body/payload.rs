@@ -156,6 +156,7 @@ impl Payload {
                         return Err(error);
                     }
                 }
+                all.reserve_exact((announced.lower() as usize).saturating_sub(all.len()));
             }
         }
         Ok((first.unwrap_or_else(|| Bytes::from(all)), reserved))

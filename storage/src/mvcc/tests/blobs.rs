@@ -1,6 +1,7 @@
 //! What the model does not show of large values.
 
 use super::*;
+use crate::engine::Batch;
 
 /// The key `a` has three large versions. The first was written before the level was raised.
 fn upgraded() -> Fixture {
@@ -45,7 +46,7 @@ fn a_failed_compare_returns_the_current_value_also_within_a_batch() {
 #[test]
 fn deleting_the_change_log_keeps_only_the_current_blob() {
     let fixture = upgraded();
-    let mut batch = fixture.engine.batch();
+    let mut batch = Batch::default();
     delete_change_log(fixture.engine.as_ref(), &mut batch).unwrap();
     fixture.engine.write(batch).unwrap();
     assert_eq!(fixture.blob_count(), 1);
@@ -55,7 +56,7 @@ fn deleting_the_change_log_keeps_only_the_current_blob() {
 #[test]
 fn a_missing_blob_is_corruption() {
     let fixture = upgraded();
-    let mut batch = fixture.engine.batch();
+    let mut batch = Batch::default();
     batch.delete(&key::blob(b"a", 4));
     fixture.engine.write(batch).unwrap();
     assert!(matches!(fixture.range(4), Err(Error::Engine(crate::engine::Error::Corrupt(_)))));

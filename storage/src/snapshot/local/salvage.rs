@@ -161,10 +161,6 @@ impl Read for PartialState {
 }
 
 impl Engine for PartialState {
-    fn batch(&self) -> Batch {
-        self.rows.batch()
-    }
-
     fn write(&self, batch: Batch) -> Result<()> {
         self.rows.write(batch)
     }
