@@ -44,7 +44,7 @@ impl MemoryEngine {
         };
         let mut map = Map::new();
         while let (Some(key), Some(value)) = (next(), next()) {
-            map.insert(key, value.into());
+            map.insert(key, value);
         }
         Ok(Self { map: RwLock::new(Arc::new(map)) })
     }
