@@ -8,7 +8,6 @@ mod backoff;
 mod document;
 mod error;
 mod redirect;
-mod response_cache;
 
 // Certificates and credentials.
 mod exec;
@@ -40,7 +39,6 @@ pub use client::{Client, Endpoint};
 pub use error::{CallError, status_text};
 pub use kubeconfig::{HostCredentials, Kubeconfig, KubeconfigError};
 pub use redirect::redirect_target;
-pub use response_cache::ResponseCache;
 pub use route::{Protocols, Route};
 pub use tls::TrustError;
 pub use transport::{Body, LongRunning};

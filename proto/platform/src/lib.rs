@@ -15,6 +15,7 @@ pub mod listener;
 pub mod reloading;
 pub mod silence;
 pub mod single_flight;
+pub mod ttl_cache;
 
 use std::env::consts::{ARCH, OS};
 use std::ffi::OsStr;

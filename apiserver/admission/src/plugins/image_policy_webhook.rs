@@ -6,7 +6,8 @@ use std::time::Duration;
 use anyhow::Context;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::pod_template::container_list;
-use kuorum_outbound::{Backoff, CallError, Client, Kubeconfig, ResponseCache};
+use kuorum_outbound::{Backoff, CallError, Client, Kubeconfig};
+use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::core_v1::{Pod, PodSpec};
 use kuorum_schema::request::GuardError;
 use kuorum_schema::value::Name;
@@ -32,7 +33,7 @@ pub struct ImagePolicyWebhook {
     /// Whether pods are admitted when the webhook call fails.
     default_allow: bool,
     /// Maps the spec of an ImageReview to its status.
-    cache: ResponseCache<String, Value>,
+    cache: TtlCache<String, Value>,
 }
 
 /// The plugin's configuration. `apiVersion` and `kind` are accepted and ignored.
@@ -87,7 +88,7 @@ impl ImagePolicyWebhook {
             allow_ttl: normalize_duration(image_policy.allow_ttl, second, 5 * minute, 30 * minute)?,
             deny_ttl: normalize_duration(image_policy.deny_ttl, second, 30 * second, 30 * minute)?,
             default_allow: image_policy.default_allow,
-            cache: ResponseCache::new(CACHE_SIZE),
+            cache: TtlCache::new(CACHE_SIZE),
         })
     }
 

@@ -1,10 +1,9 @@
 //! Caches authenticated tokens for a few seconds, so that a client's next request does not verify the signature again.
 
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
-use parking_lot::RwLock;
+use kuorum_platform::ttl_cache::TtlCache;
 use xxhash_rust::xxh3::Xxh3DefaultBuilder;
 
 use super::Authenticated;
@@ -17,46 +16,36 @@ const TTL: Duration = Duration::from_secs(10);
 const TOKENS_MAX: usize = 32 * 1024;
 
 struct Entry {
-    until: Instant,
     authenticated: Arc<Authenticated>,
     dependencies: ObjectDependencies,
 }
 
 /// Maps tokens to users. Only successful authentications are cached.
 pub struct TokenCache {
-    entries: RwLock<HashMap<Box<str>, Entry, Xxh3DefaultBuilder>>,
+    entries: TtlCache<Box<str>, Arc<Entry>, Xxh3DefaultBuilder>,
 }
 
 impl Default for TokenCache {
     fn default() -> Self {
-        TokenCache { entries: RwLock::new(HashMap::with_hasher(Xxh3DefaultBuilder::new())) }
+        TokenCache { entries: TtlCache::new(TOKENS_MAX) }
     }
 }
 
 impl TokenCache {
     /// Returns a cached result, unless it has expired or an object that it depends on has changed.
     pub fn get(&self, token: &str, objects: &Objects) -> Option<Arc<Authenticated>> {
-        let entries = self.entries.read();
-        let entry = entries.get(token)?;
-        (Instant::now() < entry.until && entry.dependencies.is_current(objects)).then(|| entry.authenticated.clone())
+        let entry = self.entries.get(token)?;
+        entry.dependencies.is_current(objects).then(|| entry.authenticated.clone())
     }
 
     /// Clears the cache, for when previously accepted tokens may have become invalid.
     pub fn clear(&self) {
-        self.entries.write().clear();
+        self.entries.clear();
     }
 
     pub fn put(&self, token: &str, authenticated: Arc<Authenticated>, dependencies: ObjectDependencies) {
-        let now = Instant::now();
-        let until = now + time_to_live(authenticated.expires, SystemTime::now());
-        let mut entries = self.entries.write();
-        if entries.len() >= TOKENS_MAX {
-            entries.retain(|_, e| now < e.until);
-            if entries.len() >= TOKENS_MAX {
-                entries.clear();
-            }
-        }
-        entries.insert(token.into(), Entry { until, authenticated, dependencies });
+        let ttl = time_to_live(authenticated.expires, SystemTime::now());
+        self.entries.put(token.into(), Arc::new(Entry { authenticated, dependencies }), ttl);
     }
 }
 

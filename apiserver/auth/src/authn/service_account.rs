@@ -66,18 +66,32 @@ pub struct Verified {
 
 /// The object revisions that an authentication result depends on.
 #[derive(Clone, Default)]
-pub struct ObjectDependencies(Vec<(Kind, Arc<Object>)>);
+pub struct ObjectDependencies(Vec<Dependency>);
+
+/// Names an object instead of holding it, so that a cached token does not keep a deleted Pod in memory.
+#[derive(Clone)]
+struct Dependency {
+    kind: Kind,
+    namespace: Box<str>,
+    name: Box<str>,
+    revision: u64,
+}
 
 impl ObjectDependencies {
-    fn add(&mut self, kind: Kind, object: Arc<Object>) {
-        self.0.push((kind, object));
+    fn add(&mut self, kind: Kind, object: &Object) {
+        self.0.push(Dependency {
+            kind,
+            namespace: object.namespace().into(),
+            name: object.name().into(),
+            revision: object.revision(),
+        });
     }
 
     /// Whether all the objects are unchanged.
     pub fn is_current(&self, objects: &Objects) -> bool {
-        self.0.iter().all(|(kind, object)| {
-            let current = objects.get(*kind, object.namespace(), object.name());
-            current.is_some_and(|c| Arc::ptr_eq(&c, object) || c.revision() == object.revision())
+        self.0.iter().all(|dependency| {
+            let current = objects.get(dependency.kind, &dependency.namespace, &dependency.name);
+            current.is_some_and(|object| object.revision() == dependency.revision)
         })
     }
 }

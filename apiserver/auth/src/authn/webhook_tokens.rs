@@ -3,7 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use kuorum_outbound::{Backoff, Client, Kubeconfig, ResponseCache};
+use kuorum_outbound::{Backoff, Client, Kubeconfig};
+use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::Items;
 use kuorum_schema::api::authentication_v1::{TokenReviewSpec, TokenReviewStatus};
 use kuorum_schema::json;
@@ -34,7 +35,7 @@ pub struct WebhookTokens {
     /// How long responses are cached, including negative ones. Zero disables caching.
     ttl: Duration,
     backoff: Backoff,
-    cache: ResponseCache<CacheKey, ReviewResult>,
+    cache: TtlCache<CacheKey, ReviewResult>,
 }
 
 /// A token and its requested audiences.
@@ -57,7 +58,7 @@ impl WebhookTokens {
         if !matches!(version, "v1" | "v1beta1") {
             return Err(SetupError::Version(version.to_owned()));
         }
-        Ok(WebhookTokens { client, version: version.to_owned(), ttl, backoff, cache: ResponseCache::new(CACHE_SIZE) })
+        Ok(WebhookTokens { client, version: version.to_owned(), ttl, backoff, cache: TtlCache::new(CACHE_SIZE) })
     }
 
     /// Authenticates a token for one of the `requested` audiences. `api_audiences` applies if the webhook returns no

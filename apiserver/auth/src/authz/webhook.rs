@@ -5,7 +5,8 @@ mod evaluation;
 use std::time::{Duration, Instant};
 
 use kuorum_cel::identity::{CelError, Program, Variable};
-use kuorum_outbound::{Backoff, Client, ResponseCache};
+use kuorum_outbound::{Backoff, Client};
+use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::api::authorization_v1::{SubjectAccessReviewSpec, SubjectAccessReviewStatus};
 use kuorum_schema::api::meta_v1::LabelSelectorRequirement;
 use kuorum_schema::request::user::User;
@@ -65,12 +66,12 @@ pub struct Webhook {
     settings: Settings,
     /// The match conditions. The webhook is called only if all are true.
     conditions: Vec<Program>,
-    cache: ResponseCache<String, Decision>,
+    cache: TtlCache<String, Decision>,
 }
 
 impl Webhook {
     pub fn new(name: String, client: Client, settings: Settings, conditions: Vec<Program>) -> Self {
-        Webhook { name, client, settings, conditions, cache: ResponseCache::new(CACHE_SIZE) }
+        Webhook { name, client, settings, conditions, cache: TtlCache::new(CACHE_SIZE) }
     }
 
     /// Compiles a match condition, whose `request` variable is the SubjectAccessReview spec.

@@ -101,7 +101,7 @@ async fn find(
     let object = verifier.look_up(kind, namespace, &reference.name, |o| object_info(o).uid != reference.uid).await?;
     Ok(object.map(|object| {
         let info = object_info(&object);
-        dependencies.add(kind, object);
+        dependencies.add(kind, &object);
         info
     }))
 }

@@ -119,8 +119,8 @@ async fn look_up(
         "authentication.k8s.io/legacy-token-manual-secret"
     };
     annotations.push((key, secret.name().to_owned()));
-    dependencies.add(Kind::Secret, secret);
-    dependencies.add(Kind::ServiceAccount, account);
+    dependencies.add(Kind::Secret, &secret);
+    dependencies.add(Kind::ServiceAccount, &account);
     Ok(())
 }
 

@@ -259,6 +259,19 @@ async fn dependencies_are_current_until_an_object_changes() {
     assert!(!dependencies.is_current(&fixture.verifier.objects));
 }
 
+#[tokio::test]
+async fn dependencies_do_not_keep_their_objects_in_memory() {
+    let fixture = Fixture::new().await;
+    let account = fixture.verifier.objects.get(Kind::ServiceAccount, "ns", "sa").unwrap();
+    let references = Arc::strong_count(&account);
+
+    let token = fixture.issuer.token(&fixture.spec()).await.unwrap();
+    let verified = fixture.verifier.authenticate(&token, &[API.to_owned()], unix_now()).await.unwrap().unwrap();
+
+    assert_eq!(verified.dependencies.0.len(), 1);
+    assert_eq!(Arc::strong_count(&account), references);
+}
+
 /// Stores a Secret with a legacy token and returns the token.
 async fn legacy(fixture: &Fixture, labels: Value) -> String {
     let claims = json!({
