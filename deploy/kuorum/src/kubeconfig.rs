@@ -15,7 +15,7 @@ use crate::files::{create_private_dir, keep_copy};
 use crate::pki::bundle::Bundle;
 use crate::pki::ca::client_leaf;
 use crate::pki::directory::{load_ca, read};
-use crate::pki::embedded::{User, users};
+use crate::pki::embedded::{User, key_data, users};
 use crate::pki::inspect::inspect;
 use crate::pki::layout::Layout;
 
@@ -116,7 +116,7 @@ pub fn build(name: &str, server: &str, ca_pem: &str, client: &ClientCredentials)
         }}],
         "users": [{"name": client.name, "user": {
             "client-certificate-data": STANDARD.encode(&client.cert_pem),
-            "client-key-data": STANDARD.encode(&client.key_pem),
+            "client-key-data": key_data(&client.key_pem),
         }}],
         "contexts": [{"name": name, "context": {"cluster": name, "user": client.name}}],
         "current-context": name,

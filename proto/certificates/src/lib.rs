@@ -15,6 +15,7 @@ mod host_name;
 mod names;
 pub mod pem;
 mod policies;
+mod sec1;
 mod signature;
 mod subject_key;
 
@@ -40,4 +41,5 @@ pub use provider::provider;
 pub use request::{RequestError, request_key, verify_request};
 pub use revocation::{RevocationList, RevocationListError, Serial};
 pub use roots::{BundleError, Roots};
+pub use sec1::to_sec1;
 pub use subject_key::{KeyError, SubjectKey};

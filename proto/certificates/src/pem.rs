@@ -29,16 +29,13 @@ pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
 
 /// Encodes certificates as a bundle.
 pub fn encode_certificates(certificates: &[CertificateDer<'_>]) -> String {
-    let mut out = String::new();
-    for der in certificates {
-        out.push_str("-----BEGIN CERTIFICATE-----\n");
-        for line in der.chunks(LINE_BYTES) {
-            BASE64.encode_string(line, &mut out);
-            out.push('\n');
-        }
-        out.push_str("-----END CERTIFICATE-----\n");
-    }
-    out
+    certificates.iter().map(|der| encode("CERTIFICATE", der)).collect()
+}
+
+/// Encodes one block.
+pub(crate) fn encode(label: &str, der: &[u8]) -> String {
+    let lines: String = der.chunks(LINE_BYTES).map(|line| BASE64.encode(line) + "\n").collect();
+    format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
 /// Returns a bundle without its malformed blocks, for libraries that would reject all of it.

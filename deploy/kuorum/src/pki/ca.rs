@@ -58,7 +58,7 @@ pub fn client_leaf(common_name: &str, organization: &str) -> Leaf {
 pub struct IssuedCertificate {
     /// A `CERTIFICATE` block.
     pub cert_pem: String,
-    /// A PKCS #8 `PRIVATE KEY` block.
+    /// A private key, which is in PKCS #8 if it has just been issued.
     pub key_pem: String,
 }
 

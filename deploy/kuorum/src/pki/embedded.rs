@@ -40,6 +40,13 @@ pub fn users(config: &Value) -> Vec<User> {
     config["users"].as_array().into_iter().flatten().filter_map(user).collect()
 }
 
+/// Returns the `client-key-data` for a key. An ECDSA key is embedded in SEC 1, because the fabric8 Java client takes
+/// every key in PKCS #8 for RSA.
+pub fn key_data(key_pem: &str) -> String {
+    let sec1 = kuorum_certificates::to_sec1(key_pem);
+    STANDARD.encode(sec1.as_deref().unwrap_or(key_pem))
+}
+
 fn decode(data: &Value) -> Option<String> {
     String::from_utf8(STANDARD.decode(data.as_str()?).ok()?).ok()
 }
@@ -69,7 +76,7 @@ impl Kubeconfig {
         let entries = self.config["users"].as_array_mut().into_iter().flatten();
         for entry in entries.filter(|entry| decode(&entry["user"][CERT]).as_ref() == Some(&user.credentials.cert_pem)) {
             entry["user"][CERT] = STANDARD.encode(&new.cert_pem).into();
-            entry["user"][KEY] = STANDARD.encode(&new.key_pem).into();
+            entry["user"][KEY] = key_data(&new.key_pem).into();
             self.is_changed = true;
         }
     }

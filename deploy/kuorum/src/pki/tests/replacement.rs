@@ -229,3 +229,20 @@ fn rotate_renews_only_the_due_certificates_of_their_owners_in_kubeconfigs() {
         renew(&[other.path().to_owned()])
     });
 }
+
+#[test]
+fn new_and_renewed_kubeconfigs_have_keys_that_java_clients_can_read() {
+    let (_dir, layout) = new_directory();
+    let paths = [write_kubeconfig(&layout, "jane", issue(&layout, "jane", 1))];
+    let embedded = || users(&parse_yaml(&fs::read(&paths[0]).unwrap()).unwrap()).remove(0).credentials;
+
+    let new = embedded();
+    rotate(&layout, &paths, Some(2), 30).unwrap();
+    let renewed = embedded();
+
+    assert_ne!(new.cert_pem, renewed.cert_pem);
+    for credentials in [new, renewed] {
+        assert_eq!(credentials.key_pem.lines().next(), Some("-----BEGIN EC PRIVATE KEY-----"));
+        assert!(credentials.key_matches());
+    }
+}
