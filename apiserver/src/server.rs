@@ -217,6 +217,7 @@ pub fn assemble(
     authenticator: auth::Authenticator,
     external_address: String,
 ) -> Result<Arc<App>, AppError> {
+    config.backends.check_proxy_identity()?;
     store.register(services::ports::resource_spec());
     store.register(epoch_key::resource_spec());
     let admission = Arc::new(Chain::from_config(&config)?);

@@ -58,7 +58,7 @@ impl BackendOptions {
     }
 
     /// Loads the proxy client certificate, so that an unusable one fails at startup rather than on first use.
-    pub fn validate(&self) -> Result<(), ConfigError> {
+    pub fn check_proxy_identity(&self) -> Result<(), ConfigError> {
         let settings = Kubeconfig {
             server: "https://extension".to_owned(),
             client_certificate: self.proxy_identity(),

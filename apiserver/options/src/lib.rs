@@ -332,7 +332,6 @@ impl Config {
             return invalid("service-account-signing-endpoint", reason.into());
         }
         self.serving.validate()?;
-        self.backends.validate()?;
         self.gates()?;
         self.apis()?;
         Ok(())

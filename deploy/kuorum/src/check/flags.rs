@@ -54,24 +54,54 @@ pub fn check(server: &Server, parse: Parser, report: &mut Report) -> Option<Conf
     Some(config)
 }
 
-/// Adds the flags one by one, since the parser stops at the first that it refuses.
+/// A flag, and its value if that is a separate word.
+type Flag<'a> = &'a [String];
+
+/// Parses the command line without the flags that the server refuses, and reports those.
 fn parse_accepted(server: &Server, parse: Parser, report: &mut Report) -> Option<Parsed> {
     let source = server.program.name();
-    let mut accepted = vec![OsString::from(source)];
-    let mut parsed = parse(accepted.clone(), &server.env).map_err(|error| report.add(Blocker, source, error)).ok()?;
-    for flag in server.arguments.chunk_by(|_, next| !next.starts_with('-')) {
-        let is_used = |name: &&String| flag.iter().any(|word| word.contains(&format!("$({name})")));
-        if let Some(name) = server.unknown_variables.iter().find(is_used) {
-            report.add(NotChecked, source, format!("{}, because the kubelet sets {name}", flag[0]));
-            continue;
-        }
-        let extended: Vec<OsString> = accepted.iter().cloned().chain(flag.iter().map(OsString::from)).collect();
-        match parse(extended.clone(), &server.env) {
-            Ok(with_flag) => (accepted, parsed) = (extended, with_flag),
+    let parse = |flags: &[Flag<'_>]| {
+        let words = flags.concat().into_iter().map(OsString::from);
+        parse(std::iter::once(source.into()).chain(words).collect(), &server.env)
+    };
+
+    let all: Vec<Flag<'_>> = server.arguments.chunk_by(|_, next| !next.starts_with('-')).collect();
+    let known = with_known_values(server, &all, report);
+    if let Ok(parsed) = parse(&known) {
+        return Some(parsed);
+    }
+
+    // The parser stops at its first error, so only adding the flags one by one finds all errors.
+    let mut accepted = Vec::new();
+    let mut parsed = parse(&accepted).map_err(|error| report.add(Blocker, source, error)).ok()?;
+    for flag in known {
+        let add = |added: &[_]| {
+            let flags = [&accepted[..], added].concat();
+            parse(&flags).map(|parsed| (flags, parsed))
+        };
+        // Some flags require each other, such as a certificate and its key.
+        let add_with_partner = || all.iter().find_map(|partner| add(&[*partner, flag]).ok());
+
+        match add(&[flag]).or_else(|error| add_with_partner().ok_or(error)) {
+            Ok(extended) => (accepted, parsed) = extended,
             Err(error) => report.add(Blocker, source, error),
         }
     }
     Some(parsed)
+}
+
+/// Leaves out the flags whose values only the kubelet knows, and reports those.
+fn with_known_values<'a>(server: &Server, flags: &[Flag<'a>], report: &mut Report) -> Vec<Flag<'a>> {
+    let source = server.program.name();
+    let mut known = Vec::new();
+    for flag in flags {
+        let is_used = |name: &&String| flag.iter().any(|word| word.contains(&format!("$({name})")));
+        match server.unknown_variables.iter().find(is_used) {
+            Some(name) => report.add(NotChecked, source, format!("{}, because the kubelet sets {name}", flag[0])),
+            None => known.push(*flag),
+        }
+    }
+    known
 }
 
 /// Checks the gates and APIs under `release`, or else under that of the server's image.

@@ -39,8 +39,8 @@ spec:
     env: [{name: PORT, value: '443'}, {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]
 ";
     let expected = [
-        (Blocker, "--teleport"),
         (NotChecked, "the kubelet sets IP"),
+        (Blocker, "--teleport"),
         (Warning, "--watch-cache has no effect"),
         (Warning, "single store"),
         (NotChecked, "/none is not on this machine"),
@@ -64,6 +64,27 @@ async fn command_lines_get_the_validation_of_their_server() {
         &[(Warning, "max-wals"), (Blocker, "heartbeat")],
     )
     .await;
+}
+
+#[tokio::test]
+async fn flags_that_require_each_other_are_blockers_only_without_their_partner() {
+    let pairs = "--kubelet-client-certificate=/none --proxy-client-key-file /none \
+                 --kubelet-client-key=/none --proxy-client-cert-file /none";
+    let files = (NotChecked, "/none is not on this machine");
+
+    assert_findings(pairs, &[files]).await;
+    assert_findings(&format!("--teleport {pairs} --warp"), &[(Blocker, "--teleport"), (Blocker, "--warp"), files])
+        .await;
+    assert_findings("--kubelet-client-certificate=/none --v=2", &[(Blocker, "--kubelet-client-key")]).await;
+
+    let manifest = r"
+kind: Pod
+spec:
+  containers:
+  - command: [kube-apiserver, --kubelet-client-certificate=/none, --kubelet-client-key=/none/$(NODE)]
+    env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
+";
+    assert_findings(manifest, &[(NotChecked, "the kubelet sets NODE"), files]).await;
 }
 
 #[tokio::test]

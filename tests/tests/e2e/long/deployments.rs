@@ -15,6 +15,15 @@ fn kubeadm() -> Result<()> {
 }
 
 #[test]
+fn move_from_kubeadm() -> Result<()> {
+    if !paths::tools().join("kubernetes/bin/kubeadm").exists() {
+        println!("SKIPPED: no kubeadm; `deploy/scripts/setup test` installs it with micromamba");
+        return Ok(());
+    }
+    isolated::python("deployments/test_move.py")
+}
+
+#[test]
 fn helm_chart() -> Result<()> {
     isolated::python("deployments/test_helm.py")
 }

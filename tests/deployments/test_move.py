@@ -1,0 +1,100 @@
+"""`kuorum check` and `move to-kuorum --dry-run` on the manifests and certificates of the real kubeadm.
+
+etcd and kube-apiserver run with the manifests' flags. There is no kubelet, so a mock of kubectl runs the pods.
+"""
+
+import json
+import os
+import unittest
+from pathlib import Path
+
+import yaml
+from support import KUORUM, ROOT, Case, run
+
+TOOLS = Path(os.environ["KUORUM_TOOLS"])
+KUBEADM = TOOLS / "kubernetes/bin/kubeadm"
+NODE = "cp-1"
+ADDRESS = "10.99.0.1"
+# Debian's etcd is older than kubeadm's.
+NEWER_ETCD_FLAGS = ("--feature-gates=", "--watch-progress-notify-interval=")
+
+
+class Move(Case):
+    def setUp(self):
+        super().setUp()
+        self.kubernetes = self.dir / "etc/kubernetes"
+        self.run_kubeadm()
+        self.install_programs()
+
+        etcd_flags = [flag for flag in self.flags("etcd") if not flag.startswith(NEWER_ETCD_FLAGS)]
+        self.start(TOOLS / "debian-etcd/usr/bin/etcd", *etcd_flags)
+        apiserver = self.start(TOOLS / "kubernetes/bin/kube-apiserver", *self.flags("kube-apiserver"))
+        self.wait_for(apiserver, f"https://{ADDRESS}:6443/readyz")
+
+    def run_kubeadm(self):
+        (self.dir / "kubeadm.yaml").write_text(f"""
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: InitConfiguration
+localAPIEndpoint: {{advertiseAddress: {ADDRESS}}}
+nodeRegistration: {{name: {NODE}}}
+---
+apiVersion: kubeadm.k8s.io/v1beta4
+kind: ClusterConfiguration
+kubernetesVersion: {run(KUBEADM, "version", "--output=short")}
+""")
+        for phase in "certs all", "kubeconfig admin", "etcd local", "control-plane all":
+            run(KUBEADM, "init", "phase", *phase.split(), "--rootfs", self.dir, "--config=/kubeadm.yaml")
+        for manifest in (self.kubernetes / "manifests").iterdir():
+            manifest.write_text(manifest.read_text().replace("=/", f"={self.dir}/"))
+
+    def install_programs(self):
+        (self.assets / "kuorum").symlink_to(KUORUM)
+        (self.assets / "kubeadm").symlink_to(KUBEADM)
+        kubectl = self.assets / "kubectl"
+        kubectl.unlink(missing_ok=True)
+        kubectl.write_text(f"""#!/bin/sh
+case "$*" in
+*" get pods "*) echo {NODE} ;;
+*" run "*)
+    while [ "$1" != -- ]; do shift; done
+    if env "$@" >{self.dir}/pod.log 2>&1; then echo Succeeded; else echo Failed; fi >{self.dir}/pod.phase ;;
+*" get pod "*) cat {self.dir}/pod.phase ;;
+*" logs "*) cat {self.dir}/pod.log ;;
+*" delete pod "*) ;;
+*) exec {os.environ["KUBECTL"]} "$@" ;;
+esac
+""")
+        kubectl.chmod(0o755)
+
+    def flags(self, component):
+        manifest = yaml.safe_load((self.kubernetes / f"manifests/{component}.yaml").read_text())
+        return manifest["spec"]["containers"][0]["command"][1:]
+
+    def add_flag(self, flag):
+        path = self.kubernetes / "manifests/kube-apiserver.yaml"
+        manifest = yaml.safe_load(path.read_text())
+        manifest["spec"]["containers"][0]["command"].append(flag)
+        path.write_text(yaml.dump(manifest))
+
+    def dry_run(self, *options, code=0):
+        environment = {"KUBERNETES_DIR": str(self.kubernetes), "PATH": f"{self.assets}:{os.environ['PATH']}"}
+        move = ROOT / "deploy/kubeadm/move"
+        return run(move, "to-kuorum", "--dry-run", *options, env=os.environ | environment, code=code)
+
+    def test_only_a_blocker_stops_the_move(self):
+        report = json.loads(run(KUORUM, "check", self.kubernetes / "manifests", "--write-out=json"))
+        self.assertEqual(report["blockers"], 0)
+        self.assertIn("The cluster can be moved", self.dry_run())
+
+        self.add_flag("--feature-gates=KMSv1=true")
+        self.assertIn("has found a blocker", self.dry_run(code=1))
+        overridden = self.dry_run("--ignore-blockers")
+        self.assertIn("KMSv1", overridden)
+        self.assertIn("The cluster can be moved", overridden)
+
+        self.add_flag("--teleport")
+        self.assertIn("cannot run the command of kube-apiserver", self.dry_run("--ignore-blockers", code=1))
+
+
+if __name__ == "__main__":
+    unittest.main()
