@@ -48,7 +48,7 @@ impl ReadIndex {
         let [any, local] = [true, false].map(|forwards| {
             let (queue, waiting) = mpsc::channel(WAITING_MAX);
             let round = ReadRound { raft: raft.clone(), transport: transport.clone(), lease, forwards };
-            tokio::spawn(run_rounds(round, waiting));
+            crate::threads::spawn(run_rounds(round, waiting));
             queue
         });
         Self { any, local }

@@ -1,20 +1,24 @@
 //! Runs blocking work off the async runtime. A member starts threads only through this module, so that a test on
 //! simulated time can keep all work on one thread.
+//!
+//! Tasks are boxed, so that tokio's code for a task is compiled once, and not for each future or closure.
 
 use std::{
+    any::Any,
     cell::Cell,
     io,
     panic::{AssertUnwindSafe, catch_unwind},
     thread,
 };
 
+use futures_util::future::BoxFuture;
 use tokio::{
     runtime::{Handle, RuntimeFlavor},
     sync::mpsc::{
         Sender,
         error::{SendError, TrySendError},
     },
-    task::JoinHandle,
+    task::{JoinError, JoinHandle},
 };
 
 thread_local! {
@@ -34,16 +38,43 @@ pub fn run_workers_as_tasks() {
     WORKERS_ARE_TASKS.set(true);
 }
 
-/// Runs `call` on the runtime's pool for blocking work.
-pub fn spawn_blocking<T: Send + 'static>(call: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+/// The result of a task, without its type.
+type Erased = Box<dyn Any + Send>;
+
+/// Like [`tokio::spawn`].
+pub fn spawn(task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    spawn_boxed(Box::pin(task))
+}
+
+fn spawn_boxed(task: BoxFuture<'static, ()>) -> JoinHandle<()> {
+    tokio::spawn(task)
+}
+
+/// Starts `call` on the runtime's pool for blocking work. It goes on if the returned future is dropped.
+pub fn spawn_blocking<T: Send + 'static>(
+    call: impl FnOnce() -> T + Send + 'static,
+) -> impl Future<Output = Result<T, JoinError>> + Send {
+    result_of(spawn_blocking_boxed(Box::new(|| Box::new(call()))))
+}
+
+fn spawn_blocking_boxed(call: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
     if CONFINED.get() { tokio::spawn(async { call() }) } else { tokio::task::spawn_blocking(call) }
 }
 
 /// Like [`spawn_blocking`], for work that also waits for other tasks.
 pub(crate) fn spawn_blocking_future<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
-) -> JoinHandle<T> {
-    if WORKERS_ARE_TASKS.get() { tokio::spawn(work) } else { spawn_blocking(|| Handle::current().block_on(work)) }
+) -> impl Future<Output = Result<T, JoinError>> + Send {
+    let work: BoxFuture<'static, Erased> = Box::pin(async { Box::new(work.await) as Erased });
+    result_of(if WORKERS_ARE_TASKS.get() {
+        tokio::spawn(work)
+    } else {
+        spawn_blocking_boxed(Box::new(|| Handle::current().block_on(work)))
+    })
+}
+
+async fn result_of<T: 'static>(task: JoinHandle<Erased>) -> Result<T, JoinError> {
+    Ok(*task.await?.downcast().expect("the task has boxed a value of this type"))
 }
 
 /// Sends from a call of [`spawn_blocking`]. Unlike [`Sender::blocking_send`], it also works on a confined thread while
@@ -93,7 +124,7 @@ impl Worker {
     /// When no thread can be started.
     pub(crate) fn spawn(name: &str, work: impl Future<Output = ()> + Send + 'static) -> io::Result<Self> {
         if WORKERS_ARE_TASKS.get() {
-            return Ok(Self::Confined(tokio::spawn(work)));
+            return Ok(Self::Confined(spawn(work)));
         }
         let runtime = Handle::current();
         thread::Builder::new().name(name.into()).spawn(move || runtime.block_on(work)).map(Self::Thread)

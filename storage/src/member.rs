@@ -203,7 +203,7 @@ impl Member {
     pub fn start_disk_monitor(&self, config: &Config, preallocate: bool) {
         let parts = (self.node.disk().clone(), self.store.clone());
         let monitor = DiskMonitor::new(&self.directory, config.disk_reserve_bytes, parts, preallocate);
-        tokio::spawn(monitor.run(self.stop.clone()));
+        kuorum_raft::threads::spawn(monitor.run(self.stop.clone()));
     }
 
     /// Starts to report the expiry of `certificates`. Call this before the routers are built.

@@ -157,7 +157,11 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
         metrics::gauge!("kuorum_prefix_history_bytes", &labels).set(quota.history_bytes as f64);
     }
     render_progress(&source.node);
-    metrics::with_local_recorder(recorder(), || metrics_process::Collector::default().collect());
+    metrics::with_local_recorder(recorder(), || {
+        for (name, value) in kuorum_platform::process_metrics() {
+            metrics::gauge!(name).set(value);
+        }
+    });
     let handle = recorder().handle();
     handle.run_upkeep();
     let text = handle.render();

@@ -62,7 +62,7 @@ impl Housekeeping {
 
 /// Runs `task` in the background until it ends or `stop` is cancelled.
 pub fn spawn_until(stop: &CancellationToken, task: impl Future<Output = ()> + Send + 'static) {
-    // Boxed, so that tokio's code for a task is compiled once, and not for each future.
+    // Boxed, so that the cancellation is compiled once, and not for each future.
     let task: BoxFuture<'static, ()> = Box::pin(task);
     tokio::spawn(stop.clone().run_until_cancelled_owned(task));
 }

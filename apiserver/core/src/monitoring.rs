@@ -80,7 +80,9 @@ pub fn render() -> String {
 
 /// Like [`render`], merged with the `texts` of other recorders.
 pub fn render_with(mut texts: Vec<String>) -> String {
-    metrics_process::Collector::default().collect();
+    for (name, value) in kuorum_platform::process_metrics() {
+        metrics::gauge!(name).set(value);
+    }
     texts.extend(RECORDERS.get().into_iter().flat_map(Recorders::render));
     render_slis_with(texts)
 }

@@ -18,6 +18,11 @@ pub fn physical_memory() -> Option<u64> {
     None
 }
 
+/// Returns no metrics.
+pub fn process_metrics() -> Vec<(&'static str, f64)> {
+    Vec::new()
+}
+
 /// Fails as on a file system that cannot preallocate.
 pub fn preallocate(_file: &File, _bytes: u64) -> io::Result<()> {
     needs_linux("preallocation")

@@ -2,6 +2,7 @@
 
 mod cgroup;
 mod port_sharing;
+mod process;
 
 use std::fs::File;
 use std::io;
@@ -12,6 +13,7 @@ use std::os::unix::net::SocketAddr;
 pub use cgroup::cgroup_memory_limit;
 use nix::fcntl::{FallocateFlags, fallocate};
 pub use port_sharing::{has_other_listener, prefer_second_listener, share_port};
+pub use process::process_metrics;
 use socket2::{Protocol, SockRef};
 
 /// Returns the size of the machine's memory in bytes.

@@ -113,7 +113,7 @@ fn spawn_tasks(node: &Node, monitor: Monitor) {
         applied_below: applied_below.clone(),
         election_timeout: config.election_timeout_min,
     };
-    *node.inner.monitor.lock() = Some(tokio::spawn(async move {
+    *node.inner.monitor.lock() = Some(crate::threads::spawn(async move {
         tokio::select! {
             biased;
             () = monitor.run() => {}
@@ -121,5 +121,5 @@ fn spawn_tasks(node: &Node, monitor: Monitor) {
             () = watchdog.run() => {}
         }
     }));
-    tokio::spawn(node.clone().complete_joint_configurations());
+    crate::threads::spawn(node.clone().complete_joint_configurations());
 }

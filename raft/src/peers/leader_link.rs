@@ -69,7 +69,7 @@ impl LeaderLink {
     pub(crate) fn linger_after_conflict(&self) {
         let Some(leader) = self.0.borrow().leader else { return };
         let stream = self.open(leader);
-        tokio::spawn(async move {
+        crate::threads::spawn(async move {
             tokio::time::sleep(CONFLICT_LINGER).await;
             drop(stream);
         });

@@ -128,7 +128,7 @@ impl Proposer {
         let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
         let batching = Arc::new(Semaphore::new(BATCHING_ENTRIES));
         let worker = ProposeWorker { node, store, member_id, quota, in_flight, batching, unapplied: Arc::default() };
-        tokio::spawn(worker.run(arrivals));
+        kuorum_raft::threads::spawn(worker.run(arrivals));
         Self { queue }
     }
 

@@ -14,7 +14,7 @@ use crate::machine::Store;
 pub(super) fn watch(node: Arc<Node>, store: &Store, history: History) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
     let (mut status, mut progress) = (node.status(), store.hub().progress());
-    tokio::spawn(async move {
+    kuorum_raft::threads::spawn(async move {
         let mut last = None;
         loop {
             let raft = {

@@ -56,7 +56,7 @@ pub(super) async fn stream<T: Send + 'static>(
     let reads = restriction.tenant().map_or(&service.reads, |tenant| &tenant.reads).clone();
     let turn = reads.acquire_owned().await.map_err(|_| Status::unavailable("this member is shutting down"))?;
     let (sender, receiver) = restriction.channel(CHUNKS_AHEAD);
-    tokio::spawn(async move {
+    kuorum_raft::threads::spawn(async move {
         let last = sender.clone();
         let read = spawn_blocking(move || read(&service, &sender)).await;
         // A tenant's turn lasts until the channel is empty, because nothing else counts the chunk in it.

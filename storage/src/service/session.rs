@@ -50,7 +50,7 @@ pub(super) fn serve(
     requests: Streaming<SessionRequest>,
 ) -> Pin<Box<dyn Stream<Item = Result<SessionResponse, Status>> + Send>> {
     let (responses, receiver) = restriction.channel(MESSAGES_AHEAD);
-    tokio::spawn(async move {
+    kuorum_raft::threads::spawn(async move {
         metrics::gauge!("kuorum_sessions").increment(1.0);
         if let Err(status) = run(service, front_end, &restriction, requests, &responses).await {
             let _ = responses.send(Err(status)).await;

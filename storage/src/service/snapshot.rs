@@ -21,7 +21,7 @@ impl ClusterService {
     pub(super) fn stream_snapshot(&self, local: bool) -> ReceiverStream<Chunk> {
         let (sender, receiver) = mpsc::channel(2);
         let service = self.clone();
-        tokio::spawn(async move {
+        kuorum_raft::threads::spawn(async move {
             let failed = sender.clone();
             let sent = kuorum_raft::threads::spawn_blocking(move || service.send_snapshot(local, &sender)).await;
             if let Err(status) = sent.map_err(from_join).flatten() {

@@ -47,7 +47,7 @@ pub(super) fn serve(
     let (replies, decided) = mpsc::unbounded_channel();
     let senders = replies.downgrade();
     let stream = WriteStream { service, restriction, follower, responses, not_leader: CancellationToken::new() };
-    tokio::spawn(async move {
+    kuorum_raft::threads::spawn(async move {
         if let Err(status) = stream.run(requests, replies, decided).await {
             let _ = stream.responses.send(Err(status)).await;
         }

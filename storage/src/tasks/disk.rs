@@ -171,7 +171,7 @@ impl DiskMonitor {
         if compacted > self.reclaimed && cleaned && free > self.store.size_bytes() {
             self.reclaimed = compacted;
             let store = self.store.clone();
-            kuorum_raft::threads::spawn_blocking(move || store.shrink());
+            drop(kuorum_raft::threads::spawn_blocking(move || store.shrink()));
         }
     }
 

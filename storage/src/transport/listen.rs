@@ -140,7 +140,7 @@ impl Socket {
         let tls = if self.serves == Serves::Peers { &certificates.peer } else { &certificates.client };
         let tls = self.secure.then(|| tls.clone().expect("a secure listener has certificates"));
         let (sender, receiver) = mpsc::channel(ACCEPTED_MAX);
-        tokio::spawn(accept_loop(self.listener.clone(), tls, sender));
+        kuorum_raft::threads::spawn(accept_loop(self.listener.clone(), tls, sender));
         ReceiverStream::new(receiver)
     }
 }

@@ -56,7 +56,7 @@ pub(super) async fn serve(
     if is_new {
         feed.send(progress.revision, wall_clock_ms(), Vec::new()).await?;
     }
-    tokio::spawn(async move {
+    kuorum_raft::threads::spawn(async move {
         let ended = tokio::select! {
             ended = feed.run() => ended,
             ended = receive_progress(requests, registration) => ended,

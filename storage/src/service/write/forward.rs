@@ -73,7 +73,7 @@ impl Forwarder {
         let (responses, receiver) = self.restriction.channel(super::MESSAGES_AHEAD);
         let mut response = Response::new(Arrivals::of(&request).report_in(receiver, || false));
         response.metadata_mut().insert(FORWARD_KEY, MetadataValue::from(1));
-        tokio::spawn(async move {
+        kuorum_raft::threads::spawn(async move {
             let ended = tokio::select! {
                 biased;
                 ended = self.relay_responses(from_leader, &responses) => ended,
