@@ -200,12 +200,10 @@ fn pages_are_current() {
         ("feature-gates.md", feature_gates_page()),
     ] {
         let path = directory.join(name);
-        if update {
-            fs::create_dir_all(&directory).unwrap();
+        if !fs::read_to_string(&path).is_ok_and(|stored| stored == page) {
+            assert!(update, "docs/reference/{name} is stale; run `make docs`");
             fs::write(&path, &page).unwrap();
         }
-        let is_current = fs::read_to_string(&path).is_ok_and(|stored| stored == page);
-        assert!(is_current, "docs/reference/{name} is stale; run `make docs`");
     }
 }
 

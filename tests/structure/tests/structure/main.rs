@@ -4,4 +4,5 @@
 mod crates;
 mod modules;
 mod platform;
+mod profiles;
 mod workspace;
