@@ -68,6 +68,13 @@ pub(crate) fn revision_member(revision: u64) -> String {
     ["\"resourceVersion\":\"", itoa::Buffer::new().format(revision), "\","].concat()
 }
 
+/// Returns the stored value for one of kuorum's own keys that has nothing but a name.
+pub fn named(name: &str) -> Bytes {
+    const HEAD: &str = r#"{"metadata":{"#;
+    let name = kuorum_schema::Value::from(name);
+    pack(format!("{HEAD}\"name\":{name}}}}}").as_bytes(), HEAD.len() as u32)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,84 +1,77 @@
 //! Recreates an IPAddress that is deleted while its Service still uses the address, which could otherwise be allocated
-//! twice.
+//! twice. It runs on every front-end, and only one of their creates succeeds.
 
+use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::objects::fence;
-use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::Object;
+use kuorum_apiserver_core::loopback::{Client, Precondition};
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::builtin::core_v1::service::allocations;
-use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::Value;
 use kuorum_schema::api::networking_v1::IPAddress;
-use kuorum_schema::value::ToValue;
 
-use crate::ControllerError;
-use crate::queue::Queue;
+use crate::caches;
+use crate::events::Warning;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
 const PATH: &str = "/apis/networking.k8s.io/v1/ipaddresses";
-const FENCE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The delay before a failed repair is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the front-end drains. It is safe to run on several front-ends, because only one create succeeds.
+struct AddressRepair {
+    app: Arc<App>,
+    services: Resource,
+    addresses: Resource,
+}
+
 pub async fn run(app: Arc<App>) {
-    let queue = Arc::new(Queue::new("ipaddresses"));
-    let Ok((_, objects)) = app.resource_named("networking.k8s.io", "v1", "ipaddresses") else { return };
-    let _open = queue.open();
-    // The queue holds the deleted object as JSON, because its `parentRef` names the Service.
-    queue.follow(&objects, |before: Option<&Object>, after: Option<&Object>| {
-        let deleted = before.filter(|_| after.is_none())?;
-        String::from_utf8(deleted.json().into_owned()).ok()
-    });
-    let client = Client::new(app.clone());
-    loop {
-        let deleted = tokio::select! {
-            deleted = queue.next() => deleted,
-            () = app.drain.cancelled() => return,
-        };
-        if let Err(error) = restore(&app, &client, &deleted).await {
-            tracing::warn!(%error, "IPAddress of a live Service could not be recreated; retrying");
-            queue.add_after(deleted, RETRY_INTERVAL);
+    let Ok((_, services)) = app.resource_named("", "v1", "services") else { return };
+    let Ok((_, addresses)) = app.resource_named("networking.k8s.io", "v1", "ipaddresses") else { return };
+
+    let queue = Queue::new("ipaddresses");
+    queue.watch(&services, |change| Some(change.created()?.key().to_owned()));
+    queue.watch(&addresses, |change| service_key(change.deleted()?));
+
+    Runner::new(queue, AddressRepair { app: app.clone(), services, addresses }).run(&app).await;
+}
+
+fn service_key(address: &Object) -> Option<String> {
+    let address = address.value();
+    let parent = IPAddress::of(&address).spec().parent_ref();
+    let is_service = parent.resource() == "services" && parent.group().is_empty();
+    is_service.then(|| format!("{}/{}", parent.namespace(), parent.name()))
+}
+
+#[async_trait]
+impl Controller for AddressRepair {
+    async fn reconcile(&self, key: &str) -> Outcome {
+        if self.services.get_key(key).is_none_or(|service| self.missing_addresses(&service).is_empty()) {
+            return Ok(Action::Done);
         }
+
+        // A Service and its IPAddress change in one transaction, but their caches are updated one after the other.
+        caches::catch_up(&self.app).await?;
+        let Some(object) = self.services.get_key(key) else { return Ok(Action::Done) };
+        let service = object.value();
+
+        let client = Client::new(self.app.clone()).requiring(Precondition::unchanged(&self.services, &object));
+        for address in self.missing_addresses(&object) {
+            client.post(PATH, &allocations::ip_address_object(address, allocations::parent_ref(&service))).await?;
+            tracing::info!(%address, "IPAddress of a live Service was deleted; recreated it");
+
+            let family = if address.is_ipv6() { "IPv6" } else { "IPv4" };
+            let message = &format!("Cluster IP [{family}]: {address} is not allocated; repairing");
+            let warning =
+                Warning { component: "ipallocator-repair-controller", reason: "ClusterIPNotAllocated", message };
+            warning.record(&client, &service).await;
+        }
+        Ok(Action::Done)
     }
 }
 
-async fn restore(app: &App, client: &Client, deleted: &str) -> Result<(), ControllerError> {
-    let deleted: Value = serde_json::from_str(deleted)?;
-    if !is_in_use(app, &deleted).await? {
-        return Ok(());
+impl AddressRepair {
+    fn missing_addresses(&self, service: &Object) -> Vec<IpAddr> {
+        let mut addresses = allocations::cluster_ips(&service.value());
+        addresses.retain(|address| self.addresses.get("", &address.to_string()).is_none());
+        addresses
     }
-    let name = object_meta(&deleted).name();
-    let Ok(address) = name.parse() else { return Ok(()) };
-    let object = allocations::ip_address_object(address, IPAddress::of(&deleted).spec().parent_ref().to_value());
-    match client.post(PATH, &object).await {
-        Ok(_) => tracing::info!(address = name, "IPAddress of a live Service was deleted; recreated it"),
-        Err(error) if error.code == 409 => return Ok(()),
-        Err(error) => return Err(error.into()),
-    }
-    // The Service may have been deleted concurrently.
-    if is_in_use(app, &deleted).await? {
-        return Ok(());
-    }
-    client.delete(&format!("{PATH}/{}", escape_segment(name))).await.map(drop).map_err(ControllerError::from)
-}
-
-/// Whether the Service that an IPAddress references still uses the address.
-async fn is_in_use(app: &App, object: &Value) -> Result<bool, ApiError> {
-    // A Service and its IPAddress are deleted in one transaction, but their caches are updated one after the other.
-    fence(app, tokio::time::Instant::now() + FENCE_TIMEOUT).await?;
-    let parent = IPAddress::of(object).spec().parent_ref();
-    if parent.resource() != "services" || !parent.group().is_empty() {
-        return Ok(false);
-    }
-    let (_, services) = app.resource_named("", "v1", "services")?;
-    let Some(service) = services.get(parent.namespace(), parent.name()) else {
-        return Ok(false);
-    };
-    let service = service.value();
-    Ok(object_meta(object).name().parse().is_ok_and(|address| allocations::cluster_ips(&service).contains(&address)))
 }

@@ -5,14 +5,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
-use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Resource};
 use kuorum_kinds::custom::{GROUP_PRIORITY, VERSION_PRIORITY};
 use kuorum_kinds::metadata::object_meta;
@@ -20,25 +18,13 @@ use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceCondition, AP
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
-use tokio::time::Instant;
 
-use super::queue::Queue;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use crate::{ControllerError, caches, requests};
 
 const PATH: &str = "/apis/apiregistration.k8s.io/v1/apiservices";
 /// Marks an APIService as managed by the server, either continuously (`true`) or only at startup (`onstart`).
 const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
-/// The delay before a failed sync is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A failure to sync an APIService.
-#[derive(Debug, thiserror::Error)]
-enum SyncError {
-    #[error(transparent)]
-    Client(#[from] LoopbackError),
-    #[error(transparent)]
-    Api(#[from] ApiError),
-}
 
 /// Creates the missing APIServices of the built-in groups, and deletes those of versions that are turned off.
 pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackError> {
@@ -59,16 +45,13 @@ pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackE
     };
     let obsolete: Vec<_> = existing.snapshot().iter().filter(is_obsolete).cloned().collect();
     for service in obsolete {
-        delete(client, service.name()).await?;
+        delete(client, &service.value()).await?;
     }
     Ok(())
 }
 
-async fn delete(client: &Client, name: &str) -> Result<(), LoopbackError> {
-    match client.delete(&format!("{PATH}/{}", escape_segment(name))).await {
-        Err(error) if error.code != 404 => Err(error),
-        _ => Ok(()),
-    }
+async fn delete(client: &Client, service: &Value) -> Result<(), LoopbackError> {
+    requests::delete(client, &format!("{PATH}/{}", escape_segment(object_meta(service).name())), service).await
 }
 
 /// Creates the APIService of a local group version unless it exists. `priorities` holds the group and version
@@ -99,32 +82,13 @@ async fn create(
 
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
-    let queue = Arc::new(Queue::new("autoregister"));
-    let _open = queue.open();
-
     let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };
-    queue.follow(&services, |before, after| after.or(before).map(|service| service.name().to_owned()));
-    let controller = ApiServices { app: &app, client: Client::new(app.clone()), services };
-    let mut served = app.crds.served();
-    served.mark_changed();
-    let mut previous = BTreeSet::new();
-    loop {
-        let name = tokio::select! {
-            name = queue.next() => name,
-            _ = served.changed() => {
-                // Queue the APIServices of the group versions that CRDs have added or removed.
-                let current = custom_versions(&app);
-                current.symmetric_difference(&previous).for_each(|name| queue.add(name));
-                previous = current;
-                continue;
-            }
-            () = app.drain.cancelled() => return,
-        };
-        if let Err(error) = controller.sync(&name).await {
-            tracing::debug!(api_service = name, %error, "failed to sync APIService; retrying");
-            queue.add_after(name, RETRY_INTERVAL);
-        }
-    }
+
+    let queue = Queue::new("autoregister");
+    queue.watch(&services, |change| change.key());
+
+    let controller = ApiServices { app: app.clone(), client: Client::new(app.clone()), services };
+    Runner::new(queue, controller).run(&app).await;
 }
 
 /// Returns the APIService names of the served custom resources, such as `v1.example.com`.
@@ -134,15 +98,35 @@ fn custom_versions(app: &App) -> BTreeSet<String> {
     kinds.map(|kind| format!("{}.{}", kind.descriptor.version, kind.descriptor.group)).collect()
 }
 
-struct ApiServices<'a> {
-    app: &'a Arc<App>,
+struct ApiServices {
+    app: Arc<App>,
     client: Client,
     services: Resource,
 }
 
-impl ApiServices<'_> {
+#[async_trait]
+impl Controller for ApiServices {
+    async fn reconcile(&self, name: &str) -> Outcome {
+        self.sync(name).await.map(|()| Action::Done)
+    }
+
+    /// Queues the APIServices of the group versions that CRDs add or remove.
+    async fn follow(&self, queue: &Queue) {
+        let mut served = self.app.crds.served();
+        served.mark_changed();
+
+        let mut previous = BTreeSet::new();
+        while served.changed().await.is_ok() {
+            let current = custom_versions(&self.app);
+            current.symmetric_difference(&previous).for_each(|name| queue.add(name));
+            previous = current;
+        }
+    }
+}
+
+impl ApiServices {
     /// Creates, deletes or updates one APIService as needed.
-    async fn sync(&self, name: &str) -> Result<(), SyncError> {
+    async fn sync(&self, name: &str) -> Result<(), ControllerError> {
         let Some(object) = self.services.get("", name) else {
             if let Some(version) = name.split_once('.').filter(|_| self.is_custom(name)) {
                 create(&self.client, "true", (version.1, version.0), (GROUP_PRIORITY, VERSION_PRIORITY)).await?;
@@ -153,9 +137,9 @@ impl ApiServices<'_> {
         let managed = object_meta(&service).labels().get(AUTOMANAGED_LABEL);
         if managed == Some("true") && !self.is_custom(name) {
             // Another front-end may have created it for a CRD that this one has not loaded yet.
-            custom::catch_up(self.app, Instant::now() + CATCH_UP_TIMEOUT).await?;
+            caches::catch_up(&self.app).await?;
             if !self.is_custom(name) {
-                return Ok(delete(&self.client, name).await?);
+                return Ok(delete(&self.client, &service).await?);
             }
         }
         if !APIService::of(&service).spec().service().is_object() {
@@ -207,7 +191,7 @@ pub async fn update_availability(
 pub struct Availability {
     status: &'static str,
     pub reason: &'static str,
-    message: String,
+    pub message: String,
 }
 
 impl Availability {

@@ -7,6 +7,7 @@
 mod endpoints;
 mod identity;
 mod rbac;
+mod upkeep;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -20,23 +21,15 @@ use kuorum_schema::api::meta_v1::{Condition, ObjectMeta};
 use kuorum_schema::api::networking_v1::{ServiceCIDR, ServiceCIDRSpec, ServiceCIDRStatus};
 use kuorum_schema::api::scheduling_v1::PriorityClass;
 use kuorum_schema::{Value, object};
-use tokio::time::{Interval, MissedTickBehavior};
 
-use crate::api_services;
+use crate::runtime::backoff;
+use crate::{ControllerError, api_services};
 
 pub use identity::{is_another_ready, lease_name};
+pub use upkeep::reconcile_until_shutdown;
 
-/// Delay between attempts while the store is unavailable.
-const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a restarted front-end waits for its writes (a webhook may hang) before it becomes ready without them.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// How often a front-end renews its leases, as in kube-apiserver.
-const RENEW_INTERVAL: Duration = Duration::from_secs(10);
-/// How often the system namespaces are checked, as in kube-apiserver.
-const NAMESPACES_INTERVAL: Duration = Duration::from_secs(60);
-/// Timeout for removing this front-end from the endpoints at shutdown.
-const DEREGISTER_TIMEOUT: Duration = Duration::from_secs(3);
 
 const TOKEN_TRACKING: &str = "kube-apiserver-legacy-service-account-token-tracking";
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
@@ -61,25 +54,27 @@ pub async fn run(app: Arc<App>, port: u16) -> bool {
 /// Retries until the cluster counts as bootstrapped, and returns whether all objects are in place. The last ones must not
 /// delay readiness: a webhook from a manifest file may reject them until it runs, as a pod of this cluster.
 async fn first_start(app: &Arc<App>, port: u16) -> bool {
-    let client = Client::new(app.clone());
-    while let Err(error) = ensure_all(app, &client, port).await {
-        tracing::warn!(%error, "bootstrap objects could not be written; retrying");
-        if was_bootstrapped(app) {
-            return false;
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
-    true
+    retry_until(app, port, || was_bootstrapped(app)).await
 }
 
 /// Creates the missing objects, retrying until it succeeds.
 pub async fn retry_until_complete(app: Arc<App>, port: u16) {
-    let (client, mut backoff) = (Client::new(app.clone()), RETRY_INTERVAL);
-    while let Err(error) = ensure_all(&app, &client, port).await {
+    retry_until(&app, port, || false).await;
+}
+
+/// Returns whether all objects are in place.
+async fn retry_until(app: &Arc<App>, port: u16, may_give_up: impl Fn() -> bool) -> bool {
+    let client = Client::new(app.clone());
+    let mut failures = 0;
+    while let Err(error) = ensure_all(app, &client, port).await {
         tracing::warn!(%error, "bootstrap objects could not be written; retrying");
-        tokio::time::sleep(backoff).await;
-        backoff = (backoff * 2).min(RENEW_INTERVAL);
+        if may_give_up() {
+            return false;
+        }
+        failures += 1;
+        tokio::time::sleep(backoff(failures).min(upkeep::RENEW_INTERVAL)).await;
     }
+    true
 }
 
 /// Whether an object exists that the first start creates after the namespaces and the RBAC policy.
@@ -90,64 +85,6 @@ fn was_bootstrapped(app: &App) -> bool {
     exists("services", "default", "kubernetes") || exists("configmaps", "kube-system", TOKEN_TRACKING)
 }
 
-/// Renews this front-end's endpoint and identity Lease until shutdown, then removes the endpoint. Also recreates
-/// deleted system namespaces.
-pub async fn reconcile_until_shutdown(app: Arc<App>, port: u16) {
-    let client = Client::new(app.clone());
-    let (mut renewals, mut namespaces) = (ticker(RENEW_INTERVAL), ticker(NAMESPACES_INTERVAL));
-    // The first Lease was written before the front-end became ready.
-    let mut published = Vec::new();
-    loop {
-        tokio::select! {
-            biased;
-            () = app.shutdown.cancelled() => break,
-            _ = renewals.tick() => {}
-            () = identity::state_changed(&app, &published) => {}
-            _ = namespaces.tick() => {
-                if let Err(error) = ensure_namespaces(&client).await {
-                    tracing::warn!(%error, "system namespaces could not be created; retrying");
-                }
-                continue;
-            }
-        }
-        // A step that fails is retried at the next tick and does not block the others.
-        if let Err(error) = endpoints::reconcile(&app, &client, port).await {
-            tracing::warn!(%error, "endpoints of the kubernetes Service could not be renewed; retrying");
-        }
-        published = identity::state(&app);
-        if let Err(error) = identity::renew(&app, &client, port).await {
-            tracing::warn!(%error, "identity Lease could not be renewed; retrying");
-        }
-        if let Err(error) = ensure_service_cidr(&app, &client).await {
-            tracing::warn!(%error, "ServiceCIDR kubernetes could not be created; retrying");
-        }
-    }
-    // The endpoint and the Lease belong to the address, which the other process goes on serving.
-    if app.shares_port.load(Ordering::Acquire) {
-        return;
-    }
-    let deregister = tokio::time::timeout(DEREGISTER_TIMEOUT, endpoints::deregister(&app, &client, port));
-    // If the last renewal fails, the status page shows this front-end as not responding instead of stopped.
-    let last_renewal = tokio::time::timeout(DEREGISTER_TIMEOUT, identity::renew(&app, &client, port));
-    match tokio::join!(deregister, last_renewal).0 {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => {
-            tracing::warn!(%error, "endpoint of this front-end could not be removed; it is removed when its lease expires")
-        }
-        Err(_) => {
-            tracing::warn!("endpoint of this front-end was not removed in time; it is removed when its lease expires")
-        }
-    }
-}
-
-/// Returns a ticker whose first tick is one interval from now. A late tick delays the following ones.
-fn ticker(interval: Duration) -> Interval {
-    let mut ticks = tokio::time::interval(interval);
-    ticks.reset();
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticks
-}
-
 async fn ensure_namespaces(client: &Client) -> Result<(), LoopbackError> {
     for name in NAMESPACES {
         let object = object!(Namespace { API_VERSION: "v1", KIND: "Namespace", METADATA: ObjectMeta { NAME: name } });
@@ -156,7 +93,7 @@ async fn ensure_namespaces(client: &Client) -> Result<(), LoopbackError> {
     Ok(())
 }
 
-async fn ensure_all(app: &App, client: &Client, port: u16) -> Result<(), endpoints::ReconcileError> {
+async fn ensure_all(app: &App, client: &Client, port: u16) -> Result<(), ControllerError> {
     ensure_namespaces(client).await?;
     rbac::ensure(client, app.features()).await?;
     ensure_service_cidr(app, client).await?;

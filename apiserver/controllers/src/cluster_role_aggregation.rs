@@ -3,115 +3,131 @@
 //!
 //! Without it, the `admin`, `edit` and `view` roles are empty.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use async_trait::async_trait;
+use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::omit_empty;
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::authz::rbac::GROUP;
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::Resource;
 use kuorum_kinds::equality;
-use kuorum_kinds::metadata::{object_meta, object_meta_mut};
-use kuorum_schema::Value;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::api::rbac_v1::{ClusterRole, PolicyRule};
 use kuorum_schema::selector::Selector;
+use kuorum_schema::{Value, object};
+use parking_lot::Mutex;
 
-use super::Controller;
-use super::queue::Queue;
+use crate::ControllerError;
+use crate::context::{Built, Context};
+use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
 
-/// The delay before a failed sync is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The service account and the field manager that kube-controller-manager uses.
+const NAME: &str = "clusterrole-aggregation-controller";
 
-/// The field manager that kube-controller-manager uses.
-const FIELD_MANAGER: &str = "clusterrole-aggregation-controller";
+/// The selectors of each aggregated role, as of its last reconciliation.
+type Selectors = Mutex<BTreeMap<String, Arc<[Selector]>>>;
 
-/// The only queue key. Any change resyncs all roles, because one role can be aggregated into many.
-const ALL: &str = "*";
-
-pub struct ClusterRoleAggregationController {
+struct Aggregator {
     client: Client,
     roles: Resource,
-    queue: Arc<Queue>,
+    selectors: Arc<Selectors>,
 }
 
-impl Controller for ClusterRoleAggregationController {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.work())
-    }
+pub fn build(context: &Context) -> Built {
+    let roles = context.resource(GROUP, "clusterroles")?;
+    let selectors = Arc::<Selectors>::default();
+
+    let queue = Queue::new("ClusterRoleAggregator");
+    let known = selectors.clone();
+    queue.watch(&roles, move |change| affected_roles(&known, change));
+
+    Ok(vec![Runner::new(queue, Aggregator { client: context.client(NAME), roles, selectors })])
 }
 
-impl ClusterRoleAggregationController {
-    /// Creates the controller and subscribes it to ClusterRoles.
-    pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let (_, roles) = app.resource_named(GROUP, "v1", "clusterroles")?;
-        let queue = Arc::new(Queue::new("ClusterRoleAggregator"));
-        queue.follow(&roles, |_: Option<&Object>, _: Option<&Object>| Some(ALL.to_owned()));
-        Ok(ClusterRoleAggregationController {
-            client: Client::for_controller(app, "clusterrole-aggregation-controller"),
-            roles,
-            queue,
-        })
-    }
+/// Returns the role that has changed, and those that select or have selected it.
+fn affected_roles(known: &Selectors, change: Change<'_>) -> Vec<String> {
+    let versions: Vec<Value> = change.versions().map(|role| role.value()).collect();
+    let selects_it = |selector: &Selector| versions.iter().any(|role| selects(selector, role));
 
-    async fn work(&self) {
-        let _open = self.queue.open();
-        self.queue.add(ALL);
-        loop {
-            self.queue.next().await;
-            let all: Vec<Value> = self.roles.snapshot().iter().map(|role| role.value()).collect();
-            for mut role in outdated_roles(&all) {
-                if let Err(error) = update_role(&self.client, &mut role).await {
-                    tracing::debug!(%error, "failed to update aggregated ClusterRole; retrying");
-                    self.queue.add_after(ALL.to_owned(), RETRY_INTERVAL);
-                }
-            }
+    let known = known.lock();
+    let selecting = known.iter().filter(|(_, selectors)| selectors.iter().any(selects_it));
+    selecting.map(|(name, _)| name.clone()).chain(change.key()).collect()
+}
+
+#[async_trait]
+impl Controller for Aggregator {
+    /// Upstream: `syncClusterRole`.
+    async fn reconcile(&self, name: &str) -> Outcome {
+        let role = self.roles.get("", name).map(|role| role.value());
+        let Some(role) = role.filter(|role| ClusterRole::of(role).aggregation_rule().is_object()) else {
+            self.selectors.lock().remove(name);
+            return Ok(Action::Done);
+        };
+
+        // The watch gets the selectors before the roles are read, so that it misses no change.
+        let selectors = selectors_of(&role)?;
+        self.selectors.lock().insert(name.to_owned(), selectors.clone());
+
+        let snapshot = self.roles.snapshot();
+        let others: Vec<Value> =
+            snapshot.iter().filter(|other| other.name() != name).map(|other| other.value()).collect();
+        let rules = aggregated_rules(&selectors, &others);
+
+        if !same_rules(ClusterRole::of(&role).rules().as_slice(), &rules) {
+            self.write(role, rules).await?;
         }
+        Ok(Action::Done)
     }
 }
 
-async fn update_role(client: &Client, role: &mut Value) -> Result<(), LoopbackError> {
-    let name = escape_segment(object_meta(role).name());
-    let path = format!("/apis/{GROUP}/v1/clusterroles/{name}?fieldManager={FIELD_MANAGER}");
-    object_meta_mut(role).managed_fields_mut().remove();
-    client.put(&path, role).await.map(drop)
+impl Aggregator {
+    /// If nothing is selected, an apply removes only the rules that the controller has written, and leaves a user's.
+    async fn write(&self, mut role: Value, rules: Vec<Value>) -> Result<(), ControllerError> {
+        let meta = object_meta(&role);
+        let path = format!("/apis/{GROUP}/v1/clusterroles/{}?fieldManager={NAME}", escape_segment(meta.name()));
+
+        // Releases up to 0.4 wrote the rules with an update, so that an apply would leave their permissions in force.
+        let was_updated =
+            meta.managed_fields().iter().any(|entry| entry.manager() == NAME && entry.operation() == "Update");
+        if rules.is_empty() && was_updated {
+            ClusterRole::of_mut(&mut role).rules_mut().remove();
+            self.client.put(&path, &role).await?;
+            return Ok(());
+        }
+
+        let mut applied = object!(ClusterRole {
+            API_VERSION: format!("{GROUP}/v1"),
+            KIND: "ClusterRole",
+            METADATA: ObjectMeta { NAME: meta.name(), UID: meta.uid(), RESOURCE_VERSION: meta.resource_version() },
+        });
+        if !rules.is_empty() {
+            ClusterRole::of_mut(&mut applied).rules_mut().set(rules);
+        }
+        self.client.apply(&format!("{path}&force=true"), &applied).await?;
+        Ok(())
+    }
 }
 
-/// Returns the aggregated roles whose rules are out of date, with their rules updated.
-fn outdated_roles(all: &[Value]) -> Vec<Value> {
-    let aggregating = all.iter().filter(|role| ClusterRole::of(role).aggregation_rule().is_object());
-    let changed = |role: &Value| {
-        let rules = aggregated_rules(role, all);
-        (!same_rules(ClusterRole::of(role).rules().as_slice(), &rules)).then(|| {
-            let mut role = role.clone();
-            ClusterRole::of_mut(&mut role).rules_mut().set(rules);
-            role
-        })
-    };
-    aggregating.filter_map(changed).collect()
+fn selectors_of(role: &Value) -> Result<Arc<[Selector]>, ControllerError> {
+    let selectors = ClusterRole::of(role).aggregation_rule().cluster_role_selectors().iter();
+    let parsed: Result<_, _> = selectors.map(|selector| Selector::from_label_selector(selector)).collect();
+    parsed.map_err(|error| ControllerError::Incomplete(format!("invalid selector: {error}")))
 }
 
-/// Returns the deduplicated rules of the selected roles, in order of role name.
-fn aggregated_rules(role: &Value, all: &[Value]) -> Vec<Value> {
-    let mut rules: Vec<Value> = Vec::new();
+fn selects(selector: &Selector, role: &Value) -> bool {
+    selector.matches(object_meta(role).labels().raw())
+}
+
+/// Returns the rules of the selected roles without duplicates, in the order of the selectors and then of the roles.
+fn aggregated_rules(selectors: &[Selector], roles: &[Value]) -> Vec<Value> {
+    let selected = selectors.iter().flat_map(|selector| roles.iter().filter(|role| selects(selector, role)));
+    let rules = selected.flat_map(|role| ClusterRole::of(role).rules().as_slice());
+
     let mut seen = HashSet::new();
-    for selector in ClusterRole::of(role).aggregation_rule().cluster_role_selectors() {
-        let Ok(selector) = Selector::from_label_selector(selector) else { continue };
-        let selects = |other: &&Value| selector.matches(object_meta(other).labels().raw());
-        let is_self = |other: &&Value| object_meta(other).name() == object_meta(role).name();
-        for other in all.iter().filter(|other| !is_self(other)).filter(selects) {
-            for rule in ClusterRole::of(other).rules().as_slice() {
-                if seen.insert(omit_empty(rule.clone())) {
-                    rules.push(rule.clone());
-                }
-            }
-        }
-    }
-    rules
+    rules.filter(|rule| seen.insert(omit_empty((*rule).clone()))).cloned().collect()
 }
 
 fn same_rules(a: &[Value], b: &[Value]) -> bool {
@@ -131,35 +147,16 @@ mod tests {
     }
 
     #[test]
-    fn rules_are_aggregated_transitively() {
-        let mut view = role("view", json!({"to-edit": "true"}), &[]);
-        view["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"to-view": "true"}}]});
-        let mut edit = role("edit", json!({"to-edit": "true"}), &["stale"]);
-        edit["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"to-edit": "true"}}]});
-        let mut all = vec![
-            role("a", json!({"to-view": "true"}), &["pods", "nodes"]),
-            role("b", json!({"to-view": "true", "to-edit": "true"}), &["pods"]),
+    fn rules_follow_the_order_of_the_selectors_without_duplicates() {
+        let selectors = json!([{"matchLabels": {"first": "true"}}, {"matchLabels": {"second": "true"}}]);
+        let selectors = selectors_of(&json!({"aggregationRule": {"clusterRoleSelectors": selectors}})).unwrap();
+        let roles = [
+            role("a", json!({"second": "true"}), &["nodes", "pods"]),
+            role("b", json!({"first": "true"}), &["pods"]),
             role("c", json!({}), &["secrets"]),
-            edit,
-            view,
         ];
-        let resources = |role: &Value| -> Vec<String> {
-            role["rules"]
-                .as_array()
-                .map_or(&[][..], Vec::as_slice)
-                .iter()
-                .map(|r| r["resources"][0].as_str().unwrap().to_owned())
-                .collect()
-        };
-        // Iterate until the rules converge.
-        for _ in 0..3 {
-            for changed in outdated_roles(&all) {
-                let index = all.iter().position(|r| r["metadata"]["name"] == changed["metadata"]["name"]).unwrap();
-                all[index] = changed;
-            }
-        }
-        assert_eq!(resources(&all[4]), ["pods", "nodes"]);
-        assert_eq!(resources(&all[3]), ["pods", "nodes"], "its own rules and the stale one are gone");
-        assert!(outdated_roles(&all).is_empty());
+
+        let expected = role("", json!({}), &["pods", "nodes"]);
+        assert_eq!(Value::from(aggregated_rules(&selectors, &roles)), expected["rules"]);
     }
 }

@@ -2,26 +2,28 @@
 
 mod decision;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_core::loopback::{Client, LoopbackError, Term};
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::tasks::supervise;
 use kuorum_cache::Resource;
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::Gate;
-use kuorum_schema::json;
+use kuorum_schema::{Value, json};
 
-use crate::{collection_path, leader};
+use crate::requests::{self, collection_path};
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use crate::{caches, leader};
 use decision::{Candidate, Step, format_time};
 
 const GROUP: &str = "coordination.k8s.io";
 /// The Lease of the front-end that holds the elections. It is kube-apiserver's.
 const OWN_LEASE: &str = "leader-election-controller";
-/// Most steps follow from a timeout, and not from a change, so the caches are polled.
+/// Most steps follow from a timeout, and not from a change, so each election is polled.
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Holds the elections whenever this front-end leads, until it drains.
@@ -29,80 +31,114 @@ pub async fn run(app: &Arc<App>, identity: &str) {
     if !app.features().enabled(Gate::CoordinatedLeaderElection) {
         return;
     }
-    let Some(elections) = Elections::new(app) else {
+
+    let term = Term::default();
+    let Some(runner) = build(app, term.clone()) else {
         return tracing::error!(
             "CoordinatedLeaderElection needs --runtime-config={GROUP}/v1beta1=true; no leader is elected"
         );
     };
-    leader::run(app, OWN_LEASE, identity, || supervise("coordinated-election", || elections.run())).await;
+    leader::run(app, OWN_LEASE, identity, &term, || supervise("coordinated-election", || runner.run(app))).await;
 }
 
 struct Elections {
     client: Client,
-    candidates: (Arc<Kind>, Resource),
-    leases: (Arc<Kind>, Resource),
+    candidate_kind: Arc<Kind>,
+    candidates: Resource,
+    leases: Resource,
+}
+
+fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
+    let candidate_kind = app.served_kind(GROUP, "leasecandidates")?;
+    let candidates = app.resource(&candidate_kind).ok()?;
+    let (_, leases) = app.resource_named(GROUP, "v1", "leases").ok()?;
+
+    let queue = Queue::new(OWN_LEASE);
+    queue.watch(&candidates, |change| {
+        let candidate = change.object()?;
+        Some(format!("{}/{}", candidate.namespace(), Candidate::new(&candidate.value()).lease))
+    });
+
+    let client = Client::new(app.clone()).in_term(term);
+    Some(Runner::new(queue, Elections { client, candidate_kind, candidates, leases }))
+}
+
+#[async_trait]
+impl Controller for Elections {
+    /// The key is that of the Lease.
+    async fn reconcile(&self, key: &str) -> Outcome {
+        let (namespace, lease) = key.split_once('/').unwrap_or_default();
+        let now = SystemTime::now();
+
+        let mut current = Vec::new();
+        let mut expired = Vec::new();
+        for object in caches::objects_in(&self.candidates, namespace) {
+            match Candidate::new(&object.value()) {
+                candidate if candidate.lease != lease => {}
+                candidate if candidate.is_expired(now) => expired.push((candidate, object)),
+                candidate => current.push(candidate),
+            }
+        }
+        if current.is_empty() && expired.is_empty() {
+            return Ok(Action::Done);
+        }
+
+        self.advance(namespace, lease, &current, now).await?;
+
+        for (_, object) in expired.iter().filter(|(candidate, _)| candidate.is_abandoned(now)) {
+            requests::delete(&self.client, &requests::object_path(&self.candidate_kind, object), &object.value())
+                .await?;
+        }
+        Ok(Action::RecheckAfter(INTERVAL))
+    }
 }
 
 impl Elections {
-    fn new(app: &Arc<App>) -> Option<Self> {
-        let candidates =
-            app.resource_named(GROUP, app.served_kind(GROUP, "leasecandidates")?.descriptor.version, "leasecandidates");
-        let leases = app.resource_named(GROUP, "v1", "leases");
-        Some(Elections { client: Client::new(app.clone()), candidates: candidates.ok()?, leases: leases.ok()? })
-    }
-
-    async fn run(&self) {
-        loop {
-            let mut by_lease: BTreeMap<(String, String), Vec<Candidate>> = BTreeMap::new();
-            for object in self.candidates.1.snapshot().iter() {
-                let candidate = Candidate::new(&object.value());
-                by_lease.entry((object.namespace().to_owned(), candidate.lease.clone())).or_default().push(candidate);
-            }
-            for ((namespace, lease), candidates) in by_lease {
-                if let Err(error) = self.advance(&namespace, &lease, candidates).await {
-                    tracing::debug!(namespace, lease, %error, "a step of a coordinated election failed; retrying");
-                }
-            }
-            tokio::time::sleep(INTERVAL).await;
-        }
-    }
-
     /// Each write names the revision that it is based on, so one from a stale cache fails.
-    async fn advance(&self, namespace: &str, name: &str, candidates: Vec<Candidate>) -> Result<(), LoopbackError> {
-        let now = SystemTime::now();
-        let path = |kind: &Kind, name: &str| format!("{}/{}", collection_path(kind, namespace), escape_segment(name));
-        let (expired, candidates): (Vec<_>, Vec<_>) =
-            candidates.into_iter().partition(|candidate| candidate.is_expired(now));
-        for candidate in expired.iter().filter(|candidate| candidate.is_abandoned(now)) {
-            let options = json!({"preconditions": {"resourceVersion": candidate.resource_version.as_str()}});
-            self.client.send(http::Method::DELETE, &path(&self.candidates.0, &candidate.name), Some(&options)).await?;
+    async fn advance(
+        &self,
+        namespace: &str,
+        name: &str,
+        candidates: &[Candidate],
+        now: SystemTime,
+    ) -> Result<(), LoopbackError> {
+        let lease = self.leases.get(namespace, name).map(|lease| lease.value());
+        match decision::next_step(candidates, lease.as_ref(), now) {
+            Step::Wait => Ok(()),
+            Step::Ping(candidates) => self.ping(namespace, &candidates, now).await,
+            Step::Write(spec) => self.write_lease(namespace, name, lease, spec).await,
         }
-        let lease = self.leases.1.get(namespace, name).map(|lease| lease.value());
-        match decision::next_step(&candidates, lease.as_ref(), now) {
-            Step::Wait => {}
-            Step::Ping(candidates) => {
-                for Candidate { name, resource_version, .. } in candidates {
-                    let metadata = json!({"resourceVersion": resource_version.as_str()});
-                    let ping = json!({"metadata": metadata, "spec": {"pingTime": format_time(now)}});
-                    self.client.patch(&path(&self.candidates.0, name), &ping).await?;
-                }
-            }
-            Step::Write(spec) => {
-                let written = match lease {
-                    None => {
-                        let lease = json!({"metadata": {"name": name}, "spec": spec});
-                        self.client.post(&collection_path(&self.leases.0, namespace), &lease).await?
-                    }
-                    Some(mut lease) => {
-                        lease["spec"] = spec;
-                        self.client.put(&path(&self.leases.0, name), &lease).await?
-                    }
-                };
-                let (holder, preferred) =
-                    (written["spec"]["holderIdentity"].as_str(), written["spec"]["preferredHolder"].as_str());
-                tracing::info!(namespace, lease = name, holder, preferred, "a coordinated election is decided");
-            }
+    }
+
+    async fn ping(&self, namespace: &str, candidates: &[&Candidate], now: SystemTime) -> Result<(), LoopbackError> {
+        let collection = collection_path(&self.candidate_kind, namespace);
+        for Candidate { name, resource_version, .. } in candidates {
+            let metadata = json!({"resourceVersion": resource_version.as_str()});
+            let ping = json!({"metadata": metadata, "spec": {"pingTime": format_time(now)}});
+            self.client.patch(&format!("{collection}/{}", escape_segment(name)), &ping).await?;
         }
+        Ok(())
+    }
+
+    async fn write_lease(
+        &self,
+        namespace: &str,
+        name: &str,
+        existing: Option<Value>,
+        spec: Value,
+    ) -> Result<(), LoopbackError> {
+        let collection = format!("/apis/{GROUP}/v1/namespaces/{}/leases", escape_segment(namespace));
+        let written = match existing {
+            None => self.client.post(&collection, &json!({"metadata": {"name": name}, "spec": spec})).await?,
+            Some(mut lease) => {
+                lease["spec"] = spec;
+                self.client.put(&format!("{collection}/{}", escape_segment(name)), &lease).await?
+            }
+        };
+
+        let holder = written["spec"]["holderIdentity"].as_str();
+        let preferred = written["spec"]["preferredHolder"].as_str();
+        tracing::info!(namespace, lease = name, holder, preferred, "a coordinated election is decided");
         Ok(())
     }
 }

@@ -5,7 +5,7 @@ use kuorum_apiserver_core::loopback::LoopbackError;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::StoreError;
 
-/// The cause of a failed reconciliation. The controller logs it and retries.
+/// The cause of a failed reconciliation. The runtime reports it and retries.
 #[derive(Debug, thiserror::Error)]
 pub enum ControllerError {
     /// A request through the loopback client failed.
@@ -16,17 +16,26 @@ pub enum ControllerError {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error(transparent)]
-    Json(#[from] serde_json::Error),
-    #[error(transparent)]
     Io(#[from] std::io::Error),
     /// A request to an extension API server failed.
     #[error(transparent)]
     Extension(#[from] CallError),
-    /// A storage version migration has met a transient error.
+    /// The work cannot be completed for now, for the reason in the text.
     #[error("{0}")]
-    Interrupted(String),
+    Incomplete(String),
+    #[error("the object has been modified")]
+    Modified,
     #[error("timed out waiting for the caches to catch up")]
     StaleCache,
     #[error("failed to sign the token")]
     TokenSigning,
+    #[error("internal error: {0}")]
+    Panic(String),
+}
+
+impl ControllerError {
+    /// Whether another writer has changed, created or deleted the object first.
+    pub fn is_conflict(&self) -> bool {
+        matches!(self, ControllerError::Modified | ControllerError::Request(LoopbackError { code: 404 | 409, .. }))
+    }
 }

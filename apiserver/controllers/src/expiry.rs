@@ -2,30 +2,28 @@
 //!
 //! They do not poll: each changed object is scheduled for its expiry time and checked again then.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
-use kuorum_apiserver_core::app::App;
+use async_trait::async_trait;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::Resource;
 use kuorum_certificates::{pem, summarize};
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
 use kuorum_schema::api::batch_v1::{Job, JobCondition};
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
+use kuorum_schema::api::meta_v1::DeleteOptions;
 use kuorum_schema::time::Timestamp;
 
-use super::queue::Queue;
-use super::{Controller, collection_path};
+use crate::context::{Built, Context};
+use crate::requests;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
-/// The delay before a failed delete is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest timer. Expiry follows the wall clock, which may be corrected meanwhile.
+const TIMER_MAX: Duration = Duration::from_secs(3600);
 /// How long completed and pending CSRs are kept, in seconds, as in kube-controller-manager.
 const COMPLETED_SECONDS: i64 = 3600;
 const PENDING_SECONDS: i64 = 24 * 3600;
@@ -35,110 +33,90 @@ const POD_REQUEST_SECONDS: i64 = 15 * 60;
 /// Returns an object's expiry as a Unix time, or `None` if it does not expire in its current state.
 type ExpiryFn = fn(&Value) -> Option<i64>;
 
-pub struct ExpiryController {
-    client: Client,
-    kind: Arc<Kind>,
-    objects: Resource,
+/// What one of the controllers deletes, and when.
+struct Expiry {
+    service_account: &'static str,
+    group: &'static str,
+    plural: &'static str,
     expires_at: ExpiryFn,
-    /// The propagation policy of the delete.
-    propagation: &'static str,
-    queue: Arc<Queue>,
+    propagation_policy: &'static str,
 }
 
 /// Deletes a CSR an hour after it was issued, denied or failed, when its certificate expires, or after a day if it is
-/// still pending.
-pub fn signing_requests(app: Arc<App>) -> Result<ExpiryController, ApiError> {
-    ExpiryController::new(
-        app,
-        "certificate-controller",
-        ("certificates.k8s.io", "v1", "certificatesigningrequests"),
-        csr_expiry,
-        "Background",
-    )
+/// still pending. Kubernetes 1.36 also deletes one that has not been issued a day after its approval.
+pub fn signing_requests(context: &Context) -> Built {
+    let with_unissued: ExpiryFn = |request| csr_expiry(request).into_iter().chain(unissued_expiry(request)).min();
+    let expiry = Expiry {
+        service_account: "certificate-controller",
+        group: "certificates.k8s.io",
+        plural: "certificatesigningrequests",
+        expires_at: if context.app.features().release().minor() >= 36 { with_unissued } else { csr_expiry },
+        propagation_policy: "Background",
+    };
+    build(context, expiry)
 }
 
 /// Deletes a PodCertificateRequest in any state once it is old. The kubelet then has the certificate, or asks again.
-/// Returns `None` if no version of the resource is served.
-pub fn pod_certificate_requests(app: Arc<App>) -> Result<Option<ExpiryController>, ApiError> {
-    let (group, plural) = ("certificates.k8s.io", "podcertificaterequests");
-    let is_served = |version: &&str| app.kinds.load().registry.resource(group, version, plural).is_some();
-    let Some(version) = ["v1", "v1beta1"].into_iter().find(is_served) else { return Ok(None) };
-    let expires_at: ExpiryFn =
-        |request| Some(unix_time(object_meta(request).creation_timestamp())? + POD_REQUEST_SECONDS);
-    ExpiryController::new(app, "podcertificaterequestcleaner", (group, version, plural), expires_at, "Background")
-        .map(Some)
+pub fn pod_certificate_requests(context: &Context) -> Built {
+    let expiry = Expiry {
+        service_account: "podcertificaterequestcleaner",
+        group: "certificates.k8s.io",
+        plural: "podcertificaterequests",
+        expires_at: |request| Some(unix_time(object_meta(request).creation_timestamp())? + POD_REQUEST_SECONDS),
+        propagation_policy: "Background",
+    };
+    build(context, expiry)
 }
 
 /// Deletes a Job `ttlSecondsAfterFinished` after it finishes.
-pub fn finished_jobs(app: Arc<App>) -> Result<ExpiryController, ApiError> {
-    ExpiryController::new(app, "ttl-after-finished-controller", ("batch", "v1", "jobs"), job_expiry, "Foreground")
+pub fn finished_jobs(context: &Context) -> Built {
+    let expiry = Expiry {
+        service_account: "ttl-after-finished-controller",
+        group: "batch",
+        plural: "jobs",
+        expires_at: job_expiry,
+        propagation_policy: "Foreground",
+    };
+    build(context, expiry)
 }
 
+fn build(context: &Context, expiry: Expiry) -> Built {
+    let Some(kind) = context.app.served_kind(expiry.group, expiry.plural) else { return Ok(Vec::new()) };
+    let objects = context.app.resource(&kind)?;
+    let client = context.client(expiry.service_account);
+
+    let queue = Queue::new(&format!("{}_cleaner", expiry.plural));
+    queue.watch(&objects, |change| change.key());
+
+    Ok(vec![Runner::new(queue, ExpiryController { client, kind, objects, expiry })])
+}
+
+struct ExpiryController {
+    client: Client,
+    kind: Arc<Kind>,
+    objects: Resource,
+    expiry: Expiry,
+}
+
+#[async_trait]
 impl Controller for ExpiryController {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.work())
-    }
-}
+    async fn reconcile(&self, key: &str) -> Outcome {
+        let Some(object) = self.objects.get_key(key).filter(|object| !object.deleting()) else {
+            return Ok(Action::Done);
+        };
+        let value = object.value();
+        let Some(expires_at) = (self.expiry.expires_at)(&value) else { return Ok(Action::Done) };
 
-impl ExpiryController {
-    fn new(
-        app: Arc<App>,
-        service_account: &str,
-        (group, version, plural): (&str, &str, &str),
-        expires_at: ExpiryFn,
-        propagation: &'static str,
-    ) -> Result<Self, ApiError> {
-        let (kind, objects) = app.resource_named(group, version, plural)?;
-        let queue = Arc::new(Queue::new(format!("{plural}_cleaner")));
-        queue
-            .follow(&objects, |_: Option<&Object>, after: Option<&Object>| after.map(|object| object.key().to_owned()));
-        Ok(ExpiryController {
-            client: Client::for_controller(app, service_account),
-            kind,
-            objects,
-            expires_at,
-            propagation,
-            queue,
-        })
-    }
-
-    async fn work(&self) {
-        let _open = self.queue.open();
-        self.objects.snapshot().iter().for_each(|object| self.queue.add(object.key()));
-        let mut schedule: BTreeSet<(i64, String)> = BTreeSet::new();
-        loop {
-            let next = schedule.first().map(|(expiry, _)| u64::try_from(expiry - unix_now()).unwrap_or(0));
-            let key = tokio::select! {
-                key = self.queue.next() => key,
-                () = tokio::time::sleep(Duration::from_secs(next.unwrap_or(0))), if next.is_some() => {
-                    let Some((_, key)) = schedule.pop_first() else { continue };
-                    key
-                }
-            };
-            let Some(object) = self.objects.get_key(&key).filter(|object| !object.deleting()) else { continue };
-            let value = object.value();
-            match (self.expires_at)(&value) {
-                Some(expiry) if expiry > unix_now() => drop(schedule.insert((expiry, key))),
-                Some(_) => self.delete(&object).await,
-                None => {}
-            }
+        if let Ok(seconds_left @ 1..) = u64::try_from(expires_at - unix_now()) {
+            return Ok(Action::RecheckAfter(Duration::from_secs(seconds_left).min(TIMER_MAX)));
         }
-    }
 
-    /// Deletes an object with a resource version precondition, because a newer version may not be expired.
-    async fn delete(&self, object: &Object) {
-        let path = collection_path(&self.kind, object.namespace());
-        let (name, version, policy) = (escape_segment(object.name()), object.revision(), self.propagation);
-        let path = format!("{path}/{name}?resourceVersion={version}&propagationPolicy={policy}");
-        match self.client.delete(&path).await {
-            Ok(_) => tracing::info!(object = object.key(), kind = self.kind.descriptor.kind, "expired object deleted"),
-            // The object is gone, or it has changed and is already queued again.
-            Err(error) if matches!(error.code, 404 | 409) => {}
-            Err(error) => {
-                tracing::debug!(%error, "failed to delete expired object; retrying");
-                self.queue.add_after(object.key().to_owned(), RETRY_INTERVAL);
-            }
-        }
+        let mut options = requests::delete_options(&value);
+        DeleteOptions::of_mut(&mut options).propagation_policy_mut().set(self.expiry.propagation_policy);
+        requests::delete_with(&self.client, &requests::object_path(&self.kind, &object), &options).await?;
+
+        tracing::info!(object = key, kind = self.kind.descriptor.kind, "expired object deleted");
+        Ok(Action::Done)
     }
 }
 
@@ -159,7 +137,16 @@ fn csr_expiry(request: &Value) -> Option<i64> {
     });
     let expires_at =
         completed.filter_map(|condition| Some(unix_time(condition.last_update_time())? + COMPLETED_SECONDS));
-    expires_at.chain(certificate_not_after(certificate)).min()
+    let is_approved = conditions.iter().any(|condition| condition.r#type() == "Approved");
+    expires_at.chain(certificate_not_after(certificate).filter(|_| is_approved)).min()
+}
+
+/// Upstream: `isApprovedUnissuedPastDeadline`.
+fn unissued_expiry(request: &Value) -> Option<i64> {
+    let status = CertificateSigningRequest::of(request).status();
+    let approval = status.conditions().iter().find(|condition| condition.r#type() == "Approved")?;
+    let expires_at = unix_time(approval.last_update_time())? + PENDING_SECONDS;
+    status.certificate().is_empty().then_some(expires_at)
 }
 
 /// Returns the `notAfter` of the first certificate in a base64-encoded PEM bundle.
@@ -206,7 +193,11 @@ mod tests {
         let mut params = rcgen::CertificateParams::default();
         params.not_after = rcgen::date_time_ymd(2025, 1, 1);
         let pem = params.self_signed(&key).unwrap().pem();
-        assert!(request(condition("Approved"), &STANDARD.encode(pem)).unwrap() < 0);
+        assert!(request(condition("Approved"), &STANDARD.encode(&pem)).unwrap() < 0);
+        assert_eq!(request(condition("Other"), &STANDARD.encode(&pem)), None);
+
+        let unissued = json!({"status": {"conditions": condition("Approved")}});
+        assert_eq!(unissued_expiry(&unissued), Some(NOON_SECONDS + PENDING_SECONDS));
     }
 
     #[test]

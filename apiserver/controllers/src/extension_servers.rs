@@ -1,11 +1,13 @@
 //! Checks the availability of extension API servers and fetches their discovery and OpenAPI documents. Runs on every
-//! front-end, with one task per APIService so that a hanging server does not delay the others.
+//! front-end.
 
 mod documents;
 
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Method;
@@ -14,71 +16,128 @@ use kuorum_apiserver_core::app::extensions::Extension;
 use kuorum_apiserver_core::backends::extension::{CallError, ExtensionEndpoint, resolve};
 use kuorum_apiserver_core::backends::service::{SERVICE_NAME, ServiceRef, ready_endpoints};
 use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::tasks::supervise;
 use kuorum_cache::{Object, Resource};
 use kuorum_schema::api::apiregistration_v1::{APIService, APIServiceSpec};
 use kuorum_schema::api::core_v1::Service;
-use tokio::sync::Notify;
-use tokio_util::task::AbortOnDropHandle;
+use parking_lot::Mutex;
 
 use super::api_services::{Availability, update_availability};
-use super::queue::Queue;
+use crate::ControllerError;
+use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
 
 /// Attempts per check, so that a single failing replica does not make the APIService unavailable.
 const ATTEMPTS: usize = 5;
 const INTERVAL: Duration = Duration::from_secs(30);
-/// The initial retry delay, which doubles up to [`INTERVAL`].
-const RETRY_MIN: Duration = Duration::from_millis(250);
-/// The queue key for a change to any APIService. All other keys name a Service.
-const API_SERVICES: &str = "/";
+
+struct AvailabilityController {
+    app: Arc<App>,
+    api_services: Resource,
+    /// The names of the APIServices that have passed their last check.
+    available: Mutex<HashSet<String>>,
+}
 
 pub async fn run(app: Arc<App>) {
-    let queue = Arc::new(Queue::new("RemoteAvailabilityController"));
-    let _open = queue.open();
     let Ok((_, api_services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };
-    queue.follow(&api_services, |_, _| Some(API_SERVICES.to_owned()));
-    queue.add(API_SERVICES);
+
+    let queue = Queue::new("RemoteAvailabilityController");
+    queue.watch(&api_services, |change| change.key().filter(|_| changes_remote_spec(change)));
     for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
-        if let Ok((_, resource)) = app.resource_named(group, "v1", plural) {
-            queue.follow(&resource, |before, after| after.or(before).map(service_key));
-        }
+        let Ok((_, resource)) = app.resource_named(group, "v1", plural) else { continue };
+        let extensions = app.extensions.clone();
+        queue.watch(&resource, move |change| {
+            let is_affected = |extension: &&Arc<Extension>| change.versions().any(|object| leads_to(object, extension));
+            extensions.all().iter().filter(is_affected).map(|extension| extension.name.clone()).collect::<Vec<_>>()
+        });
     }
-    let mut checkers: Vec<(Arc<AvailabilityChecker>, AbortOnDropHandle<()>)> = Vec::new();
-    loop {
-        let changed = queue.next().await;
-        let all = app.extensions.all();
-        checkers.retain(|(checker, _)| all.iter().any(|extension| Arc::ptr_eq(extension, &checker.extension)));
-        for extension in all.iter() {
-            match checkers.iter().find(|(checker, _)| Arc::ptr_eq(extension, &checker.extension)) {
-                Some((checker, _))
-                    if changed.split_once('/') == Some((&checker.service.namespace, &checker.service.name)) =>
-                {
-                    checker.wake.notify_one()
-                }
-                Some(_) => {}
-                None => {
-                    let checker = Arc::new(AvailabilityChecker {
-                        app: app.clone(),
-                        api_services: api_services.clone(),
-                        extension: extension.clone(),
-                        service: ServiceRef::from_value(APIServiceSpec::of(&extension.spec).service()),
-                        wake: Notify::new(),
-                    });
-                    checkers.push((
-                        checker.clone(),
-                        AbortOnDropHandle::new(tokio::spawn(async move {
-                            supervise("extension-server", || checker.run()).await
-                        })),
-                    ));
-                }
-            }
+
+    let controller = AvailabilityController { app: app.clone(), api_services, available: Mutex::default() };
+    Runner::new(queue, controller).run(&app).await;
+}
+
+/// A new status needs no check. Front-ends that disagree about a server would overwrite each other without a pause.
+fn changes_remote_spec(change: Change<'_>) -> bool {
+    let remote_spec = |object: &Object| {
+        Some(object.value()[APIService::SPEC].clone()).filter(|spec| APIServiceSpec::of(spec).service().is_object())
+    };
+    change.before.and_then(remote_spec) != change.after.and_then(remote_spec)
+}
+
+/// Whether an object is the Service of an extension API server, or one of its EndpointSlices.
+fn leads_to(object: &Object, extension: &Extension) -> bool {
+    let service = APIServiceSpec::of(&extension.spec).service();
+    let name = object.labels().get(SERVICE_NAME).unwrap_or(object.name());
+    object.namespace() == service.namespace() && name == service.name()
+}
+
+#[async_trait]
+impl Controller for AvailabilityController {
+    async fn reconcile(&self, name: &str) -> Outcome {
+        let Some(extension) = self.extension(name) else {
+            // No alert must outlive its APIService.
+            unavailable_gauge(name).set(0);
+            self.available.lock().remove(name);
+            return Ok(Action::Done);
+        };
+
+        let service = ServiceRef::from_value(APIServiceSpec::of(&extension.spec).service());
+        let checker = AvailabilityChecker { app: self.app.clone(), extension, service };
+        tokio::select! {
+            outcome = self.update(&checker) => outcome,
+            // A corrected APIService need not wait for the server that it named before.
+            () = self.replaced(&checker.extension) => Ok(Action::RecheckAfter(Duration::ZERO)),
         }
     }
 }
 
-/// Returns the `namespace/name` of a Service, or of the Service that owns an EndpointSlice.
-fn service_key(object: &Object) -> String {
-    format!("{}/{}", object.namespace(), object.labels().get(SERVICE_NAME).unwrap_or(object.name()))
+impl AvailabilityController {
+    fn extension(&self, name: &str) -> Option<Arc<Extension>> {
+        self.app.extensions.all().iter().find(|extension| extension.name == name).cloned()
+    }
+
+    async fn replaced(&self, extension: &Arc<Extension>) {
+        let mut changes = self.app.extensions.changes();
+        let is_current = || self.extension(&extension.name).is_some_and(|current| Arc::ptr_eq(&current, extension));
+        while is_current() && changes.changed().await.is_ok() {}
+    }
+
+    async fn update(&self, checker: &AvailabilityChecker) -> Outcome {
+        let checked = checker.check().await;
+        // Update discovery before the condition, so that a client that sees `Available` also finds the resources.
+        checker.fetch_discovery(checked.as_ref().ok()).await;
+
+        let failure = checked.as_ref().err();
+        self.record_metrics(&checker.extension.name, failure);
+        let reported = self.report(&checker.extension, failure.cloned().unwrap_or_else(Availability::passed)).await;
+
+        let replica = checked.map_err(|failure| ControllerError::Incomplete(failure.message))?;
+        checker.fetch_openapi(&replica.server).await;
+        reported.map(|()| Action::RecheckAfter(INTERVAL))
+    }
+
+    fn record_metrics(&self, name: &str, failure: Option<&Availability>) {
+        unavailable_gauge(name).set(u8::from(failure.is_some()));
+
+        let Some(failure) = failure else {
+            self.available.lock().insert(name.to_owned());
+            return;
+        };
+        if self.available.lock().remove(name) {
+            let labels = [("name", name.to_owned()), ("reason", failure.reason.to_owned())];
+            metrics::counter!("aggregator_unavailable_apiservice_total", &labels).increment(1);
+        }
+    }
+
+    /// Writes the `Available` condition.
+    async fn report(&self, extension: &Extension, availability: Availability) -> Result<(), ControllerError> {
+        let object = self.api_services.get("", &extension.name).map(|object| object.value());
+        let object =
+            object.filter(|object| object[APIService::SPEC] == extension.spec).ok_or(ControllerError::Modified)?;
+        Ok(update_availability(&Client::new(self.app.clone()), object, availability).await?)
+    }
+}
+
+fn unavailable_gauge(name: &str) -> metrics::Gauge {
+    metrics::gauge!("aggregator_unavailable_apiservice", "name" => name.to_owned())
 }
 
 /// A replica that has passed the check, and its APIResourceList.
@@ -89,52 +148,11 @@ struct HealthyReplica<'a> {
 
 struct AvailabilityChecker {
     app: Arc<App>,
-    api_services: Resource,
     extension: Arc<Extension>,
     service: ServiceRef,
-    wake: Notify,
 }
 
 impl AvailabilityChecker {
-    async fn run(&self) {
-        let mut retry = RETRY_MIN;
-        let mut was_available = false;
-        loop {
-            let checked = self.check().await;
-            // Update discovery before the condition, so that a client that sees `Available` also finds the resources.
-            self.fetch_discovery(checked.as_ref().ok()).await;
-            let available = checked.is_ok();
-            self.unavailable_gauge().set(u8::from(!available));
-            if let (Err(failure), true) = (&checked, std::mem::replace(&mut was_available, available)) {
-                let labels = [("name", self.extension.name.clone()), ("reason", failure.reason.to_owned())];
-                metrics::counter!("aggregator_unavailable_apiservice_total", &labels).increment(1);
-            }
-            let reported =
-                self.report(checked.as_ref().map_or_else(Availability::clone, |_| Availability::passed())).await;
-            if let Ok(replica) = checked {
-                self.fetch_openapi(&replica.server).await;
-            }
-            let pause;
-            (pause, retry) =
-                if available && reported { (INTERVAL, RETRY_MIN) } else { (retry, INTERVAL.min(2 * retry)) };
-            let _ = tokio::time::timeout(pause, self.wake.notified()).await;
-        }
-    }
-
-    fn unavailable_gauge(&self) -> metrics::Gauge {
-        metrics::gauge!("aggregator_unavailable_apiservice", "name" => self.extension.name.clone())
-    }
-
-    /// Writes the `Available` condition and returns whether it is now up to date.
-    async fn report(&self, availability: Availability) -> bool {
-        let object = self.api_services.get("", &self.extension.name).map(|object| object.value());
-        let Some(object) = object.filter(|object| object[APIService::SPEC] == self.extension.spec) else {
-            return false;
-        };
-        let written = update_availability(&Client::new(self.app.clone()), object, availability).await;
-        written.inspect_err(|error| tracing::debug!(%error, "APIService status could not be written; retrying")).is_ok()
-    }
-
     async fn check(&self) -> Result<HealthyReplica<'_>, Availability> {
         check_service(&self.app, &self.service)?;
         let replica = self.find_healthy_replica().await;
@@ -160,13 +178,6 @@ impl AvailabilityChecker {
         // Like upstream, it sends no `Accept`. A server with only aggregated discovery responds 406 to plain JSON.
         let resource_list = server.send(Method::GET, &format!("/apis/{group}/{version}"), "").await?;
         Ok(HealthyReplica { server, resource_list })
-    }
-}
-
-impl Drop for AvailabilityChecker {
-    /// Clears the gauge, so that no alert outlives its APIService.
-    fn drop(&mut self) {
-        self.unavailable_gauge().set(0);
     }
 }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
@@ -13,15 +14,14 @@ use kuorum_certificates::{pem, summarize};
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, json, object};
-use tokio::time::Instant;
+
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
 const PATH: &str = "/api/v1/namespaces/kube-system/configmaps";
 const NAME: &str = "extension-apiserver-authentication";
 /// How often the controller looks for a reloaded CA or a changed ConfigMap. Front-ends whose clocks disagree about an
 /// expiry thus cannot flood the store.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The delay after a failure.
-const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// How often the ConfigMap is reconciled without a change, to remove CAs that have expired.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(60);
 /// How long a CA stays after its expiry, as in kube-apiserver.
@@ -29,16 +29,30 @@ const EXPIRY_SLACK_SECONDS: i64 = 5 * 60;
 
 /// Reconciles the ConfigMap whenever it or a CA changes.
 pub async fn run(app: Arc<App>) {
-    let client = Client::new(app.clone());
-    loop {
-        let (reconciled, started) = (versions(&app), Instant::now());
-        if let Err(error) = reconcile(&app, &client).await {
-            tracing::warn!(%error, "ConfigMap extension-apiserver-authentication not updated; retrying");
-            tokio::time::sleep(RETRY_INTERVAL).await;
-            continue;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-        while reconciled.is_some() && versions(&app) == reconciled && started.elapsed() < RESYNC_INTERVAL {
+    let controller = TrustPublisher { app: app.clone(), client: Client::new(app.clone()) };
+    Runner::new(Queue::new("cluster_authentication_trust_controller"), controller).run(&app).await;
+}
+
+struct TrustPublisher {
+    app: Arc<App>,
+    client: Client,
+}
+
+#[async_trait]
+impl Controller for TrustPublisher {
+    async fn reconcile(&self, _: &str) -> Outcome {
+        reconcile(&self.app, &self.client).await?;
+        Ok(Action::RecheckAfter(RESYNC_INTERVAL))
+    }
+
+    async fn follow(&self, queue: &Queue) {
+        let mut previous = None;
+        loop {
+            let current = versions(&self.app);
+            if current != previous || (current.is_none() && queue.is_idle()) {
+                queue.add(NAME);
+            }
+            previous = current;
             tokio::time::sleep(POLL_INTERVAL).await;
         }
     }

@@ -11,128 +11,157 @@ mod objects;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
-use kuorum_cache::{Object, Observer, Resource};
+use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_cache::Resource;
+use kuorum_fairness::bootstrap::{self, BootstrapObject};
 use kuorum_fairness::spec::{FlowSchema, PriorityLevel};
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::Value;
-use tokio::sync::Notify;
+use parking_lot::Mutex;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
-use conditions::ConditionWriter;
+use crate::ControllerError;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use conditions::WriteLimiter;
 
 const GROUP: &str = "flowcontrol.apiserver.k8s.io";
 const VERSION: &str = "v1";
 const SCHEMAS: &str = "flowschemas";
 const LEVELS: &str = "prioritylevelconfigurations";
 
-/// The delay before a failed write is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+/// The key that loads all objects into the engine. It writes nothing, so no webhook can delay it. The other keys are
+/// `<plural>/<name>`.
+const CONFIGURATION: &str = "configuration";
 
-/// Returns an object's API path, with the field manager as a query parameter.
-fn path(plural: &str, name: &str, subresource: &str, manager: &str) -> String {
-    format!("/apis/{GROUP}/{VERSION}/{plural}{name}{subresource}?fieldManager={manager}")
+fn collection_path(plural: &str) -> String {
+    format!("/apis/{GROUP}/{VERSION}/{plural}")
 }
 
-/// Wakes the controller when any object changes.
-struct ChangeNotifier(Arc<Notify>);
+fn object_path(plural: &str, name: &str) -> String {
+    format!("{}/{}", collection_path(plural), escape_segment(name))
+}
 
-impl Observer for ChangeNotifier {
-    fn replaced(&self, _: &[Arc<Object>]) {
-        self.0.notify_one();
-    }
-
-    fn changed(&self, _: Option<&Arc<Object>>, _: Option<&Arc<Object>>) {
-        self.0.notify_one();
-    }
+struct FlowController {
+    app: Arc<App>,
+    client: Client,
+    queue: Queue,
+    schemas: Resource,
+    levels: Resource,
+    condition_writes: Mutex<WriteLimiter>,
 }
 
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
-    let (schemas, levels) =
-        match (app.resource_named(GROUP, VERSION, SCHEMAS), app.resource_named(GROUP, VERSION, LEVELS)) {
-            (Ok((_, schemas)), Ok((_, levels))) => (schemas, levels),
-            (Err(error), _) | (_, Err(error)) => {
-                return tracing::error!(%error, "failed to watch flow control objects; FlowSchemas have no effect");
-            }
+    let (Ok((_, schemas)), Ok((_, levels))) =
+        (app.resource_named(GROUP, VERSION, SCHEMAS), app.resource_named(GROUP, VERSION, LEVELS))
+    else {
+        return tracing::error!("failed to watch flow control objects; FlowSchemas have no effect");
+    };
+
+    let queue = Queue::new("priority_and_fairness_config_queue");
+    for (plural, resource) in [(LEVELS, &levels), (SCHEMAS, &schemas)] {
+        queue.watch(resource, |_| Some(CONFIGURATION.to_owned()));
+        queue.watch(resource, move |change| Some(format!("{plural}/{}", change.key()?)));
+    }
+    let all_schemas = schemas.clone();
+    queue.watch(&levels, move |change| schemas_of(&all_schemas, &change.key().unwrap_or_default()));
+
+    let controller = FlowController {
+        app: app.clone(),
+        client: Client::new(app.clone()),
+        queue: queue.clone(),
+        schemas,
+        levels,
+        condition_writes: Mutex::default(),
+    };
+    Runner::new(queue, controller).run(&app).await;
+}
+
+/// Returns the keys of the schemas that reference a priority level.
+fn schemas_of(schemas: &Resource, level: &str) -> Vec<String> {
+    let referencing = list(schemas).into_iter().filter(|schema| conditions::level_of(schema) == level);
+    referencing.map(|schema| format!("{SCHEMAS}/{}", object_meta(&schema).name())).collect()
+}
+
+#[async_trait]
+impl Controller for FlowController {
+    async fn reconcile(&self, key: &str) -> Outcome {
+        let Some((plural, name)) = key.split_once('/') else {
+            self.configure();
+            return Ok(Action::Done);
         };
-    let client = Client::new(app.clone());
-    let changed = Arc::new(Notify::new());
-    schemas.add_event_handler(Arc::new(ChangeNotifier(changed.clone())));
-    levels.add_event_handler(Arc::new(ChangeNotifier(changed.clone())));
-    let mut conditions = ConditionWriter::default();
-    let mut adjust = interval(Duration::from_nanos(kuorum_fairness::ADJUSTMENT_PERIOD));
-    adjust.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    loop {
-        let retry = sync(&app, &client, &schemas, &levels, &mut conditions).await;
-        let retry_timer = async {
-            match retry {
-                Some(at) => tokio::time::sleep_until(at).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::pin!(retry_timer);
+
+        self.ensure(plural, name).await?;
+        if plural == SCHEMAS { self.update_condition(name).await } else { Ok(Action::Done) }
+    }
+
+    async fn start(&self, queue: &Queue) {
+        queue.add(CONFIGURATION);
+    }
+
+    async fn follow(&self, _: &Queue) {
+        let Some(fairness) = self.app.overload.fairness() else { return };
+        let mut ticks = interval(Duration::from_nanos(kuorum_fairness::ADJUSTMENT_PERIOD));
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {
-            tokio::select! {
-                () = changed.notified() => break,
-                () = &mut retry_timer => break,
-                _ = adjust.tick() => {
-                    if let Some(fairness) = app.overload.fairness() {
-                        fairness.engine.adjust(fairness.now());
-                    }
-                }
-                () = app.drain.cancelled() => return,
+            ticks.tick().await;
+            fairness.engine.adjust(fairness.now());
+        }
+    }
+}
+
+impl FlowController {
+    fn resource(&self, plural: &str) -> &Resource {
+        if plural == SCHEMAS { &self.schemas } else { &self.levels }
+    }
+
+    /// Loads the objects into the engine, and queues the bootstrap objects that are missing.
+    fn configure(&self) {
+        if let Some(fairness) = self.app.overload.fairness() {
+            let levels = parse_all(&list(&self.levels), "PriorityLevelConfiguration", PriorityLevel::from_json);
+            let schemas = parse_all(&list(&self.schemas), "FlowSchema", FlowSchema::from_json);
+            fairness.engine.configure(fairness.now(), levels, schemas);
+        }
+
+        for plural in [LEVELS, SCHEMAS] {
+            let names = bootstrap_objects(plural).iter().map(|object| object.name);
+            for missing in names.filter(|name| self.resource(plural).get("", name).is_none()) {
+                self.queue.add_unless_stuck(&format!("{plural}/{missing}"));
             }
         }
     }
-}
 
-/// Runs one sync. Returns when to sync again even if nothing changes.
-async fn sync(
-    app: &App,
-    client: &Client,
-    schemas: &Resource,
-    levels: &Resource,
-    conditions: &mut ConditionWriter,
-) -> Option<Instant> {
-    let schemas = list(schemas);
-    let levels = list(levels);
-    let mut retry = None;
-    if let Some(fairness) = app.overload.fairness() {
-        let usable = parse_all(&levels, "PriorityLevelConfiguration", PriorityLevel::from_json);
-        let level_exists = |name: &str| usable.iter().any(|level| level.name == name);
-        let writes = conditions.due(&schemas, level_exists, Instant::now(), clock::now);
-        retry = writes.retry_at;
-        let parsed = parse_all(&schemas, "FlowSchema", FlowSchema::from_json);
-        fairness.engine.configure(fairness.now(), usable, parsed);
-        let written = futures_util::future::join_all(
-            writes.schemas.iter().map(|(name, condition)| conditions::write(client, name, condition)),
-        );
-        for result in written.await {
-            handle_write_result(result, &mut retry);
+    async fn ensure(&self, plural: &str, name: &str) -> Result<(), ControllerError> {
+        let desired = bootstrap_objects(plural).iter().find(|object| object.name == name);
+        let current = self.resource(plural).get("", name).map(|object| object.value());
+        Ok(objects::ensure(&self.client, plural, desired, current).await?)
+    }
+
+    async fn update_condition(&self, name: &str) -> Outcome {
+        let schema = self.schemas.get("", name).filter(|_| self.app.overload.fairness().is_some());
+        let Some(schema) = schema.map(|schema| schema.value()) else { return Ok(Action::Done) };
+
+        let level = self.levels.get("", conditions::level_of(&schema));
+        let level_exists = level.is_some_and(|level| PriorityLevel::from_json(&level.value()).is_ok());
+        let Some(condition) = conditions::desired(&schema, level_exists, &clock::now()) else {
+            return Ok(Action::Done);
+        };
+
+        if let Some(delay) = self.condition_writes.lock().delay(name, Instant::now()) {
+            return Ok(Action::RecheckAfter(delay));
         }
+        conditions::write(&self.client, name, &condition).await?;
+        self.condition_writes.lock().record(name, Instant::now());
+        Ok(Action::Done)
     }
-    for (plural, desired, current) in [
-        (LEVELS, kuorum_fairness::bootstrap::priority_levels(), &levels),
-        (SCHEMAS, kuorum_fairness::bootstrap::flow_schemas(), &schemas),
-    ] {
-        let results = objects::ensure(client, plural, desired, current).await;
-        results.into_iter().for_each(|result| handle_write_result(result, &mut retry));
-    }
-    retry
 }
 
-/// Schedules a retry for a failed write. A lost race needs none, because the competing write triggers another sync.
-fn handle_write_result(result: Result<(), LoopbackError>, retry: &mut Option<Instant>) {
-    let Err(error) = result else { return };
-    if matches!(error.code, 404 | 409) {
-        return tracing::debug!(%error, "flow control object was modified concurrently");
-    }
-    tracing::warn!(%error, "flow control objects could not be updated; retrying");
-    let soon = Instant::now() + RETRY_INTERVAL;
-    *retry = Some(retry.map_or(soon, |at| at.min(soon)));
+fn bootstrap_objects(plural: &str) -> &'static [BootstrapObject] {
+    if plural == SCHEMAS { bootstrap::flow_schemas() } else { bootstrap::priority_levels() }
 }
 
 fn list(resource: &Resource) -> Vec<Value> {

@@ -1,13 +1,19 @@
 //! Leader election, which picks one front-end to run the controllers. The leader renews a Lease. Another front-end
 //! takes over when the Lease is released or, by its own clock, has not been renewed for the lease duration.
+//!
+//! A leader that was frozen does not know that it has been replaced. Each new leader therefore begins a *term* by
+//! rewriting a key, whose revision is a precondition of all its controllers' writes. The Lease's own revision would not
+//! do, because it changes with each renewal.
 
+use std::cmp::Ordering;
 use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_core::loopback::{Client, LoopbackError, Precondition, Term};
+use kuorum_cache::{CommitOutcome, Expect, Resource, ResourceSpec, Txn, value};
 use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::time::Timestamp;
@@ -15,28 +21,59 @@ use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
 use tokio::time::Instant;
 
+use crate::{ControllerError, caches};
+
 /// The defaults of kube-controller-manager's `--leader-elect-lease-duration`, `-renew-deadline` and `-retry-period`.
 const LEASE_DURATION: Duration = Duration::from_secs(15);
 const RENEW_DEADLINE: Duration = Duration::from_secs(10);
 const RETRY_PERIOD: Duration = Duration::from_secs(2);
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+/// The prefix of the terms' keys, which are named like their Leases.
+const TERMS: &str = "/registry/kuorum/terms/";
 
-/// Runs `work` whenever this front-end holds the Lease `name`, until it drains.
-pub async fn run<F: Future<Output = ()>>(app: &Arc<App>, name: &str, identity: &str, work: impl Fn() -> F) {
-    let election = Election { client: Client::new(app.clone()), name, identity };
+/// Runs `work` whenever this front-end holds the Lease `name`, until it drains, which must end `work`. `term` is set
+/// before each run.
+pub async fn run<F>(app: &Arc<App>, name: &str, identity: &str, term: &Term, work: impl Fn() -> F)
+where
+    F: Future<Output = ()>,
+{
+    let terms = app.store.register(ResourceSpec { prefix: TERMS.to_owned(), namespaced: false, fields: Vec::new() });
+    let mut election = Election { app, client: Client::new(app.clone()), name, identity: identity.to_owned(), terms };
     loop {
-        tokio::select! {
-            () = election.acquire() => {}
-            () = app.drain.cancelled() => return,
-        }
-        tracing::info!(lease = name, identity, "controller lease acquired; this front-end runs the controllers");
-        tokio::select! {
-            () = work() => {}
-            () = election.renew_until_lost() => tracing::warn!(lease = name, identity, "failed to renew controller lease; stopping controllers until it is reacquired"),
-            () = app.drain.cancelled() => return election.release().await,
+        let Some(revision) = app.drain.run_until_cancelled(election.acquire()).await else { return };
+        term.begin(Precondition { key: election.term_key(), revision });
+
+        let holder = election.identity.as_str();
+        tracing::info!(
+            lease = name,
+            identity = holder,
+            "controller lease acquired; this front-end runs the controllers"
+        );
+        let loss = tokio::select! {
+            () = work() => return election.release().await,
+            loss = election.renew_until_lost(revision) => loss,
+        };
+        tracing::warn!(
+            lease = name,
+            identity = holder,
+            "failed to renew controller lease; stopping controllers until it is reacquired"
+        );
+
+        if loss == Loss::SameIdentity {
+            election.identity = format!("{identity}_{}", uuid::Uuid::new_v4());
         }
     }
+}
+
+/// Why a term has ended.
+#[derive(PartialEq, Eq)]
+enum Loss {
+    NotRenewed,
+    /// The Lease is still this front-end's, but a restore has brought back an earlier term.
+    Restored,
+    /// A front-end with the same advertised address has begun a term. The two would keep deposing each other.
+    SameIdentity,
 }
 
 /// The last observed lease spec, and when it was first observed.
@@ -46,46 +83,78 @@ struct ObservedLease {
 }
 
 struct Election<'a> {
+    app: &'a App,
     client: Client,
+    terms: Resource,
     name: &'a str,
-    identity: &'a str,
+    identity: String,
 }
 
 impl Election<'_> {
-    /// Returns once this front-end is the leader.
-    async fn acquire(&self) {
+    /// Waits until this front-end is the leader, and returns the revision of its term.
+    async fn acquire(&self) -> u64 {
+        self.terms.loaded().await;
+
         let mut observed: Option<ObservedLease> = None;
         loop {
-            match self.try_acquire(&mut observed).await {
-                Ok(true) => return,
-                Ok(false) => {}
+            match self.try_begin_term(&mut observed).await {
+                Ok(Some(term)) => return term,
+                Ok(None) => {}
                 Err(error) => tracing::debug!(%error, "failed to acquire controller lease"),
             }
             tokio::time::sleep(RETRY_PERIOD).await;
         }
     }
 
+    async fn try_begin_term(&self, observed: &mut Option<ObservedLease>) -> Result<Option<u64>, ControllerError> {
+        let Some(lease_revision) = self.try_acquire(observed).await? else { return Ok(None) };
+
+        let (_, leases) = self.app.resource_named("coordination.k8s.io", "v1", "leases")?;
+        let txn = Txn::new()
+            .expect(leases.key("kube-system", self.name), Expect::ModRevision(lease_revision))
+            .put(self.term_key(), value::named(self.name));
+
+        Ok(match self.app.store.commit(txn, caches::deadline()).await? {
+            CommitOutcome::Committed(revision) => Some(revision),
+            CommitOutcome::Conflict { .. } => None,
+        })
+    }
+
+    fn term_key(&self) -> String {
+        self.terms.key("", self.name)
+    }
+
     /// Renews the lease, and returns when leadership is lost.
-    async fn renew_until_lost(&self) {
+    async fn renew_until_lost(&self, term: u64) -> Loss {
         let mut renewed = Instant::now();
         while renewed.elapsed() < RENEW_DEADLINE {
             tokio::time::sleep(RETRY_PERIOD).await;
             match self.try_acquire(&mut None).await {
-                Ok(true) => renewed = Instant::now(),
-                Ok(false) => return,
+                Ok(Some(_)) => match self.current_term().cmp(&term) {
+                    Ordering::Equal => renewed = Instant::now(),
+                    Ordering::Less => return Loss::Restored,
+                    Ordering::Greater => return Loss::SameIdentity,
+                },
+                Ok(None) => break,
                 Err(error) => tracing::debug!(%error, "failed to renew controller lease"),
             }
         }
+        Loss::NotRenewed
     }
 
-    /// Acquires or renews the lease if it is free, expired or already held. Of concurrent writers, only one succeeds.
-    async fn try_acquire(&self, observed: &mut Option<ObservedLease>) -> Result<bool, LoopbackError> {
+    fn current_term(&self) -> u64 {
+        self.terms.get("", self.name).map_or(0, |key| key.revision())
+    }
+
+    /// Acquires or renews the lease if it is free, expired or already held, and returns its revision. Of concurrent
+    /// writers, only one succeeds.
+    async fn try_acquire(&self, observed: &mut Option<ObservedLease>) -> Result<Option<u64>, LoopbackError> {
         let path = format!("{LEASES}/{}", self.name);
         let now = Timestamp { seconds: clock::unix_now(), nanos: 0 }.to_rfc3339_micro();
         let mut lease = match self.client.get(&path).await {
             Ok(lease) => lease,
             Err(error) if error.code == 404 => {
-                let spec = spec_held_by(LeaseSpec::of(&Value::Null), self.identity, &now);
+                let spec = spec_held_by(LeaseSpec::of(&Value::Null), &self.identity, &now);
                 let lease = object!(Lease {
                     API_VERSION: "coordination.k8s.io/v1",
                     KIND: "Lease",
@@ -105,9 +174,9 @@ impl Election<'_> {
             .is_some_and(|observed| observed.observed_at.elapsed() >= lease_duration(LeaseSpec::of(&spec)));
         let holder = LeaseSpec::of(&spec).holder_identity().unwrap_or_default();
         if !(holder.is_empty() || holder == self.identity || expired) {
-            return Ok(false);
+            return Ok(None);
         }
-        Lease::of_mut(&mut lease).spec_mut().set(spec_held_by(LeaseSpec::of(&spec), self.identity, &now));
+        Lease::of_mut(&mut lease).spec_mut().set(spec_held_by(LeaseSpec::of(&spec), &self.identity, &now));
         acquired(self.client.put(&path, &lease).await)
     }
 
@@ -126,11 +195,11 @@ impl Election<'_> {
     }
 }
 
-/// Maps a conflict to `Ok(false)`, because losing the race is not an error.
-fn acquired(written: Result<Value, LoopbackError>) -> Result<bool, LoopbackError> {
+/// Maps a conflict to `Ok(None)`, because losing the race is not an error.
+fn acquired(written: Result<Value, LoopbackError>) -> Result<Option<u64>, LoopbackError> {
     match written {
-        Ok(_) => Ok(true),
-        Err(error) if error.code == 409 => Ok(false),
+        Ok(lease) => Ok(Lease::of(&lease).metadata().resource_version().parse().ok()),
+        Err(error) if error.code == 409 => Ok(None),
         Err(error) => Err(error),
     }
 }

@@ -3,31 +3,48 @@
 
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_core::loopback::Client;
 use kuorum_auth::authn::service_account::LegacyTokenUse;
 use kuorum_auth::authn::service_account::legacy::{LAST_USED_LABEL, format_date};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
-use tokio::sync::mpsc;
+use tokio::sync::{Mutex, mpsc};
 
-/// Labels the Secret of each token use received on `uses`.
-pub async fn run(app: Arc<App>, mut uses: mpsc::Receiver<LegacyTokenUse>) {
-    let client = Client::new(app);
-    while let Some(used) = uses.recv().await {
-        if let Err(error) = set_last_used_label(&client, &used).await {
-            tracing::warn!(%error, "token Secret could not be labelled with its last use; the token still works");
-        }
-    }
+use crate::requests::ignore_not_found;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+
+struct LastUses {
+    client: Client,
+    uses: Mutex<mpsc::Receiver<LegacyTokenUse>>,
 }
 
-async fn set_last_used_label(client: &Client, used: &LegacyTokenUse) -> Result<(), LoopbackError> {
-    let path = format!("/api/v1/namespaces/{}/secrets/{}", used.namespace, used.name);
-    let mut secret = client.get(&path).await?;
-    // A different UID means that the Secret was recreated.
-    if object_meta(&secret).uid() != used.uid {
-        return Ok(());
+/// Labels the Secret of each token use received on `uses`.
+pub async fn run(app: Arc<App>, uses: mpsc::Receiver<LegacyTokenUse>) {
+    let controller = LastUses { client: Client::new(app.clone()), uses: Mutex::new(uses) };
+    Runner::new(Queue::new("legacy_token_tracking"), controller).run(&app).await;
+}
+
+#[async_trait]
+impl Controller for LastUses {
+    /// The key is the Secret's path and its UID.
+    async fn reconcile(&self, key: &str) -> Outcome {
+        let (path, uid) = key.split_once(' ').unwrap_or_default();
+        let secret = ignore_not_found(self.client.get(path).await)?;
+
+        // A different UID means that the Secret was recreated.
+        if let Some(mut secret) = secret.filter(|secret| object_meta(secret).uid() == uid) {
+            object_meta_mut(&mut secret).labels_mut().insert(LAST_USED_LABEL, format_date(unix_now()));
+            self.client.put(path, &secret).await?;
+        }
+        Ok(Action::Done)
     }
-    object_meta_mut(&mut secret).labels_mut().insert(LAST_USED_LABEL, format_date(unix_now()));
-    client.put(&path, &secret).await.map(drop)
+
+    async fn follow(&self, queue: &Queue) {
+        let mut uses = self.uses.lock().await;
+        while let Some(LegacyTokenUse { namespace, name, uid }) = uses.recv().await {
+            queue.add(&format!("/api/v1/namespaces/{namespace}/secrets/{name} {uid}"));
+        }
+    }
 }

@@ -1,4 +1,7 @@
 //! The namespace controller deletes the contents of terminating namespaces and then finalizes them.
+//!
+//! Each deletion is conditional on the namespace being unchanged. None can therefore take effect in a new namespace of
+//! the same name, or after a restore has undone the namespace's deletion.
 
 mod extensions;
 mod remaining;
@@ -6,175 +9,169 @@ mod remaining;
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::custom;
-use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_core::loopback::{Client, Precondition};
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::Object;
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::{Value, Verb};
-use tokio::time::Instant;
 
-use super::queue::Queue;
-use super::{Controller, collection_path};
-use crate::ControllerError;
+use crate::context::{Built, Context};
+use crate::garbage_collector::{FOREGROUND, ORPHAN};
+use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
+use crate::{ControllerError, caches, requests};
 use remaining::RemainingContent;
 
 const SERVICE_ACCOUNT: &str = "namespace-controller";
-/// The delay before a failed sync is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The delay before rechecking a namespace whose contents wait for finalizers or a kubelet.
-const REQUEUE_INTERVAL: Duration = Duration::from_secs(5);
+const FINALIZER: &str = "kubernetes";
 
-pub struct NamespaceController {
+struct NamespaceController {
     app: Arc<App>,
     client: Client,
-    queue: Arc<Queue>,
+    namespaces: Resource,
 }
 
+pub fn build(context: &Context) -> Built {
+    let app = context.app.clone();
+    let namespaces = context.resource("", "namespaces")?;
+
+    let queue = Queue::new("namespace");
+    queue.watch(&namespaces, terminating_namespace);
+    watch_contents(&app, queue.clone(), namespaces.clone());
+
+    Ok(vec![Runner::new(queue, NamespaceController { app, client: context.client(SERVICE_ACCOUNT), namespaces })])
+}
+
+/// Ignores new conditions, because the controller's own report of a failure would otherwise end its back-off.
+fn terminating_namespace(change: Change<'_>) -> Option<String> {
+    let namespace = change.object().filter(|namespace| namespace.deleting())?;
+    let conditions = |namespace: &Object| Namespace::of(&namespace.value()).status().conditions().raw().clone();
+    let is_report =
+        change.before.is_some_and(|before| before.deleting() && conditions(before) != conditions(namespace));
+    (!is_report).then(|| namespace.name().to_owned())
+}
+
+/// Adds a terminating namespace when its last object of a resource is gone.
+fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
+    let store = app.store.clone();
+    app.store.add_event_handlers(move |resource| {
+        let store = store.clone();
+        let namespaces = namespaces.clone();
+        let prefix = resource.spec().prefix.clone();
+
+        let handler = queue.event_handler(move |change| {
+            let namespace = namespaces.get("", change.deleted()?.namespace()).filter(|found| found.deleting())?;
+            let remaining = store.resource(&prefix)?.snapshot().cursor(namespace.name(), "").remaining();
+            (remaining == 0).then(|| namespace.name().to_owned())
+        });
+        resource.spec().namespaced.then_some(handler)
+    });
+}
+
+#[async_trait]
 impl Controller for NamespaceController {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.work())
+    /// Upstream: `namespacedResourcesDeleter.Delete`.
+    async fn reconcile(&self, name: &str) -> Outcome {
+        let Some(object) = self.namespaces.get("", name).filter(|namespace| namespace.deleting()) else {
+            return Ok(Action::Done);
+        };
+        let mut namespace = object.value();
+        if Namespace::of(&namespace).spec().finalizers().is_empty() {
+            return Ok(Action::Done);
+        }
+
+        let remaining = self.delete_content(&object).await?;
+
+        // Nobody would see the conditions of a namespace that the next write removes.
+        let path = format!("/api/v1/namespaces/{}", escape_segment(name));
+        let will_stay = !remaining.is_empty() || has_other_finalizers(&namespace);
+        if will_stay && remaining.set_conditions(&mut namespace) {
+            namespace = self.client.put(&format!("{path}/status"), &namespace).await?;
+        }
+
+        if remaining.is_empty() {
+            self.finalize(&path, namespace).await?;
+        }
+        remaining.outcome()
     }
 }
 
 impl NamespaceController {
-    /// Creates the controller and subscribes it to namespaces and to deletions inside terminating namespaces.
-    pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let queue = Arc::new(Queue::new("namespace"));
-        let (_, namespaces) = app.resource_named("", "v1", "namespaces")?;
-        queue.follow(&namespaces, |_: Option<&Object>, after: Option<&Object>| {
-            after.filter(|namespace| namespace.deleting()).map(|namespace| namespace.name().to_owned())
-        });
-        let (content, store) = (queue.clone(), app.store.clone());
-        app.store.add_event_handlers(move |resource| {
-            let (store, namespaces, prefix) = (store.clone(), namespaces.clone(), resource.spec().prefix.clone());
-            resource.spec().namespaced.then(|| {
-                content.observer(move |before: Option<&Object>, after: Option<&Object>| {
-                    let namespace = before.filter(|_| after.is_none())?.namespace();
-                    if !namespaces.get("", namespace)?.deleting() {
-                        return None;
-                    }
-                    // Queue the namespace when the last object of a kind is deleted.
-                    let remaining = store.resource(&prefix)?.snapshot().cursor(namespace, "").remaining();
-                    (remaining == 0).then(|| namespace.to_owned())
-                })
-            })
-        });
-        Ok(NamespaceController { client: Client::for_controller(app.clone(), SERVICE_ACCOUNT), app, queue })
-    }
+    async fn finalize(&self, path: &str, mut namespace: Value) -> Result<(), ControllerError> {
+        let finalizers = Namespace::of(&namespace).spec().finalizers();
+        if !finalizers.contains(FINALIZER) {
+            return Ok(());
+        }
 
-    async fn work(&self) {
-        let _open = self.queue.open();
-        super::for_each_namespace(&self.app, |name| self.queue.add(name));
-        loop {
-            let name = self.queue.next().await;
-            match self.sync(&name).await {
-                Ok(true) => {}
-                Ok(false) => self.queue.add_after(name, REQUEUE_INTERVAL),
-                // A conflict, or the store is unavailable. The retry starts from the current state.
-                Err(error) => {
-                    tracing::debug!(namespace = name, %error, "failed to delete namespace contents; retrying");
-                    self.queue.add_after(name, RETRY_INTERVAL);
-                }
-            }
-        }
-    }
-
-    /// Deletes the contents of a terminating namespace and finalizes it once it is empty. Returns whether the work is
-    /// done.
-    async fn sync(&self, name: &str) -> Result<bool, ControllerError> {
-        if super::is_namespace_active(&self.app, name) {
-            return Ok(true);
-        }
-        let path = format!("/api/v1/namespaces/{}", escape_segment(name));
-        let mut namespace = match self.client.get(&path).await {
-            Ok(namespace) => namespace,
-            Err(error) if error.code == 404 => return Ok(true),
-            Err(error) => return Err(error.into()),
-        };
-
-        if object_meta(&namespace).deletion_timestamp().is_none()
-            || !Namespace::of(&namespace).spec().finalizers().contains("kubernetes")
-        {
-            return Ok(true);
-        }
-        let remaining = self.delete_content(name).await?;
-        if !remaining.is_empty() {
-            remaining.set_conditions(&mut namespace);
-            self.client.put(&format!("{path}/status"), &namespace).await?;
-            return Ok(false);
-        }
-        let others: Vec<Value> = Namespace::of(&namespace)
-            .spec()
-            .finalizers()
-            .iter()
-            .filter(|finalizer| *finalizer != "kubernetes")
-            .map(Value::from)
-            .collect();
+        let others: Vec<Value> = finalizers.iter().filter(|name| *name != FINALIZER).map(Value::from).collect();
         Namespace::of_mut(&mut namespace).spec_mut().or_insert().finalizers_mut().set(others);
         self.client.put(&format!("{path}/finalize"), &namespace).await?;
-        tracing::info!(namespace = name, "namespace emptied and finalized");
-        Ok(true)
+
+        tracing::info!(namespace = object_meta(&namespace).name(), "namespace emptied and finalized");
+        Ok(())
+    }
+
+    /// Waits for the caches, and fails if the namespace is no longer as it was `observed`.
+    async fn confirm(&self, observed: &Object) -> Result<(), ControllerError> {
+        caches::catch_up(&self.app).await?;
+        match self.namespaces.get("", observed.name()) {
+            Some(current) if current.revision() == observed.revision() => Ok(()),
+            _ => Err(ControllerError::Modified),
+        }
     }
 
     /// Deletes the pods, and everything else only after the last pod is gone, so that no pod outlives a NetworkPolicy
     /// or another object that confines it. Upstream: `OrderedNamespaceDeletion`.
-    async fn delete_content(&self, name: &str) -> Result<RemainingContent, ControllerError> {
-        // Other caches may lag behind the namespace cache, and a front-end that has just started does not serve custom
-        // resources yet. Nothing can be created after the deletion timestamp is set, so one catch-up is enough.
-        custom::catch_up(&self.app, Instant::now() + super::CATCH_UP_TIMEOUT).await?;
+    async fn delete_content(&self, namespace: &Object) -> Result<RemainingContent, ControllerError> {
+        // Nothing can be created in a terminating namespace, so the caches have all of its objects after this.
+        self.confirm(namespace).await?;
+
         let is_pod = |kind: &Arc<Kind>| kind.descriptor.group.is_empty() && kind.descriptor.plural == "pods";
         let (pods, others) = self.deletable_kinds().into_iter().partition(is_pod);
-        let remaining = self.delete_kinds(name, pods).await?;
+        let remaining = self.delete_kinds(namespace, pods).await?;
         if !remaining.is_empty() {
             return Ok(remaining);
         }
-        let mut remaining = self.delete_kinds(name, others).await?;
-        extensions::delete_content(&self.app, name, &mut remaining).await;
+
+        let mut remaining = self.delete_kinds(namespace, others).await?;
+        self.delete_in_extensions(namespace, &mut remaining).await;
         Ok(remaining)
     }
 
-    async fn delete_kinds(&self, name: &str, kinds: Vec<Arc<Kind>>) -> Result<RemainingContent, ControllerError> {
+    async fn delete_kinds(
+        &self,
+        namespace: &Object,
+        kinds: Vec<Arc<Kind>>,
+    ) -> Result<RemainingContent, ControllerError> {
+        let name = namespace.name();
+        let client = self.client.clone().requiring(Precondition::unchanged(&self.namespaces, namespace));
         let mut remaining = RemainingContent::default();
+
         let mut occupied = Vec::new();
         for kind in kinds {
             let Some(resource) = self.app.store.resource(&kind.storage_prefix) else { continue };
-            // An object that cannot be decrypted still exists, and would reappear in a new namespace of the same name.
-            remaining.failures.extend(resource.check_all_readable(name).err().map(|error| error.to_string()));
-            match resource.has_objects(name).await {
-                Ok(has_objects) => occupied.extend(has_objects.then_some((kind, resource))),
+            match delete_all(&client, &kind, &resource, name).await {
+                Ok(had_objects) => occupied.extend(had_objects.then_some((kind, resource))),
+                Err(ControllerError::Request(error)) => remaining.failures.push(error.message),
                 Err(error) => remaining.failures.push(error.to_string()),
             }
         }
         if occupied.is_empty() {
             return Ok(remaining);
         }
-        // A restore may undo the deletion at any time.
-        for (kind, _) in occupied.iter().take_while(|_| !super::is_namespace_active(&self.app, name)) {
-            // Some kinds default to orphaning their dependents, which would have to wait for the garbage collector.
-            let path = collection_path(kind, name);
-            if let Err(error) = super::delete_collection(&self.client, &path, "propagationPolicy=Background").await {
-                remaining.failures.push(error.message);
-            }
-        }
-        super::catch_up(&self.app).await?;
+
+        self.confirm(namespace).await?;
         for (kind, resource) in occupied {
-            let mut count = 0;
             let record = |object: &Arc<Object>| {
-                count += 1;
-                remaining.add_finalizers(&object.value());
+                remaining.add(kind.descriptor.plural, kind.descriptor.group, &object.value());
                 ControlFlow::Continue(())
             };
             resource.for_each(name, "", record).await?;
-            remaining.add_count(kind.descriptor.plural, kind.descriptor.group, count);
         }
         Ok(remaining)
     }
@@ -192,4 +189,37 @@ impl NamespaceController {
         });
         deletable.cloned().collect()
     }
+}
+
+/// Deletes the objects of one resource, and returns whether there were any.
+async fn delete_all(
+    client: &Client,
+    kind: &Kind,
+    resource: &Resource,
+    namespace: &str,
+) -> Result<bool, ControllerError> {
+    // An object that cannot be decrypted still exists, and would reappear in a new namespace of the same name.
+    resource.check_all_readable(namespace)?;
+    if !resource.has_objects(namespace).await? {
+        return Ok(false);
+    }
+
+    if !resource.find((namespace, ""), 1, |object| needs_delete(&object.value())).await?.is_empty() {
+        // Some kinds default to orphaning their dependents, which would have to wait for the garbage collector.
+        let path = requests::collection_path(kind, namespace);
+        requests::delete_collection(client, &path, "propagationPolicy=Background").await?;
+    }
+    Ok(true)
+}
+
+/// Whether a deletion in the background would change the object. It removes the garbage collector's finalizers.
+fn needs_delete(object: &Value) -> bool {
+    let meta = object_meta(object);
+    let waits_for_collector = meta.finalizers().contains(FOREGROUND) || meta.finalizers().contains(ORPHAN);
+    meta.deletion_timestamp().is_none() || waits_for_collector || caches::is_half_deleted(object)
+}
+
+fn has_other_finalizers(namespace: &Value) -> bool {
+    let namespace = Namespace::of(namespace);
+    !namespace.metadata().finalizers().is_empty() || namespace.spec().finalizers().iter().any(|name| name != FINALIZER)
 }

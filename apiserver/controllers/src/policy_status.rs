@@ -4,12 +4,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
+use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::info::group_version;
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Resource;
 use kuorum_cel::Schema;
 use kuorum_cel::check::{self, Scope, Type};
@@ -23,55 +22,47 @@ use kuorum_schema::api::admissionregistration_v1::{
 use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
 use kuorum_schema::{Node, ScalarKind, Value, object};
 
-use super::queue::Queue;
-use super::{Controller, RETRY_INTERVAL};
+use crate::context::{Built, Context};
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
 const PATH: &str = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
 const KINDS_MAX: usize = 10;
 
-pub struct PolicyStatusController {
+struct PolicyStatusController {
     app: Arc<App>,
+    client: Client,
     policies: Resource,
-    queue: Arc<Queue>,
 }
 
-impl PolicyStatusController {
-    pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let (_, policies) = app.resource_named("admissionregistration.k8s.io", "v1", "validatingadmissionpolicies")?;
-        let queue = Arc::new(Queue::new("validatingadmissionpolicy-status"));
-        queue.follow(&policies, |_, after| after.map(|policy| policy.name().to_owned()));
-        Ok(PolicyStatusController { app, policies, queue })
-    }
+pub fn build(context: &Context) -> Built {
+    let client = context.client("validatingadmissionpolicy-status-controller");
+    let policies = context.resource("admissionregistration.k8s.io", "validatingadmissionpolicies")?;
 
-    async fn update(&self, name: &str) -> Result<(), LoopbackError> {
-        let Some(mut policy) = self.policies.get("", name).map(|policy| policy.value()) else { return Ok(()) };
+    let queue = Queue::new("validatingadmissionpolicy-status");
+    queue.watch(&policies, |change| change.key());
+
+    Ok(vec![Runner::new(queue, PolicyStatusController { app: context.app.clone(), client, policies })])
+}
+
+#[async_trait]
+impl Controller for PolicyStatusController {
+    async fn reconcile(&self, name: &str) -> Outcome {
+        let Some(mut policy) = self.policies.get("", name).map(|policy| policy.value()) else {
+            return Ok(Action::Done);
+        };
         let policy = ValidatingAdmissionPolicy::of_mut(&mut policy);
         let generation = policy.metadata().generation();
         if policy.status().observed_generation() >= generation {
-            return Ok(());
+            return Ok(Action::Done);
         }
+
         let warnings = warnings(&self.app.kinds.load().registry, policy.spec());
         let status = policy.status_mut().or_insert();
         status.type_checking_mut().or_insert().expression_warnings_mut().set(warnings);
         status.observed_generation_mut().set(generation);
-        let client = Client::for_controller(self.app.clone(), "validatingadmissionpolicy-status-controller");
-        client.put(&format!("{PATH}/{}/status", escape_segment(name)), policy).await.map(drop)
-    }
-}
 
-impl Controller for PolicyStatusController {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            let _open = self.queue.open();
-            self.policies.snapshot().iter().for_each(|policy| self.queue.add(policy.name()));
-            loop {
-                let name = self.queue.next().await;
-                if let Err(error) = self.update(&name).await {
-                    tracing::debug!(policy = name, %error, "policy status could not be written; retrying");
-                    self.queue.add_after(name, RETRY_INTERVAL);
-                }
-            }
-        })
+        self.client.put(&format!("{PATH}/{}/status", escape_segment(name)), policy).await?;
+        Ok(Action::Done)
     }
 }
 

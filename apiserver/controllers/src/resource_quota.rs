@@ -7,11 +7,11 @@
 mod extensions;
 mod tally;
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use kuorum_apiserver_admission::resource_list::{self, ResourceList};
 use kuorum_apiserver_admission::resource_quota::evaluators::{Evaluator, changes_pod_usage, count_name};
 use kuorum_apiserver_admission::resource_quota::quota;
@@ -19,24 +19,21 @@ use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::{Object, SlowPath};
+use kuorum_cache::{Object, Resource, SlowPath};
 use kuorum_kinds::descriptor::Scope;
 use kuorum_schema::api::core_v1::{Pod, ResourceQuota, ResourceQuotaStatus};
 use kuorum_schema::object;
 use kuorum_schema::quantity::{Format, Quantity};
-use tokio::time::Instant;
+use parking_lot::Mutex;
 
-use super::Controller;
-use super::extension_objects::ExtensionObjects;
-use super::queue::Queue;
-use crate::ControllerError;
-use extensions::{RECOUNT, UsageListener};
+use crate::context::{Built, Context};
+use crate::extension_objects::ExtensionObjects;
+use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
+use crate::{ControllerError, caches};
+use extensions::Recounts;
 use tally::Tally;
 
 const SERVICE_ACCOUNT: &str = "resourcequota-controller";
-/// The delay before retrying after a conflict or failure.
-const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 /// The interval between full resyncs. Pods stop counting when their grace period ends, which causes no event.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(300);
 
@@ -49,128 +46,133 @@ const SHRINKING: [&str; 4] = [
     "/registry/resource.k8s.io/resourceclaims/",
 ];
 
-pub struct ResourceQuotaController {
+struct ResourceQuotaController {
     app: Arc<App>,
-    /// The namespaces whose quotas need recalculating, each with or without the suffix [`RECOUNT`].
-    queue: Arc<Queue>,
+    client: Client,
+    quotas: Resource,
+    /// By the quota's key.
+    tallies: Mutex<BTreeMap<String, Tally>>,
     extensions: ExtensionObjects,
+    recounts: Arc<Recounts>,
 }
 
+pub fn build(context: &Context) -> Built {
+    let app = context.app.clone();
+    let quotas = context.resource("", "resourcequotas")?;
+
+    let queue = Queue::new("resource_quota_primary");
+    queue.watch(&quotas, |change| change.key().filter(|_| !is_only_usage_changed(change)));
+    watch_usage(&app, queue.clone(), quotas.clone());
+
+    let recounts = Arc::new(Recounts::new(queue.clone(), quotas.clone()));
+    let controller = ResourceQuotaController {
+        client: context.client(SERVICE_ACCOUNT),
+        extensions: ExtensionObjects::new(app.clone(), SERVICE_ACCOUNT, recounts.clone()),
+        tallies: Mutex::default(),
+        app,
+        quotas,
+        recounts,
+    };
+    Ok(vec![Runner::new(queue, controller)])
+}
+
+/// Adds the quotas of a namespace in which the usage of any resource may have fallen.
+fn watch_usage(app: &App, queue: Queue, quotas: Resource) {
+    app.store.add_event_handlers(move |resource| {
+        let prefix = resource.spec().prefix.clone();
+        // Events are deleted constantly, and quota ignores them.
+        if !resource.spec().namespaced || prefix == "/registry/core/events/" {
+            return None;
+        }
+        let quotas = quotas.clone();
+        Some(queue.event_handler(move |change| relieved_quotas(&quotas, &prefix, change).unwrap_or_default()))
+    });
+}
+
+fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Option<Vec<String>> {
+    // New objects were already charged by admission.
+    let before = change.before.filter(|_| change.after.is_none() || SHRINKING.contains(&prefix))?;
+    let keys: Vec<_> = caches::objects_in(quotas, before.namespace()).map(|quota| quota.key().to_owned()).collect();
+
+    match change.after {
+        Some(after) if prefix == PODS && !keys.is_empty() => {
+            changes_pod_usage(Pod::of(&before.value()), Pod::of(&after.value())).then_some(keys)
+        }
+        _ => Some(keys),
+    }
+}
+
+#[async_trait]
 impl Controller for ResourceQuotaController {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            let _open = self.queue.open();
-            tokio::join!(self.work(), self.extensions.run());
-        })
+    async fn reconcile(&self, key: &str) -> Outcome {
+        let mut tally = self.tallies.lock().remove(key).unwrap_or_default();
+        let recount = self.recounts.take(key);
+        let Some(quota) = self.quotas.get_key(key) else { return Ok(Action::Done) };
+
+        let result = self.sync(&quota, recount, &mut tally).await;
+
+        self.tallies.lock().insert(key.to_owned(), tally);
+        if recount && result.is_err() {
+            self.recounts.mark(key);
+        }
+        result.map(|()| Action::Done)
+    }
+
+    async fn follow(&self, _: &Queue) {
+        let resync = async {
+            loop {
+                self.tallies.lock().clear();
+                self.recounts.request("");
+                tokio::time::sleep(RESYNC_INTERVAL).await;
+            }
+        };
+        tokio::join!(resync, self.extensions.run());
     }
 }
 
 impl ResourceQuotaController {
-    /// Creates the controller and subscribes it to quotas and to all resources that they can track.
-    pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let queue = Arc::new(Queue::new("resource_quota_primary"));
-        let (_, quotas) = app.resource_named("", "v1", "resourcequotas")?;
-        queue.follow(&quotas, |before: Option<&Object>, after: Option<&Object>| {
-            let is_charge = before.zip(after).is_some_and(|(before, after)| is_only_usage_changed(before, after));
-            before.or(after).filter(|_| !is_charge).map(|quota| quota.namespace().to_owned())
-        });
-        let listener = Arc::new(UsageListener { queue: queue.clone(), quotas: quotas.clone() });
-        let extensions = ExtensionObjects::new(app.clone(), SERVICE_ACCOUNT, listener);
-        let changes = queue.clone();
-        app.store.add_event_handlers(move |resource| {
-            let spec = resource.spec();
-            let (shrinks, is_pod) = (SHRINKING.contains(&&*spec.prefix), spec.prefix == PODS);
-            let quotas = quotas.clone();
-            // Events are deleted constantly, and quota ignores them.
-            (spec.namespaced && spec.prefix != "/registry/core/events/").then(|| {
-                changes.observer(move |before: Option<&Object>, after: Option<&Object>| {
-                    // New objects were already charged by admission.
-                    let before = before.filter(|_| after.is_none() || shrinks)?;
-                    let has_quota = quotas.snapshot().cursor(before.namespace(), "").remaining() > 0;
-                    let is_same =
-                        |after: &Object| !changes_pod_usage(Pod::of(&before.value()), Pod::of(&after.value()));
-                    (has_quota && !(is_pod && after.is_some_and(is_same))).then(|| before.namespace().to_owned())
-                })
-            })
-        });
-        Ok(ResourceQuotaController { app, queue, extensions })
-    }
-
-    async fn work(&self) {
-        let client = Client::for_controller(self.app.clone(), SERVICE_ACCOUNT);
-        let mut resync = tokio::time::interval(RESYNC_INTERVAL);
-        let mut tallies = HashMap::new();
-        loop {
-            tokio::select! {
-                _ = resync.tick() => {
-                    // This also forgets the quotas that were deleted.
-                    tallies.clear();
-                    super::for_each_namespace(&self.app, |name| self.queue.add(&format!("{name}{RECOUNT}")));
-                }
-                key = self.queue.next() => {
-                    if let Err(error) = self.sync_namespace(&client, &key, &mut tallies).await {
-                        tracing::debug!(key, %error, "failed to sync resource quotas; retrying");
-                        self.queue.add_after(key, RETRY_INTERVAL);
-                    }
-                }
-            }
-        }
-    }
-
-    async fn sync_namespace(
-        &self,
-        client: &Client,
-        key: &str,
-        tallies: &mut HashMap<String, Tally>,
-    ) -> Result<(), ControllerError> {
-        let (namespace, recount) = key.strip_suffix(RECOUNT).map_or((key, false), |namespace| (namespace, true));
-        let (_, quotas) = self.app.resource_named("", "v1", "resourcequotas")?;
-        let mut cursor = quotas.snapshot().cursor(namespace, "");
-        while let Some(object) = cursor.next_object() {
-            if !object.deleting() {
-                self.sync_quota(client, object, recount, tallies.entry(object.key().to_owned()).or_default()).await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn sync_quota(
-        &self,
-        client: &Client,
-        object: &Object,
-        recount: bool,
-        tally: &mut Tally,
-    ) -> Result<(), ControllerError> {
+    /// Upstream: `syncResourceQuota`.
+    async fn sync(&self, object: &Object, recount: bool, tally: &mut Tally) -> Result<(), ControllerError> {
         // Other caches may lag behind the quota cache.
-        let deadline = Instant::now() + super::CATCH_UP_TIMEOUT;
-        if !self.app.store.wait_for_revision(object.revision(), deadline).await {
+        if !self.app.store.wait_for_revision(object.revision(), caches::deadline()).await {
             return Err(ControllerError::StaleCache);
         }
+
         let mut value = object.value();
         let hard = resource_list::parse(ResourceQuota::of(&value).spec().hard().raw());
-        let (recorded, scopes) = (ResourceQuota::of(&value).status(), quota::scopes(&value));
+        let scopes = quota::scopes(&value);
+        let recorded = ResourceQuota::of(&value).status();
         let recorded_usage = resource_list::parse(recorded.used().raw());
+
+        // A front-end that has just started does not serve custom resources yet, and would count none.
+        if recount {
+            caches::catch_up(&self.app).await?;
+        }
+
         tally.begin(ResourceQuota::of(&value).spec());
         let mut used = self.calculate_usage(object.namespace(), &hard, &scopes, tally).await?;
-        if scopes.is_empty() {
-            let usage = |name: &String| {
-                Some((name.clone(), self.extension_usage(object.namespace(), name, recorded_usage.get(name), recount)?))
-            };
-            used.extend(hard.keys().filter_map(usage));
+        for name in hard.keys() {
+            let recorded = recorded_usage.get(name);
+            if let Some(usage) =
+                self.extension_usage(object.namespace(), name, recorded, recount).filter(|_| scopes.is_empty())
+            {
+                used.insert(name.clone(), usage);
+            } else if let Some(recorded) = recorded {
+                used.entry(name.clone()).or_insert_with(|| unknown_usage(name, recorded));
+            }
         }
-        let status =
-            object!(ResourceQuotaStatus { HARD: resource_list::to_json(&hard), USED: resource_list::to_json(&used) });
+
         if resource_list::parse(recorded.hard().raw()) == hard && recorded_usage == used {
             return Ok(());
         }
+
+        let status =
+            object!(ResourceQuotaStatus { HARD: resource_list::to_json(&hard), USED: resource_list::to_json(&used) });
         ResourceQuota::of_mut(&mut value).status_mut().set(status);
-        let (namespace, name) = (escape_segment(object.namespace()), escape_segment(object.name()));
-        let path = format!("/api/v1/namespaces/{namespace}/resourcequotas/{name}/status");
-        match client.put(&path, &value).await {
-            Ok(_) => Ok(()),
-            Err(error) if error.code == 404 => Ok(()),
-            Err(error) => Err(error.into()),
-        }
+        let namespace = escape_segment(object.namespace());
+        let path = format!("/api/v1/namespaces/{namespace}/resourcequotas/{}/status", escape_segment(object.name()));
+        self.client.put(&path, &value).await?;
+        Ok(())
     }
 
     /// Calculates a namespace's usage of the resources in `hard`, counting only objects that match `scopes`.
@@ -227,8 +229,14 @@ impl ResourceQuotaController {
     }
 }
 
+/// A resource that is no longer served has no objects. Any other name is maintained by another controller.
+fn unknown_usage(name: &str, recorded: &Quantity) -> Quantity {
+    if name.starts_with("count/") { Quantity::ZERO } else { *recorded }
+}
+
 /// Admission changes the usage with each create. As upstream, only the resync corrects one that somebody else has written.
-fn is_only_usage_changed(before: &Object, after: &Object) -> bool {
+fn is_only_usage_changed(change: Change<'_>) -> bool {
+    let Change { before: Some(before), after: Some(after) } = change else { return false };
     let (before, after) = (before.value(), after.value());
     let (before, after) = (ResourceQuota::of(&before), ResourceQuota::of(&after));
     **before.spec() == **after.spec() && before.status().hard().raw() == after.status().hard().raw()

@@ -1,83 +1,79 @@
 //! The root CA publisher maintains the ConfigMap `kube-root-ca.crt` in every namespace. Pods use it to verify the API
 //! server.
 
-use std::sync::Arc;
-
-use futures_util::future::BoxFuture;
-use kuorum_apiserver_core::app::App;
+use async_trait::async_trait;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::Object;
+use kuorum_cache::Resource;
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::ConfigMap;
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, object};
-use tokio::time::Instant;
 
-use super::Controller;
-use super::ca_file::CaFile;
-use super::queue::Queue;
-use crate::ControllerError;
+use crate::ca_file::CaFile;
+use crate::caches;
+use crate::context::{Built, Context};
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
 const CONFIG_MAP: &str = "kube-root-ca.crt";
 const KEY: &str = "ca.crt";
 const ANNOTATION: &str = "kubernetes.io/description";
 const DESCRIPTION: &str = "Contains a CA bundle that can be used to verify the kube-apiserver when using internal endpoints such as the internal service IP or kubernetes.default.svc. No other usage is guaranteed across distributions of Kubernetes clusters.";
 
-pub struct RootCaPublisher {
-    app: Arc<App>,
-    queue: Arc<Queue>,
+struct RootCaPublisher {
+    client: Client,
+    namespaces: Resource,
+    config_maps: Resource,
     ca: CaFile,
 }
 
-impl Controller for RootCaPublisher {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.work())
-    }
+pub fn build(context: &Context) -> Built {
+    let Some(ca) = CaFile::new(&context.app) else { return Ok(Vec::new()) };
+    let client = context.client("root-ca-cert-publisher");
+    let namespaces = context.resource("", "namespaces")?;
+    let config_maps = context.resource("", "configmaps")?;
+
+    let queue = Queue::new("root_ca_cert_publisher");
+    queue.watch(&namespaces, |change| change.key());
+    queue.watch(&config_maps, |change| {
+        let published = change.object().filter(|config_map| config_map.name() == CONFIG_MAP)?;
+        Some(published.namespace().to_owned())
+    });
+
+    Ok(vec![Runner::new(queue, RootCaPublisher { client, namespaces, config_maps, ca })])
 }
 
-impl RootCaPublisher {
-    /// Creates the publisher and subscribes it to namespaces and ConfigMaps. Returns `None` if no CA is configured.
-    pub fn new(app: Arc<App>) -> Result<Option<Self>, ApiError> {
-        let Some(ca) = CaFile::new(&app) else { return Ok(None) };
-        let queue = Arc::new(Queue::new("root_ca_cert_publisher"));
-        let (_, namespaces) = app.resource_named("", "v1", "namespaces")?;
-        let (_, config_maps) = app.resource_named("", "v1", "configmaps")?;
-        queue.follow(&namespaces, |_: Option<&Object>, after: Option<&Object>| {
-            after.filter(|namespace| !namespace.deleting()).map(|namespace| namespace.name().to_owned())
-        });
-        queue.follow(&config_maps, |before: Option<&Object>, after: Option<&Object>| {
-            let changed = before.or(after).filter(|config_map| config_map.name() == CONFIG_MAP);
-            changed.map(|config_map| config_map.namespace().to_owned())
-        });
-        Ok(Some(RootCaPublisher { app, queue, ca }))
-    }
-
-    async fn work(&self) {
-        let client = &Client::for_controller(self.app.clone(), "root-ca-cert-publisher");
-        let work = |namespace: String| async move { self.publish(client, &namespace).await };
-        let work = super::run_namespace_queue(&self.app, &self.queue, "failed to publish the root CA; retrying", work);
-        self.ca.follow_during(&self.app, &self.queue, work).await;
-    }
-
-    async fn publish(&self, client: &Client, namespace: &str) -> Result<(), ControllerError> {
-        if !super::is_namespace_active(&self.app, namespace) {
-            return Ok(());
+#[async_trait]
+impl Controller for RootCaPublisher {
+    async fn reconcile(&self, namespace: &str) -> Outcome {
+        if !caches::is_active(&self.namespaces, namespace) {
+            return Ok(Action::Done);
         }
-        let (_, config_maps) = self.app.resource_named("", "v1", "configmaps")?;
-        let ca = self.ca.content()?;
+        let desired = desired_config_map(&self.ca.content()?);
         let path = format!("/api/v1/namespaces/{}/configmaps", escape_segment(namespace));
-        let Some(stored) = config_maps.read(namespace, CONFIG_MAP, Instant::now() + super::CATCH_UP_TIMEOUT).await?
-        else {
-            return super::ignore_not_found_or_conflict(client.post(&path, &desired_config_map(&ca)).await);
+
+        let Some(stored) = self.config_maps.read(namespace, CONFIG_MAP, caches::deadline()).await? else {
+            self.client.post(&path, &desired).await?;
+            return Ok(Action::Done);
         };
+
         let mut current = stored.value();
-        let desired = desired_config_map(&ca);
-        if ConfigMap::of(&current).data() == ConfigMap::of(&desired).data() {
-            return Ok(());
+        let is_described = object_meta(&current).annotations().get(ANNOTATION).is_some_and(|text| !text.is_empty());
+        if !is_described || ConfigMap::of(&current).data() != ConfigMap::of(&desired).data() {
+            ConfigMap::of_mut(&mut current).data_mut().copy_from(&desired);
+            object_meta_mut(&mut current).annotations_mut().insert(ANNOTATION, DESCRIPTION);
+            self.client.put(&format!("{path}/{CONFIG_MAP}"), &current).await?;
         }
-        ConfigMap::of_mut(&mut current).data_mut().copy_from(&desired);
-        client.put(&format!("{path}/{CONFIG_MAP}"), &current).await.map(drop).map_err(ControllerError::from)
+        Ok(Action::Done)
+    }
+
+    /// A front-end that becomes the leader again must not publish what it read in its last term.
+    async fn start(&self, _: &Queue) {
+        self.ca.reload().await;
+    }
+
+    async fn follow(&self, queue: &Queue) {
+        self.ca.follow(queue).await;
     }
 }
 

@@ -1,192 +1,217 @@
 //! The token controller populates Secrets of type `kubernetes.io/service-account-token` with a token for the annotated
 //! service account, keeps their copy of the CA current, and deletes them when that account is gone.
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use futures_util::future::BoxFuture;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
 use kuorum_auth::authn::service_account::Reference;
-use kuorum_cache::Object;
-use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::api::core_v1::Secret;
-use kuorum_schema::api::meta_v1::ObjectMeta;
-use kuorum_schema::{Value, json, object};
-use serde::Deserialize;
+use kuorum_cache::{Object, Resource};
+use kuorum_kinds::metadata::{object_meta, object_meta_mut};
+use kuorum_schema::Value;
+use kuorum_schema::api::core_v1::{Secret, ServiceAccount};
+use kuorum_schema::names::validate_path_segment_name;
+use kuorum_schema::value::ToValue;
 
-use super::Controller;
-use super::ca_file::CaFile;
-use super::queue::Queue;
-use crate::ControllerError;
+use crate::ca_file::CaFile;
+use crate::context::{Built, Context};
+use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
+use crate::{ControllerError, caches, requests};
 
 const SECRET_TYPE: &str = "kubernetes.io/service-account-token";
 const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
 const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
-pub struct TokenController {
+struct TokenController {
     app: Arc<App>,
-    /// The namespaces to sync.
-    queue: Arc<Queue>,
+    client: Client,
+    queue: Queue,
+    secrets: Resource,
+    accounts: Resource,
     ca: Option<CaFile>,
 }
 
+/// The controller needs a local signing key.
+pub fn build(context: &Context) -> Built {
+    let app = context.app.clone();
+    if app.authenticator.issuer.as_ref().is_none_or(|issuer| issuer.external_signer().is_some()) {
+        return Ok(Vec::new());
+    }
+    let secrets = context.resource("", "secrets")?;
+    let accounts = context.resource("", "serviceaccounts")?;
+
+    let queue = Queue::new("serviceaccount_tokens_secret");
+    queue.watch(&secrets, secret_key);
+    queue.watch(&accounts, |change| Some(change.deleted()?.namespace().to_owned()));
+    // A resync of the Secrets finds none if they are not cached.
+    queue.watch(&context.resource("", "namespaces")?, |change| Some(change.created()?.name().to_owned()));
+
+    // Upstream's token controller has no service account: it uses kube-controller-manager's own credentials.
+    let client = context.client_as(User { name: "system:kube-controller-manager".to_owned(), ..User::loopback() });
+    let ca = CaFile::new(&app);
+    Ok(vec![Runner::new(queue.clone(), TokenController { app, client, queue, secrets, accounts, ca })])
+}
+
+/// The key of a deleted Secret includes its account, because the Secret can no longer be read.
+fn secret_key(change: Change<'_>) -> Option<String> {
+    let secret = change.object()?;
+    if secret.is_placeholder() {
+        return change.key();
+    }
+
+    let value = Some(secret.value()).filter(is_token_secret)?;
+    if change.after.is_some() {
+        return change.key();
+    }
+    let account = account_of(&value);
+    Some(format!("{}/{}/{}", secret.key(), account.name, account.uid))
+}
+
+#[async_trait]
 impl Controller for TokenController {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.work())
+    /// The key is a namespace, `<namespace>/<secret>`, or `<namespace>/<deleted secret>/<account>/<account's UID>`.
+    async fn reconcile(&self, key: &str) -> Outcome {
+        let parts: Vec<&str> = key.splitn(4, '/').collect();
+        match parts[..] {
+            [namespace, secret] => self.sync_secret(namespace, secret).await?,
+            [namespace, secret, account, uid] => {
+                let account = Reference { name: account.to_owned(), uid: uid.to_owned() };
+                self.remove_reference(namespace, secret, &account).await?;
+            }
+            _ => self.add_secrets_of(key).await?,
+        }
+        Ok(Action::Done)
+    }
+
+    async fn start(&self, _: &Queue) {
+        if let Some(ca) = &self.ca {
+            ca.reload().await;
+        }
+    }
+
+    async fn follow(&self, queue: &Queue) {
+        if let Some(ca) = &self.ca {
+            ca.follow(queue).await;
+        }
     }
 }
 
 impl TokenController {
-    /// Creates the controller and subscribes it to Secrets and ServiceAccounts. Returns `None` without a local signing
-    /// key.
-    pub fn new(app: Arc<App>) -> Result<Option<Self>, ApiError> {
-        let issuer = app.authenticator.issuer.as_ref();
-        if issuer.is_none_or(|issuer| issuer.external_signer().is_some()) {
-            return Ok(None);
-        }
-        let queue = Arc::new(Queue::new("serviceaccount_tokens_secret"));
-        let (_, secrets) = app.resource_named("", "v1", "secrets")?;
-        let (_, accounts) = app.resource_named("", "v1", "serviceaccounts")?;
-        queue.follow(&secrets, |_: Option<&Object>, after: Option<&Object>| {
-            after
-                .filter(|secret| secret.is_placeholder() || is_token_secret(secret))
-                .map(|secret| secret.namespace().to_owned())
-        });
-        queue.follow(&accounts, |before: Option<&Object>, after: Option<&Object>| {
-            // Only the creation or deletion of an account affects its tokens.
-            before.xor(after).map(|account| account.namespace().to_owned())
-        });
-        Ok(Some(TokenController { ca: CaFile::new(&app), app, queue }))
-    }
-
-    async fn work(&self) {
-        // Upstream's token controller has no service account: it uses kube-controller-manager's own credentials.
-        let user = User { name: "system:kube-controller-manager".to_owned(), ..User::loopback() };
-        let client = &Client::acting_as(self.app.clone(), user);
-        let work = |namespace: String| async move { self.sync_namespace(client, &namespace).await };
-        let failure = "failed to sync service account token Secrets; retrying";
-        let work = super::run_namespace_queue(&self.app, &self.queue, failure, work);
-        match &self.ca {
-            Some(ca) => ca.follow_during(&self.app, &self.queue, work).await,
-            None => work.await,
-        }
-    }
-
-    /// Returns the value that `ca.crt` must have, if a CA is configured.
-    fn encoded_ca(&self) -> Result<Option<String>, ControllerError> {
-        Ok(self.ca.as_ref().map(CaFile::content).transpose()?.map(|ca| STANDARD.encode(ca.as_bytes())))
-    }
-
-    /// Reconciles a namespace's token Secrets with its service accounts.
-    async fn sync_namespace(&self, client: &Client, namespace: &str) -> Result<(), ControllerError> {
-        let secrets = self.secrets(namespace).await?;
-        let mut orphaned = Vec::new();
-        for secret in secrets {
-            match self.account(namespace, &secret.account)? {
-                Some(account) if !secret.has_token => self.populate(client, namespace, &secret.name, &account).await?,
-                Some(_) => self.update_ca(client, namespace, &secret).await?,
-                None => orphaned.push(secret),
+    async fn add_secrets_of(&self, namespace: &str) -> Result<(), ControllerError> {
+        let add = |secret: &Arc<Object>| {
+            if is_token_secret(&secret.value()) {
+                self.queue.add(secret.key());
             }
-        }
-        if orphaned.is_empty() {
+            ControlFlow::Continue(())
+        };
+        Ok(self.secrets.for_each(namespace, "", add).await?)
+    }
+
+    /// Upstream: `syncSecret`.
+    async fn sync_secret(&self, namespace: &str, name: &str) -> Result<(), ControllerError> {
+        let secret = self.secrets.read(namespace, name, caches::deadline()).await?;
+        let Some(secret) = secret.map(|secret| secret.value()).filter(is_token_secret) else { return Ok(()) };
+        let path = path_of("secrets", &secret);
+
+        let reference = account_of(&secret);
+        // kube-controller-manager cannot request such a name, and keeps the Secret.
+        if !validate_path_segment_name(&reference.name).is_empty() {
             return Ok(());
         }
-        // The account may exist but not be in the cache yet.
-        super::catch_up(&self.app).await?;
-        for secret in orphaned {
-            if self.account(namespace, &secret.account)?.is_none() {
-                let path = format!("{}?uid={}", path(namespace, &secret.name), secret.uid);
-                super::ignore_not_found_or_conflict(client.delete(&path).await)?;
-            }
+        if self.account(namespace, &reference)?.is_none() {
+            // The account may exist but not be in the cache yet.
+            caches::catch_up(&self.app).await?;
+        }
+
+        match self.account(namespace, &reference)? {
+            Some(account) => self.populate(&path, secret, &account).await,
+            None if object_meta(&secret).deletion_timestamp().is_some() => Ok(()),
+            None => Ok(requests::delete(&self.client, &path, &secret).await?),
+        }
+    }
+
+    /// Upstream: `generateTokenIfNeeded`.
+    async fn populate(&self, path: &str, mut secret: Value, account: &Value) -> Result<(), ControllerError> {
+        let account = object_meta(account);
+        let account = Reference { name: account.name().to_owned(), uid: account.uid().to_owned() };
+
+        let entries = self.missing_entries(Secret::of(&secret), &account)?;
+        if entries.is_empty() {
+            return Ok(());
+        }
+
+        for (key, content) in entries {
+            Secret::of_mut(&mut secret).data_mut().insert(key, STANDARD.encode(content));
+        }
+        object_meta_mut(&mut secret).annotations_mut().insert(ACCOUNT_UID, account.uid);
+        self.client.put(path, &secret).await?;
+        Ok(())
+    }
+
+    fn missing_entries(
+        &self,
+        secret: &Secret,
+        account: &Reference,
+    ) -> Result<Vec<(&'static str, String)>, ControllerError> {
+        let meta = secret.metadata();
+        let stored = |key: &str| secret.data().raw()[key].as_str().unwrap_or_default();
+        let mut entries = Vec::new();
+
+        if stored("token").is_empty() {
+            let issuer = self.app.authenticator.issuer.as_ref();
+            let token = issuer.and_then(|issuer| issuer.secret_token(meta.namespace(), account, meta.name()));
+            entries.push(("token", token.ok_or(ControllerError::TokenSigning)?));
+        } else if secret.immutable() == Some(true) {
+            return Ok(entries);
+        }
+
+        if stored("namespace").is_empty() {
+            entries.push(("namespace", meta.namespace().to_owned()));
+        }
+        if let Some(ca) = self.ca.as_ref().map(CaFile::content).transpose()?
+            && stored("ca.crt") != STANDARD.encode(&*ca)
+        {
+            entries.push(("ca.crt", ca.to_string()));
+        }
+        Ok(entries)
+    }
+
+    /// Removes a deleted Secret from the list in its account. Upstream: `removeSecretReference`.
+    async fn remove_reference(&self, namespace: &str, secret: &str, of: &Reference) -> Result<(), ControllerError> {
+        let Some(mut account) = self.account(namespace, of)? else { return Ok(()) };
+        let listed = ServiceAccount::of(&account).secrets();
+        let others: Vec<Value> = listed.iter().filter(|other| other.name() != secret).map(ToValue::to_value).collect();
+
+        if others.len() < listed.len() {
+            ServiceAccount::of_mut(&mut account).secrets_mut().set(others);
+            self.client.put(&path_of("serviceaccounts", &account), &account).await?;
         }
         Ok(())
     }
 
-    /// Returns the token Secrets of a namespace.
-    async fn secrets(&self, namespace: &str) -> Result<Vec<TokenSecret>, ControllerError> {
-        let (_, secrets) = self.app.resource_named("", "v1", "secrets")?;
-        let found = secrets.find((namespace, ""), usize::MAX, is_token_secret).await?;
-        Ok(found.iter().map(|secret| TokenSecret::from_object(secret)).collect())
-    }
-
-    async fn populate(
-        &self,
-        client: &Client,
-        namespace: &str,
-        secret: &str,
-        account: &Reference,
-    ) -> Result<(), ControllerError> {
-        let issuer = self.app.authenticator.issuer.as_ref();
-        let token = issuer.and_then(|issuer| issuer.secret_token(namespace, account, secret));
-        let token = token.ok_or(ControllerError::TokenSigning)?;
-        let mut data = json!({"namespace": STANDARD.encode(namespace), "token": STANDARD.encode(token)});
-        if let Some(ca) = self.encoded_ca()? {
-            data["ca.crt"] = Value::from(ca);
-        }
-        let change = object!(Secret { METADATA: ObjectMeta { ANNOTATIONS: {ACCOUNT_UID: account.uid} }, DATA: data });
-        super::ignore_not_found_or_conflict(client.patch(&path(namespace, secret), &change).await)
-    }
-
-    async fn update_ca(&self, client: &Client, namespace: &str, secret: &TokenSecret) -> Result<(), ControllerError> {
-        let Some(ca) = self.encoded_ca()?.filter(|ca| *ca != secret.ca && !secret.is_immutable) else { return Ok(()) };
-        let change = object!(Secret { DATA: {"ca.crt": ca} });
-        super::ignore_not_found_or_conflict(client.patch(&path(namespace, &secret.name), &change).await)
-    }
-
     /// Returns the referenced account, or `None` if it is absent or was recreated with another UID.
-    fn account(&self, namespace: &str, reference: &Reference) -> Result<Option<Reference>, ControllerError> {
-        let (_, accounts) = self.app.resource_named("", "v1", "serviceaccounts")?;
-        accounts.check_readable(namespace, &reference.name)?;
-        let Some(account) = accounts.get(namespace, &reference.name) else { return Ok(None) };
-        let account = account.value();
-        let uid = object_meta(&account).uid().to_owned();
-        let same = reference.uid.is_empty() || reference.uid == uid;
-        Ok(same.then(|| Reference { name: reference.name.clone(), uid }))
+    fn account(&self, namespace: &str, reference: &Reference) -> Result<Option<Value>, ControllerError> {
+        let account = caches::get(&self.accounts, namespace, &reference.name)?.map(|account| account.value());
+        Ok(account.filter(|account| reference.uid.is_empty() || reference.uid == object_meta(account).uid()))
     }
 }
 
-fn path(namespace: &str, secret: &str) -> String {
-    format!("/api/v1/namespaces/{}/secrets/{}", escape_segment(namespace), escape_segment(secret))
+fn path_of(plural: &str, object: &Value) -> String {
+    let meta = object_meta(object);
+    format!("/api/v1/namespaces/{}/{plural}/{}", escape_segment(meta.namespace()), escape_segment(meta.name()))
 }
 
-/// A Secret of type `kubernetes.io/service-account-token`.
-struct TokenSecret {
-    name: String,
-    uid: String,
-    account: Reference,
-    has_token: bool,
-    /// The value of `ca.crt`, in base64.
-    ca: String,
-    is_immutable: bool,
+fn account_of(secret: &Value) -> Reference {
+    let annotation = |name: &str| object_meta(secret).annotations().get(name).unwrap_or_default().to_owned();
+    Reference { name: annotation(ACCOUNT_NAME), uid: annotation(ACCOUNT_UID) }
 }
 
-impl TokenSecret {
-    fn from_object(secret: &Object) -> Self {
-        let value = secret.value();
-        let annotation = |name: &str| object_meta(&value).annotations().get(name).unwrap_or_default().to_owned();
-        // Validation guarantees that the account name annotation is set.
-        TokenSecret {
-            name: secret.name().to_owned(),
-            uid: object_meta(&value).uid().to_owned(),
-            account: Reference { name: annotation(ACCOUNT_NAME), uid: annotation(ACCOUNT_UID) },
-            has_token: !Secret::of(&value).data().raw()["token"].is_null(),
-            ca: Secret::of(&value).data().raw()["ca.crt"].as_str().unwrap_or_default().to_owned(),
-            is_immutable: Secret::of(&value).immutable() == Some(true),
-        }
-    }
-}
-
-fn is_token_secret(secret: &Object) -> bool {
-    // Decode only the type, because most Secrets have another type and can be large.
-    #[derive(Deserialize)]
-    struct Typed<'a> {
-        #[serde(rename = "type", borrow, default)]
-        name: std::borrow::Cow<'a, str>,
-    }
-    serde_json::from_slice::<Typed<'_>>(&secret.json()).is_ok_and(|typed| typed.name == SECRET_TYPE)
+fn is_token_secret(secret: &Value) -> bool {
+    Secret::of(secret).r#type() == SECRET_TYPE
 }

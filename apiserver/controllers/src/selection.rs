@@ -4,126 +4,97 @@ use std::sync::Arc;
 
 use futures_util::future::join_all;
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::loopback::Term;
 use kuorum_apiserver_core::tasks::supervise;
 
+use crate::context::{Built, Context};
 use crate::{
-    Controller, cluster_role_aggregation, expiry, garbage_collector, leader, namespace, policy_status, protection,
+    cluster_role_aggregation, expiry, garbage_collector, leader, namespace, pod_collector, policy_status, protection,
     resource_quota, root_ca, secret_tokens, service_account, service_cidr, storage_migration,
 };
 
-type BuildResult = Result<Option<Box<dyn Controller>>, ApiError>;
-
-fn boxed<C: Controller + 'static>(controller: Result<C, ApiError>) -> BuildResult {
-    controller.map(|controller| Some(Box::new(controller) as Box<dyn Controller>))
-}
-
 /// Differs from kube-controller-manager's Lease, so that one running alongside is not blocked.
-const LEASE: &str = "kuorum-controllers";
+pub const LEASE: &str = "kuorum-controllers";
 
 /// A controller, named as in kube-controller-manager.
 struct ControllerDescriptor {
     name: &'static str,
     /// The legacy alias that kube-controller-manager still accepts.
     alias: &'static str,
-    /// Creates the controller and subscribes it to the caches. Returns `None` if the configuration leaves it nothing to
-    /// do.
-    build: fn(Arc<App>) -> BuildResult,
+    /// Creates the controller and subscribes it to the caches.
+    build: fn(&Context) -> Built,
 }
 
 const CONTROLLERS: &[ControllerDescriptor] = &[
     ControllerDescriptor {
         name: "certificatesigningrequest-cleaner-controller",
         alias: "csrcleaner",
-        build: |app| boxed(expiry::signing_requests(app)),
+        build: expiry::signing_requests,
     },
     ControllerDescriptor {
         name: "clusterrole-aggregation-controller",
         alias: "clusterrole-aggregation",
-        build: |app| boxed(cluster_role_aggregation::ClusterRoleAggregationController::new(app)),
+        build: cluster_role_aggregation::build,
     },
     ControllerDescriptor {
         name: "garbage-collector-controller",
         alias: "garbagecollector",
-        build: |app| boxed(Ok(garbage_collector::GarbageCollector::new(app))),
+        build: garbage_collector::build,
     },
-    ControllerDescriptor {
-        name: "namespace-controller",
-        alias: "namespace",
-        build: |app| boxed(namespace::NamespaceController::new(app)),
-    },
+    ControllerDescriptor { name: "namespace-controller", alias: "namespace", build: namespace::build },
     ControllerDescriptor {
         name: "persistentvolume-protection-controller",
         alias: "pv-protection",
-        build: |app| boxed(protection::volumes(app)),
+        build: |context| protection::build(context, &protection::VOLUMES),
     },
     ControllerDescriptor {
         name: "persistentvolumeclaim-protection-controller",
         alias: "pvc-protection",
-        build: |app| boxed(protection::claims(app)),
+        build: protection::build_for_claims,
     },
+    ControllerDescriptor { name: "pod-garbage-collector-controller", alias: "podgc", build: pod_collector::build },
     ControllerDescriptor {
         name: "podcertificaterequest-cleaner-controller",
         alias: "podcertificaterequest-cleaner-controller",
-        build: |app| Ok(expiry::pod_certificate_requests(app)?.map(|cleaner| Box::new(cleaner) as Box<dyn Controller>)),
+        build: expiry::pod_certificate_requests,
     },
     ControllerDescriptor {
         name: "podgroup-protection-controller",
         alias: "podgroup-protection-controller",
-        build: |app| Ok(protection::pod_groups(app)?.map(|controller| Box::new(controller) as Box<dyn Controller>)),
+        build: |context| protection::build(context, &protection::POD_GROUPS),
     },
-    ControllerDescriptor {
-        name: "resourcequota-controller",
-        alias: "resourcequota",
-        build: |app| boxed(resource_quota::ResourceQuotaController::new(app)),
-    },
+    ControllerDescriptor { name: "resourcequota-controller", alias: "resourcequota", build: resource_quota::build },
     ControllerDescriptor {
         name: "root-ca-certificate-publisher-controller",
         alias: "root-ca-cert-publisher",
-        build: |app| Ok(root_ca::RootCaPublisher::new(app)?.map(|publisher| Box::new(publisher) as Box<dyn Controller>)),
+        build: root_ca::build,
     },
     ControllerDescriptor {
         name: "service-cidr-controller",
         alias: "service-cidr-controller",
-        build: |app| boxed(service_cidr::ServiceCidrController::new(app)),
+        build: service_cidr::build,
     },
-    ControllerDescriptor {
-        name: "serviceaccount-controller",
-        alias: "serviceaccount",
-        build: |app| boxed(service_account::ServiceAccountController::new(app)),
-    },
+    ControllerDescriptor { name: "serviceaccount-controller", alias: "serviceaccount", build: service_account::build },
     ControllerDescriptor {
         name: "serviceaccount-token-controller",
         alias: "serviceaccount-token",
-        build: |app| Ok(secret_tokens::TokenController::new(app)?.map(|tokens| Box::new(tokens) as Box<dyn Controller>)),
+        build: secret_tokens::build,
     },
-    ControllerDescriptor {
-        name: storage_migration::NAME,
-        alias: "svm",
-        build: |app| {
-            let (group, plural) = storage_migration::RESOURCE;
-            // The controller does not know the conditions of v1alpha1.
-            if app.served_kind(group, plural).is_some_and(|kind| kind.descriptor.version != "v1alpha1") {
-                boxed(storage_migration::StorageVersionMigrator::new(app))
-            } else {
-                Ok(None)
-            }
-        },
-    },
+    ControllerDescriptor { name: storage_migration::NAME, alias: "svm", build: storage_migration::build },
     ControllerDescriptor {
         name: "ttl-after-finished-controller",
         alias: "ttl-after-finished",
-        build: |app| boxed(expiry::finished_jobs(app)),
+        build: expiry::finished_jobs,
     },
     ControllerDescriptor {
         name: "validatingadmissionpolicy-status-controller",
         alias: "validatingadmissionpolicy-status-controller",
-        build: |app| boxed(policy_status::PolicyStatusController::new(app)),
+        build: policy_status::build,
     },
     ControllerDescriptor {
         name: "volumeattributesclass-protection-controller",
         alias: "volumeattributesclass-protection-controller",
-        build: |app| boxed(protection::classes(app)),
+        build: |context| protection::build(context, &protection::CLASSES),
     },
 ];
 
@@ -167,30 +138,24 @@ impl Selection {
 /// Runs the selected controllers while this front-end is the leader, until it drains. `identity` identifies the
 /// front-end and is stable across restarts.
 pub async fn run(app: Arc<App>, selection: &Selection, identity: &str) {
-    let selected = CONTROLLERS.iter().filter(|descriptor| selection.enabled(descriptor.name));
+    let term = Term::default();
+
     // Every front-end subscribes to the caches at startup, so that a new leader does not have to read everything first.
-    let build = |descriptor: &ControllerDescriptor| {
-        Ok((descriptor.build)(app.clone())?.map(|controller| (descriptor.name, controller)))
-    };
-    let controllers: Result<Vec<_>, ApiError> = selected.map(build).collect();
-    let controllers: Vec<_> = match controllers {
-        Ok(controllers) => controllers.into_iter().flatten().collect(),
-        // A required kind is not served, which is a bug in the build.
-        Err(error) => return tracing::error!(%error, "failed to start controllers; none will run in this front-end"),
-    };
-    if controllers.is_empty() {
+    let mut runners = Vec::new();
+    for ControllerDescriptor { name, build, .. } in CONTROLLERS.iter().filter(|known| selection.enabled(known.name)) {
+        match build(&Context { app: app.clone(), term: term.clone(), is_named: selection.on.contains(name) }) {
+            Ok(built) => runners.extend(built.into_iter().map(|runner| (name, runner))),
+            Err(error) => tracing::error!(controller = name, %error, "a controller cannot run in this front-end"),
+        }
+    }
+    if runners.is_empty() {
         return;
     }
+
     let work = || async {
-        join_all(controllers.iter().map(|(name, controller)| supervise(name, || controller.run()))).await;
+        join_all(runners.iter().map(|(name, runner)| supervise(name, || runner.run(&app)))).await;
     };
-    if app.config.leader_elect {
-        return leader::run(&app, LEASE, identity, work).await;
-    }
-    tokio::select! {
-        () = work() => {}
-        () = app.drain.cancelled() => {}
-    }
+    if app.config.leader_elect { leader::run(&app, LEASE, identity, &term, work).await } else { work().await }
 }
 
 #[cfg(test)]

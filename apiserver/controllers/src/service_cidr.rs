@@ -6,107 +6,115 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_options::ranges::IpRange;
-use kuorum_cache::{Object, Resource};
+use kuorum_cache::Resource;
 use kuorum_kinds::builtin::core_v1::service::allocations::MANAGED_BY;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::{Condition, ObjectMeta};
 use kuorum_schema::api::networking_v1::{ServiceCIDR, ServiceCIDRStatus};
 use kuorum_schema::{Value, object};
 
-use super::Controller;
-use super::queue::Queue;
-use crate::ControllerError;
+use crate::context::{Built, Context};
+use crate::events::Warning;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use crate::{caches, requests};
 
 const PATH: &str = "/apis/networking.k8s.io/v1/servicecidrs";
 const FINALIZER: &str = "networking.k8s.io/service-cidr-finalizer";
 /// The field manager that kube-controller-manager uses.
 const FIELD_MANAGER: &str = "service-cidr-controller";
-/// The delay before a failed sync is retried.
-const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The only queue key. Any change resyncs all ServiceCIDRs, because there are few and they depend on each other.
-const ALL: &str = "*";
 
-pub struct ServiceCidrController {
+/// The content of the `Ready` condition.
+struct Readiness {
+    status: &'static str,
+    reason: &'static str,
+    message: &'static str,
+}
+
+const READY: Readiness = Readiness { status: "True", reason: "", message: "Kubernetes Service CIDR is ready" };
+const IN_USE: Readiness = Readiness {
+    status: "False",
+    reason: "Terminating",
+    message: "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR",
+};
+
+const NOT_MARKED_READY: Warning<'_> = Warning {
+    component: FIELD_MANAGER,
+    reason: "KubernetesServiceCIDRError",
+    message: "The ServiceCIDR Status can not be set to Ready=True",
+};
+
+struct ServiceCidrController {
     app: Arc<App>,
     client: Client,
     cidrs: Resource,
     addresses: Resource,
-    queue: Arc<Queue>,
 }
 
+pub fn build(context: &Context) -> Built {
+    let cidrs = context.resource("networking.k8s.io", "servicecidrs")?;
+    let addresses = context.resource("networking.k8s.io", "ipaddresses")?;
+
+    // A new range may cover the addresses of a terminating one, and a deleted address may have been its last.
+    let queue = Queue::new("servicecidr");
+    queue.watch(&cidrs, |change| change.key());
+    let all = cidrs.clone();
+    queue.watch(&cidrs, move |change| change.created().map(|_| terminating(&all)).unwrap_or_default());
+    let all = cidrs.clone();
+    queue.watch(&addresses, move |change| change.deleted().map(|_| terminating(&all)).unwrap_or_default());
+
+    let client = context.client("service-cidrs-controller");
+    Ok(vec![Runner::new(queue, ServiceCidrController { app: context.app.clone(), client, cidrs, addresses })])
+}
+
+fn terminating(cidrs: &Resource) -> Vec<String> {
+    cidrs.snapshot().iter().filter(|cidr| cidr.deleting()).map(|cidr| cidr.name().to_owned()).collect()
+}
+
+#[async_trait]
 impl Controller for ServiceCidrController {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(self.work())
+    async fn reconcile(&self, name: &str) -> Outcome {
+        let Some(object) = self.cidrs.get("", name) else { return Ok(Action::Done) };
+        let path = format!("{PATH}/{}?fieldManager={FIELD_MANAGER}", escape_segment(name));
+        if object.deleting() {
+            self.release(&path, &object.value()).await
+        } else {
+            self.protect(&path, &object.value()).await
+        }
     }
 }
 
 impl ServiceCidrController {
-    /// Creates the controller and subscribes it to ServiceCIDRs and to IPAddress deletions.
-    pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let (_, cidrs) = app.resource_named("networking.k8s.io", "v1", "servicecidrs")?;
-        let (_, addresses) = app.resource_named("networking.k8s.io", "v1", "ipaddresses")?;
-        let queue = Arc::new(Queue::new("servicecidr"));
-        queue.follow(&cidrs, |_: Option<&Object>, _: Option<&Object>| Some(ALL.to_owned()));
-        let ranges = cidrs.clone();
-        queue.follow(&addresses, move |_: Option<&Object>, after: Option<&Object>| {
-            let may_unblock = after.is_none() && ranges.snapshot().iter().any(|range| range.deleting());
-            may_unblock.then(|| ALL.to_owned())
-        });
-        Ok(ServiceCidrController {
-            client: Client::for_controller(app.clone(), "service-cidrs-controller"),
-            app,
-            cidrs,
-            addresses,
-            queue,
-        })
+    async fn protect(&self, path: &str, cidr: &Value) -> Outcome {
+        if !object_meta(cidr).finalizers().contains(FINALIZER) {
+            requests::add_finalizer(&self.client, path, cidr, FINALIZER).await?;
+        }
+        if let Err(error) = self.set_readiness(cidr, READY).await {
+            NOT_MARKED_READY.record(&self.client, cidr).await;
+            return Err(error.into());
+        }
+        Ok(Action::Done)
     }
 
-    async fn work(&self) {
-        let _open = self.queue.open();
-        self.queue.add(ALL);
-        loop {
-            self.queue.next().await;
-            let cidrs: Vec<Arc<Object>> = self.cidrs.snapshot().iter().cloned().collect();
-            for cidr in cidrs {
-                if let Err(error) = self.sync(&cidr).await {
-                    tracing::debug!(name = cidr.name(), %error, "failed to sync ServiceCIDR; retrying");
-                    self.queue.add_after(ALL.to_owned(), RETRY_INTERVAL);
-                }
-            }
-        }
-    }
+    async fn release(&self, path: &str, cidr: &Value) -> Outcome {
+        caches::catch_up(&self.app).await?;
+        // An address that cannot be decrypted might be in the range.
+        self.addresses.check_all_readable("")?;
 
-    async fn sync(&self, object: &Object) -> Result<(), ControllerError> {
-        let cidr = object.value();
-        let finalizers = object_meta(&cidr).finalizers();
-        let is_protected = finalizers.contains(FINALIZER);
-        if !object.deleting() {
-            if !is_protected {
-                let with_finalizer = finalizers.iter().chain([FINALIZER]).collect();
-                self.set_finalizers(object, with_finalizer).await?;
-            }
-            return self
-                .set_ready_condition(object.name(), &cidr, "True", "", "Kubernetes Service CIDR is ready")
-                .await;
+        if self.is_in_use(object_meta(cidr).name(), cidr) {
+            self.set_readiness(cidr, IN_USE).await?;
+            return Ok(Action::Wait(IN_USE.message.to_owned()));
         }
-        if !is_protected {
-            return Ok(());
+        if object_meta(cidr).finalizers().contains(FINALIZER) {
+            requests::remove_finalizer(&self.client, path, cidr, FINALIZER).await?;
         }
-        super::catch_up(&self.app).await?;
-        if self.is_in_use(object.name(), &cidr) {
-            let message = "There are still IPAddresses referencing the ServiceCIDR, please remove them or create a new ServiceCIDR";
-            return self.set_ready_condition(object.name(), &cidr, "False", "Terminating", message).await;
-        }
-        self.set_finalizers(object, finalizers.iter().filter(|f| *f != FINALIZER).collect()).await
+        Ok(Action::Done)
     }
 
     /// Whether a Service has an address that no other ServiceCIDR covers.
@@ -127,26 +135,16 @@ impl ServiceCidrController {
                 .any(|address| covers(&exclusive, address) && !covers(&others, address))
     }
 
-    async fn set_finalizers(&self, cidr: &Object, finalizers: Vec<&str>) -> Result<(), ControllerError> {
-        let path = format!("{PATH}/{}?fieldManager={FIELD_MANAGER}", escape_segment(cidr.name()));
-        let version = cidr.revision().to_string();
-        let patch = object!(ServiceCIDR { METADATA: ObjectMeta { FINALIZERS: finalizers, RESOURCE_VERSION: version } });
-        ignore_not_found_or_conflict(self.client.patch(&path, &patch).await)
-    }
-
-    /// Sets the `Ready` condition unless it already has this status.
-    async fn set_ready_condition(
-        &self,
-        name: &str,
-        cidr: &Value,
-        status: &str,
-        reason: &str,
-        message: &str,
-    ) -> Result<(), ControllerError> {
+    /// Upstream: `updateConditionIfNeeded`.
+    async fn set_readiness(&self, cidr: &Value, readiness: Readiness) -> Result<(), LoopbackError> {
+        let Readiness { status, reason, message } = readiness;
         let ready = ServiceCIDR::of(cidr).status().conditions().iter().find(|c| c.r#type() == "Ready");
-        if ready.is_some_and(|ready| ready.status() == status) {
+        if ready.is_some_and(|ready| ready.status() == status && ready.reason() == reason && ready.message() == message)
+        {
             return Ok(());
         }
+
+        let name = object_meta(cidr).name();
         let mut condition =
             object!(Condition { TYPE: "Ready", STATUS: status, MESSAGE: message, LAST_TRANSITION_TIME: now() });
         if !reason.is_empty() {
@@ -159,19 +157,10 @@ impl ServiceCidrController {
             STATUS: ServiceCIDRStatus { CONDITIONS: [condition] },
         });
         let path = format!("{PATH}/{}/status?fieldManager={FIELD_MANAGER}&force=true", escape_segment(name));
-        ignore_not_found_or_conflict(self.client.apply(&path, &applied).await)
+        requests::ignore_not_found(self.client.apply(&path, &applied).await).map(drop)
     }
 }
 
 fn ranges(cidr: &Value) -> Vec<IpRange> {
     ServiceCIDR::of(cidr).spec().cidrs().iter().filter_map(|text| IpRange::parse(text).ok()).collect()
-}
-
-/// Treats 404 and 409 as success, because a concurrent change has already queued another sync.
-fn ignore_not_found_or_conflict(written: Result<Value, LoopbackError>) -> Result<(), ControllerError> {
-    match written {
-        Ok(_) => Ok(()),
-        Err(error) if matches!(error.code, 404 | 409) => Ok(()),
-        Err(error) => Err(error.into()),
-    }
 }

@@ -2,23 +2,21 @@
 //! stores it in the current storage version and with the current encryption key.
 //!
 //! `status.resourceVersion` is the store's revision at the start. Objects written since then are migrated already, so a
-//! new leader needs nothing else to resume. Migrations run one at a time, and one that has to retry lets those of other
-//! resources pass.
+//! new leader needs nothing else to resume. The keys are resources, so the migrations of each run one at a time.
 
 mod crd;
 mod rewrite;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::BoxFuture;
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_apiserver_core::request::query::escape_segment;
-use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Resource;
 use kuorum_kinds::builtin::storagemigration_v1::messages::{Running, Succeeded};
 use kuorum_kinds::builtin::storagemigration_v1::migration::{
@@ -29,87 +27,94 @@ use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::meta_v1::Condition;
 use kuorum_schema::api::storagemigration_v1::StorageVersionMigration as Migration;
 use kuorum_schema::{Value, object};
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::queue::Queue;
-use super::{CATCH_UP_TIMEOUT, Controller, ControllerError, collection_path};
+use crate::context::{Built, Context};
+use crate::requests::collection_path;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
+use crate::{ControllerError, caches};
 use rewrite::{Progress, RewriteError};
 
 pub const NAME: &str = "storage-version-migrator-controller";
-pub const RESOURCE: (&str, &str) = ("storagemigration.k8s.io", "storageversionmigrations");
 
-/// The only queue key, because each sync looks at all migrations.
-const ALL: &str = "*";
-const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the `Running` condition reports the progress.
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum length of an error in a condition. A webhook's message can exceed what a condition may hold.
 const ERROR_CHARS_MAX: usize = 2048;
 
-pub struct StorageVersionMigrator {
+struct StorageVersionMigrator {
     app: Arc<App>,
     client: Client,
     /// The path of the migrations, in a version that the cluster serves.
     collection: String,
     migrations: Resource,
-    queue: Arc<Queue>,
+    /// By resource.
+    interrupted: Mutex<HashMap<String, Interrupted>>,
 }
 
+/// A migration that its next attempt continues.
+struct Interrupted {
+    uid: String,
+    progress: Progress,
+}
+
+pub fn build(context: &Context) -> Built {
+    let app = context.app.clone();
+    let kind = app.served_kind("storagemigration.k8s.io", "storageversionmigrations");
+    // The controller does not know the conditions of v1alpha1.
+    let Some(kind) = kind.filter(|kind| kind.descriptor.version != "v1alpha1") else { return Ok(Vec::new()) };
+    let migrations = app.resource(&kind)?;
+
+    // The spec is immutable, so updates need no sync.
+    let queue = Queue::new(NAME);
+    queue.watch(&migrations, |change| {
+        let migration = change.created().or(change.deleted())?;
+        Some(qualified_resource(Migration::of(&migration.value())))
+    });
+
+    let migrator = StorageVersionMigrator {
+        app,
+        client: context.client(NAME),
+        collection: collection_path(&kind, ""),
+        migrations,
+        interrupted: Mutex::default(),
+    };
+    Ok(vec![Runner::new(queue, migrator)])
+}
+
+#[async_trait]
 impl Controller for StorageVersionMigrator {
-    fn run(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async {
-            let _open = self.queue.open();
-            self.queue.add(ALL);
-            let mut interrupted = HashMap::new();
-            loop {
-                let key = self.queue.next().await;
-                interrupted = self.sync_all(interrupted).await;
-                if !interrupted.is_empty() {
-                    self.queue.add_after(key, RETRY_INTERVAL);
-                }
-            }
-        })
+    async fn reconcile(&self, resource: &str) -> Outcome {
+        let earlier = self.interrupted.lock().remove(resource);
+        let Some(migration) = self.next_migration(resource) else { return Ok(Action::Done) };
+
+        let uid = object_meta(&migration).uid().to_owned();
+        let mut progress =
+            earlier.filter(|earlier| earlier.uid == uid).map(|earlier| earlier.progress).unwrap_or_default();
+        if let Err(error) = self.sync(&migration, &mut progress).await {
+            self.interrupted.lock().insert(resource.to_owned(), Interrupted { uid, progress });
+            return Err(error);
+        }
+
+        // Another migration of the resource may be waiting.
+        Ok(Action::RecheckAfter(Duration::ZERO))
+    }
+
+    async fn start(&self, _: &Queue) {
+        self.interrupted.lock().clear();
     }
 }
 
 impl StorageVersionMigrator {
-    /// Creates the controller and subscribes it to new migrations. Their spec is immutable, so updates need no sync.
-    pub fn new(app: Arc<App>) -> Result<Self, ApiError> {
-        let queue = Arc::new(Queue::new("storage-version-migrator-controller"));
-        let kind = app.kinds.load().registry.group(RESOURCE.0).and_then(|group| group.kinds().first().cloned());
-        let kind = kind.ok_or_else(|| ApiError::internal(format!("{} is not served", RESOURCE.0)))?;
-        let (collection, migrations) = (collection_path(&kind, ""), app.resource(&kind)?);
-        queue.follow(&migrations, |before, _| before.is_none().then(|| ALL.to_owned()));
-        Ok(Self { client: Client::for_controller(app.clone(), NAME), app, collection, migrations, queue })
-    }
-
-    /// Runs the unfinished migrations. Takes and returns the progress of the interrupted ones, by UID.
-    async fn sync_all(&self, mut earlier: HashMap<String, Progress>) -> HashMap<String, Progress> {
-        let (mut interrupted, mut busy_resources) = (HashMap::new(), HashSet::new());
-        for migration in self.unfinished() {
-            let (meta, resource) = (object_meta(&migration), qualified_resource(Migration::of(&migration)));
-            if busy_resources.contains(&resource) {
-                continue;
-            }
-            let mut progress = earlier.remove(meta.uid()).unwrap_or_default();
-            if let Err(error) = self.sync(&migration, &mut progress).await {
-                tracing::debug!(migration = meta.name(), %error, "storage version migration was interrupted; retrying");
-                interrupted.insert(meta.uid().to_owned(), progress);
-                busy_resources.insert(resource);
-            }
-        }
-        interrupted
-    }
-
-    /// Returns the migrations that have started, and then the others from the oldest to the newest.
-    fn unfinished(&self) -> Vec<Value> {
-        let mut migrations: Vec<Value> = self.migrations.snapshot().iter().map(|object| object.value()).collect();
-        migrations.retain(|migration| !is_finished(Migration::of(migration)));
-        migrations.sort_by_cached_key(|migration| {
+    /// Returns the migration of a resource that has started, or else the oldest that has not.
+    fn next_migration(&self, resource: &str) -> Option<Value> {
+        let is_due = |migration: &Migration| !is_finished(migration) && qualified_resource(migration) == resource;
+        let all = caches::objects_in(&self.migrations, "").map(|object| object.value());
+        all.filter(|migration| is_due(Migration::of(migration))).min_by_key(|migration| {
             let is_waiting = condition(Migration::of(migration), RUNNING).is_none();
             (is_waiting, object_meta(migration).creation_timestamp().to_owned())
-        });
-        migrations
+        })
     }
 
     /// Runs one migration to its end. An error means that it must be continued later.
@@ -119,7 +124,7 @@ impl StorageVersionMigrator {
             return Ok(());
         }
         if Migration::of(&migration).status().resource_version().is_empty() {
-            self.start(&mut migration).await?;
+            self.begin(&mut migration).await?;
         }
         loop {
             match self.advance(Migration::of(&migration), progress).await {
@@ -130,7 +135,7 @@ impl StorageVersionMigrator {
                 Ok(false) => self.report(&mut migration, progress, None).await?,
                 Err(RewriteError::Transient(error)) => {
                     self.report(&mut migration, progress, Some(&format!("{error:.ERROR_CHARS_MAX$}"))).await?;
-                    return Err(ControllerError::Interrupted(error));
+                    return Err(ControllerError::Incomplete(error));
                 }
                 Err(RewriteError::Permanent(error)) => {
                     let message = format!(
@@ -146,9 +151,9 @@ impl StorageVersionMigrator {
 
     /// Records the checkpoint. It is read after the CRD was marked, so every later write uses the storage version of
     /// the generation in the mark.
-    async fn start(&self, migration: &mut Value) -> Result<(), ControllerError> {
+    async fn begin(&self, migration: &mut Value) -> Result<(), ControllerError> {
         crd::mark_running(&self.client, Migration::of(migration)).await?;
-        let checkpoint = self.app.store.fence(Instant::now() + CATCH_UP_TIMEOUT).await?;
+        let checkpoint = self.app.store.fence(caches::deadline()).await?;
         Migration::of_mut(migration).status_mut().or_insert().resource_version_mut().set(checkpoint.to_string());
         set_state(migration, RUNNING, "True", "MigrationRunning", "The migration is running");
         self.write_status(migration).await
@@ -156,7 +161,7 @@ impl StorageVersionMigrator {
 
     /// Rewrites objects until the next report is due. Returns whether none is left.
     async fn advance(&self, migration: &Migration, progress: &mut Progress) -> Result<bool, RewriteError> {
-        let caught_up = custom::catch_up(&self.app, Instant::now() + CATCH_UP_TIMEOUT).await;
+        let caught_up = caches::catch_up(&self.app).await;
         caught_up.map_err(|error| RewriteError::Transient(error.to_string()))?;
         let kind = self.served_kind(migration)?;
         // Only a number too large for a revision fails to parse.

@@ -1,8 +1,10 @@
 //! Reports, in a StorageVersion for each resource, the versions that this front-end writes, reads and serves.
 //! kube-controller-manager removes the entries of front-ends whose identity Lease is gone.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
@@ -13,7 +15,8 @@ use kuorum_schema::api::Items;
 use kuorum_schema::features::Gate;
 use kuorum_schema::{Value, json};
 
-use crate::{RETRY_INTERVAL, bootstrap};
+use crate::bootstrap;
+use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
 const GROUP: &str = "internal.apiserver.k8s.io";
 const PATH: &str = "/apis/internal.apiserver.k8s.io/v1alpha1/storageversions";
@@ -22,14 +25,37 @@ pub async fn publish(app: Arc<App>, port: u16) {
     if !app.features().enabled(Gate::StorageVersionAPI) || !app.serves(GROUP, "storageversions") {
         return;
     }
-    let (client, served, id) = (Client::new(app.clone()), app.kinds.load_full(), bootstrap::lease_name(&app, port));
+
+    let served = app.kinds.load_full();
+    let id = bootstrap::lease_name(&app, port);
+    let mut entries = BTreeMap::new();
     for kind in served.registry.stored().filter(|kind| kind.custom.is_none()) {
         let group = Some(kind.descriptor.group).filter(|group| !group.is_empty()).unwrap_or("core");
-        let (name, entry) = (format!("{group}.{}", kind.descriptor.plural), entry(&served.registry, kind, &id));
-        while let Err(error) = report(&client, &name, &entry).await {
-            tracing::debug!(name, %error, "failed to update a StorageVersion; retrying");
-            tokio::time::sleep(RETRY_INTERVAL).await;
+        entries.insert(format!("{group}.{}", kind.descriptor.plural), entry(&served.registry, kind, &id));
+    }
+    drop(served);
+
+    let publisher = Publisher { client: Client::new(app.clone()), entries };
+    Runner::new(Queue::new("storage_versions"), publisher).run(&app).await;
+}
+
+struct Publisher {
+    client: Client,
+    /// This front-end's entry in each StorageVersion.
+    entries: BTreeMap<String, Value>,
+}
+
+#[async_trait]
+impl Controller for Publisher {
+    async fn reconcile(&self, name: &str) -> Outcome {
+        if let Some(entry) = self.entries.get(name) {
+            report(&self.client, name, entry).await?;
         }
+        Ok(Action::Done)
+    }
+
+    async fn start(&self, queue: &Queue) {
+        self.entries.keys().for_each(|name| queue.add(name));
     }
 }
 

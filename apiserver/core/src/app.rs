@@ -12,6 +12,7 @@ pub mod key_locks;
 mod loading;
 pub mod node_clients;
 pub mod release;
+pub mod work_queues;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -47,6 +48,7 @@ use crate::traces::Tracer;
 use crds::CrdTracker;
 use extensions::Extensions;
 use node_clients::NodeClients;
+use work_queues::WorkQueues;
 
 /// The label on API server identity Leases.
 pub const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
@@ -88,6 +90,7 @@ pub struct App {
     pub authenticator: Authenticator,
     /// When this front-end's own certificates expire.
     pub expiries: Expiries,
+    pub work_queues: WorkQueues,
 
     pub authorization: Authorization,
     pub overload: Overload,
@@ -201,6 +204,7 @@ impl App {
             encryption: OnceLock::new(),
             authenticator,
             expiries: Expiries::default(),
+            work_queues: WorkQueues::default(),
 
             external_address,
             started: Instant::now(),

@@ -4,10 +4,12 @@
 
 use std::sync::Arc;
 
+use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use http::{Extensions, Method, Request};
 use http_body_util::BodyExt;
 use kuorum_auth::authn::service_account::{group_names, user_name};
+use kuorum_cache::{Object, Resource};
 use kuorum_schema::Value;
 use kuorum_schema::api::meta_v1::Status;
 
@@ -30,8 +32,38 @@ pub struct LoopbackError {
 pub struct SkipAdmission;
 
 /// Marks a request of this client. It is a request extension, which no network client can set.
-#[derive(Clone, Copy)]
-pub struct Loopback;
+#[derive(Clone)]
+pub struct Loopback {
+    /// Are added to every transaction of the request. If one does not hold, the response is 409.
+    pub preconditions: Vec<Precondition>,
+}
+
+/// A key of the store, and the revision that it must have.
+#[derive(Clone)]
+pub struct Precondition {
+    pub key: String,
+    pub revision: u64,
+}
+
+impl Precondition {
+    pub fn unchanged(resource: &Resource, object: &Object) -> Self {
+        Precondition { key: resource.key(object.namespace(), object.name()), revision: object.revision() }
+    }
+}
+
+/// A precondition that holds only while this front-end is the leader. It stays unset without leader election.
+#[derive(Clone, Default)]
+pub struct Term(Arc<ArcSwapOption<Precondition>>);
+
+impl Term {
+    pub fn begin(&self, precondition: Precondition) {
+        self.0.store(Some(Arc::new(precondition)));
+    }
+
+    fn precondition(&self) -> Option<Precondition> {
+        self.0.load().as_deref().cloned()
+    }
+}
 
 /// The user of a built-in controller: its service account in `kube-system`, as under kube-controller-manager's
 /// `--use-service-account-credentials`. The user is also in system:masters, so that the controller works with every
@@ -49,6 +81,8 @@ pub struct Client {
     app: Arc<App>,
     peer: Arc<Peer>,
     extensions: Extensions,
+    term: Term,
+    preconditions: Vec<Precondition>,
 }
 
 impl Client {
@@ -57,13 +91,25 @@ impl Client {
         Client::acting_as(app, User::loopback())
     }
 
-    /// Acts as the [`controller_user`] of a service account.
-    pub fn for_controller(app: Arc<App>, service_account: &str) -> Self {
-        Client::acting_as(app, controller_user(service_account))
+    pub fn acting_as(app: Arc<App>, user: User) -> Self {
+        Client {
+            app,
+            peer: Arc::new(Peer::internal_as(user)),
+            extensions: Extensions::new(),
+            term: Term::default(),
+            preconditions: Vec::new(),
+        }
     }
 
-    pub fn acting_as(app: Arc<App>, user: User) -> Self {
-        Client { app, peer: Arc::new(Peer::internal_as(user)), extensions: Extensions::new() }
+    /// Lets a write take effect only in the term in which it was sent.
+    pub fn in_term(self, term: Term) -> Self {
+        Client { term, ..self }
+    }
+
+    /// Lets writes take effect only while `precondition` holds.
+    pub fn requiring(mut self, precondition: Precondition) -> Self {
+        self.preconditions.push(precondition);
+        self
     }
 
     /// For work that kube-apiserver does directly on its storage, where no plugin, policy or webhook can block it.
@@ -94,10 +140,6 @@ impl Client {
         self.send_with_content_type(Method::PATCH, path, "application/merge-patch+json", Some(patch)).await
     }
 
-    pub async fn delete(&self, path: &str) -> Result<Value, LoopbackError> {
-        self.send(Method::DELETE, path, None).await
-    }
-
     pub async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, LoopbackError> {
         self.send_with_content_type(method, path, "application/json", body).await
     }
@@ -112,12 +154,13 @@ impl Client {
         let error =
             |code: u16, message: String| LoopbackError { method: method.clone(), path: path.to_owned(), code, message };
         let payload = body.map_or_else(Bytes::new, |b| Bytes::from(b.to_string()));
+        let preconditions = self.preconditions.iter().cloned().chain(self.term.precondition()).collect();
         let mut request = Request::builder()
             .method(method.clone())
             .uri(path)
             .header(http::header::CONTENT_TYPE, content_type)
             .header(http::header::USER_AGENT, format!("kube-apiserver/{}", self.app.features().release().tag()))
-            .extension(Loopback)
+            .extension(Loopback { preconditions })
             .body(Payload::from(payload))
             .map_err(|e| error(400, e.to_string()))?;
         request.extensions_mut().extend(self.extensions.clone());

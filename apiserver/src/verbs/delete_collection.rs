@@ -3,11 +3,13 @@
 use kuorum_apiserver_admission::Chain;
 use kuorum_apiserver_core::body::Payload;
 use kuorum_apiserver_core::context::{ResourceRequest, Response};
+use kuorum_apiserver_core::loopback::Loopback;
 use kuorum_apiserver_core::objects::ObjectStorage;
 use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_kinds::field::FieldError;
+use kuorum_kinds::metadata::object_meta;
 
 use super::delete::options::{DeleteOptions, IGNORE_READ_ERRORS};
 use super::selection::Selection;
@@ -56,10 +58,18 @@ async fn delete_page(
     page: &list::Page,
     options: &DeleteOptions,
 ) -> Result<(), ApiError> {
+    // Like kube-apiserver, this deletes by name for other clients, and so also an object that has been recreated.
+    let is_controller = objects.request.base.parts().extensions.get::<Loopback>().is_some();
+    let mut options = options.clone();
+
     for object in page.items() {
+        if is_controller {
+            options.uid = Some(object_meta(&object.value()).uid().to_owned());
+        }
+
         // A dry run, or an object that is being deleted already, does not wait for the store.
         cpu_isolation::checkpoint().await;
-        match delete::delete_one(objects, admission, object.namespace(), object.name(), options).await {
+        match delete::delete_one(objects, admission, object.namespace(), object.name(), &options).await {
             Ok(_) => {}
             // The object was deleted concurrently.
             Err(error) if error.code() == http::StatusCode::NOT_FOUND => {}

@@ -78,6 +78,9 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
     server.delete(&path).await.is(200);
     bearer(&server, &token).await.is(401);
 
+    let impossible = json!({"kubernetes.io/service-account.name": "kube-system/admin"});
+    server.post(secrets, &token_secret("kept", impossible)).await.is(201);
+
     // A Secret for another ServiceAccount UID is deleted immediately, and the others are deleted with the
     // ServiceAccount.
     let other = json!({"kubernetes.io/service-account.name": "bot", "kubernetes.io/service-account.uid": "another"});
@@ -87,6 +90,7 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
     server.wait_until(&format!("{secrets}/second"), |secret| secret["data"]["token"].is_string()).await;
     server.delete("/api/v1/namespaces/default/serviceaccounts/bot").await.is(200);
     server.wait_until_gone(&format!("{secrets}/second")).await;
+    server.get(&format!("{secrets}/kept")).await.is(200);
     controllers.stop().await;
 }
 

@@ -2,6 +2,10 @@
 
 mod extension_objects;
 mod extension_server;
+mod failover;
+mod isolation;
+mod pod_collector;
+mod upstream_rules;
 
 use kuorum_apiserver_options::Config;
 use kuorum_schema::{Value, json};
@@ -13,6 +17,20 @@ use crate::harness::{MERGE, Server, config_map, without_service_accounts};
 const NAMESPACE: &str = "/api/v1/namespaces/going";
 const CRD: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.example.com";
 const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+
+/// Lets a paused clock advance, which it does only while the controllers have nothing to do.
+async fn pass_seconds(seconds: u64) {
+    tokio::time::sleep(std::time::Duration::from_secs(seconds)).await;
+}
+
+fn pod(name: &str, node: &str) -> Value {
+    json!({"metadata": {"name": name}, "spec": {"nodeName": node, "containers": [{"name": "c", "image": "i"}]}})
+}
+
+fn claim(name: &str) -> Value {
+    let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
+    json!({"metadata": {"name": name}, "spec": spec})
+}
 
 fn has_condition(object: &Value, reason: &str) -> bool {
     object["status"]["conditions"].as_array().is_some_and(|all| all.iter().any(|c| c["reason"] == reason))

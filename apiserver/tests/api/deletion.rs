@@ -68,13 +68,22 @@ async fn force_delete(server: &Server) -> TestResponse {
 
 /// Runs `request` until it has set the pod's deletion timestamp. It continues when the result is awaited.
 async fn pause_when_terminating<F: Future>(server: &Server, request: F) -> impl Future<Output = F::Output> {
-    server.store.memory_backend().unwrap().interleave_transactions();
+    let backend = server.store.memory_backend().unwrap();
     let mut request = Box::pin(request);
     while server.get(POD).await.is(200).json()["metadata"]["deletionTimestamp"].is_null() {
-        assert!(request.as_mut().now_or_never().is_none(), "the request ended before it could be paused");
-        tokio::task::yield_now().await;
+        backend.hold_transactions_after(0);
+        backend.release_transactions();
+        while !backend.has_held_transactions() {
+            assert!(request.as_mut().now_or_never().is_none(), "the request ended before it could be paused");
+            tokio::task::yield_now().await;
+        }
     }
-    request
+
+    backend.admit_transactions();
+    async move {
+        backend.release_transactions();
+        request.await
+    }
 }
 
 #[tokio::test]

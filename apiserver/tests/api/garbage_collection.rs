@@ -1,5 +1,8 @@
 //! The garbage collector: dependents are deleted or orphaned according to the propagation policy.
 
+use std::time::Duration;
+
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
@@ -9,15 +12,23 @@ use crate::uncached::without_caches;
 const NODES: &str = "/api/v1/nodes";
 
 /// Returns a ConfigMap with these owners.
-fn owned(name: &str, owners: &[&Value]) -> Value {
+pub fn owned(name: &str, owners: &[&Value]) -> Value {
+    with_owners(config_map(name), owners)
+}
+
+pub fn with_owners(mut object: Value, owners: &[&Value]) -> Value {
     let reference = |owner: &&Value| {
         json!({
             "apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": owner["metadata"]["name"],
             "uid": owner["metadata"]["uid"], "blockOwnerDeletion": true,
         })
     };
-    let mut object = config_map(name);
     object["metadata"]["ownerReferences"] = owners.iter().map(reference).collect();
+    object
+}
+
+pub fn with_finalizer(mut object: Value, finalizer: &str) -> Value {
+    object["metadata"]["finalizers"] = json!([finalizer]);
     object
 }
 
@@ -143,6 +154,124 @@ async fn dependent_is_deleted_although_the_crd_of_its_owner_went_first() {
     server.patch(&path_of("dependent"), MERGE, &owned("dependent", &[&owner])).await.is(200);
     server.wait_until_gone(&path_of("dependent")).await;
     controllers.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn events_and_dependents_with_unresolvable_references_outlive_their_owner() {
+    const EVENTS: &str = "/api/v1/namespaces/default/events";
+    let server = Server::start().await;
+    let _controllers = server.run_controllers("garbagecollector");
+    let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
+
+    let references = [
+        ("unserved-version", "apiVersion", "v1alpha1", 200),
+        ("wrong-group", "apiVersion", "apps/v1", 200),
+        ("upper-case", "kind", "CONFIGMAP", 200),
+        ("invalid-name", "name", "a/b", 200),
+        ("lower-case", "kind", "configmap", 404),
+    ];
+    for (name, field, value, _) in references {
+        let mut dependent = owned(name, &[&owner]);
+        dependent["metadata"]["ownerReferences"][0][field] = value.into();
+        server.post(CONFIG_MAPS, &dependent).await.is(201);
+    }
+    let event = json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}});
+    server.post(EVENTS, &with_owners(event, &[&owner])).await.is(201);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+
+    server.delete(&path_of("owner")).await.is(200);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+
+    for (name, _, _, code) in references {
+        assert_eq!(server.get(&path_of(name)).await.code, code, "{name}");
+    }
+    server.get(&format!("{EVENTS}/e")).await.is(200);
+}
+
+#[tokio::test]
+async fn an_orphaning_owner_protects_a_dependent_whose_other_owner_is_gone() {
+    let server = Server::start().await;
+    server.store.memory_backend().unwrap().interleave_transactions();
+    let a = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
+    let b = server.post(CONFIG_MAPS, &with_finalizer(owned("b", &[&a]), "orphan")).await.is(201).json();
+    // There are more of them than workers, so `b` is deleted before some have had their turn.
+    let names: Vec<_> = (0..80).map(|number| format!("c{number}")).collect();
+    for name in &names {
+        server.post(CONFIG_MAPS, &owned(name, &[&a, &b])).await.is(201);
+    }
+    server.delete(&path_of("a")).await.is(200);
+    server.delete(&path_of("b")).await.is(200);
+
+    let controllers = server.run_controllers("garbagecollector");
+    server.wait_until_gone(&path_of("b")).await;
+
+    for name in &names {
+        assert!(server.get(&path_of(name)).await.is(200).json()["metadata"]["ownerReferences"].is_null());
+    }
+    controllers.stop().await;
+}
+
+#[tokio::test]
+async fn foreground_deletion_also_deletes_the_dependents_that_do_not_block() {
+    for server in [Server::start().await, without_caches().await] {
+        let controllers = server.run_controllers("garbagecollector");
+        let owner = with_finalizer(config_map("owner"), "example.com/hold");
+        let owner = server.post(CONFIG_MAPS, &owner).await.is(201).json();
+        for number in 0..80 {
+            let mut dependent = owned(&format!("d{number}"), &[&owner]);
+            dependent["metadata"]["ownerReferences"][0]["blockOwnerDeletion"] = false.into();
+            server.post(CONFIG_MAPS, &dependent).await.is(201);
+        }
+
+        server.delete(&format!("{}?propagationPolicy=Foreground", path_of("owner"))).await.is(200);
+        let is_released = |owner: &Value| owner["metadata"]["finalizers"] == json!(["example.com/hold"]);
+        server.wait_until(&path_of("owner"), is_released).await;
+
+        assert_eq!(server.get(CONFIG_MAPS).await.json()["items"].as_array().unwrap().len(), 1);
+        controllers.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_dependent_of_a_blocked_owner_stays_until_the_deletion_goes_on() {
+    let server = Server::start().await;
+    let _controllers = server.run_controllers("garbagecollector");
+    let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
+    server.post(CONFIG_MAPS, &with_finalizer(owned("held", &[&owner]), "example.com/hold")).await.is(201);
+    server.delete(&format!("{}?propagationPolicy=Foreground", path_of("owner"))).await.is(200);
+    server.wait_until(&path_of("held"), |held| held["metadata"]["deletionTimestamp"].is_string()).await;
+
+    server.post(CONFIG_MAPS, &owned("late", &[&owner])).await.is(201);
+    tokio::time::sleep(Duration::from_secs(100)).await;
+    server.get(&path_of("late")).await.is(200);
+
+    server.patch(&path_of("held"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server.wait_until_gone(&path_of("owner")).await;
+    server.get(&path_of("late")).await.is(404);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_dependent_is_orphaned_when_its_crd_serves_a_version_again() {
+    const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+    let server = Server::start().await;
+    let _controllers = server.run_controllers("garbagecollector");
+    let mut crd = widget_crd(json!({"type": "object"}));
+    create_crd(&server, &crd).await;
+    let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
+    server.post(WIDGETS, &with_owners(widget("w", json!({})), &[&owner])).await.is(201);
+
+    let mut set_served = async |served: bool| {
+        crd["spec"]["versions"][0]["served"] = served.into();
+        server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &crd).await.is(200);
+        server.wait_until(WIDGETS, |list| (list["kind"] == "WidgetList") == served).await;
+    };
+    set_served(false).await;
+    server.delete(&format!("{}?propagationPolicy=Orphan", path_of("owner"))).await.is(200);
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    set_served(true).await;
+
+    server.wait_until_gone(&path_of("owner")).await;
+    assert!(server.get(&format!("{WIDGETS}/w")).await.is(200).json()["metadata"]["ownerReferences"].is_null());
 }
 
 #[tokio::test]

@@ -162,16 +162,22 @@ impl Controllers {
         self.app.drain.cancel();
         self.task.await.unwrap();
     }
+
+    /// Drops their work wherever it is, and leaves the front-end running.
+    pub async fn kill(self) {
+        self.task.abort();
+        assert!(self.task.await.unwrap_err().is_cancelled());
+    }
 }
 
 /// The timeout for waiting on a condition.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Server {
-    /// Runs the controllers in `selection` (the syntax of `--controllers`), without leader election.
+    /// Runs the controllers in `selection` (the syntax of `--controllers`).
     pub fn run_controllers(&self, selection: &str) -> Controllers {
         let app = self.app.clone();
-        let selection = Selection::parse(&[selection.to_owned()]).unwrap();
+        let selection = Selection::parse(&Vec::from_iter(selection.split(',').map(str::to_owned))).unwrap();
         let task = tokio::spawn(async move { kuorum_apiserver_controllers::run(app, &selection, "test").await });
         Controllers { app: self.app.clone(), task }
     }

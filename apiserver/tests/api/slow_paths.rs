@@ -4,7 +4,8 @@ use kuorum_apiserver_core::{monitoring, warm_up};
 use kuorum_schema::json;
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
-use crate::harness::{MERGE, Server, without_service_accounts};
+use crate::garbage_collection::owned;
+use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map, without_service_accounts};
 use crate::monitoring::{rerun_in_subprocess, sum};
 
 const SLOW_PATH: &str = "kuorum_slow_path_objects_total";
@@ -133,4 +134,29 @@ async fn objects_that_wait_for_finalizers_are_not_deleted_again() {
     let deletes = after_two_checks().await;
     assert!(deletes >= 2, "the CRD and its objects were deleted");
     assert_eq!(after_two_checks().await, deletes);
+}
+
+#[tokio::test]
+async fn a_new_crd_rechecks_only_the_dependents_of_unknown_kinds() {
+    if rerun_in_subprocess() {
+        return;
+    }
+    monitoring::start();
+    let server = Server::start().await;
+    let _controllers = server.run_controllers("garbagecollector");
+    let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
+    for number in 0..20 {
+        server.post(CONFIG_MAPS, &owned(&format!("kept-{number}"), &[&owner])).await.is(201);
+    }
+    let absent = |api_version: &str, kind: &str| json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "absent", "uid": kind}});
+    server.post(CONFIG_MAPS, &owned("of-widget", &[&absent("example.com/v1", "Widget")])).await.is(201);
+    server.post(CONFIG_MAPS, &owned("last", &[&absent("v1", "Secret")])).await.is(201);
+    server.wait_until_gone(&format!("{CONFIG_MAPS}/last")).await;
+
+    let checks = async || count(&server, "workqueue_adds_total", "garbage_collector").await;
+    let before = checks().await;
+    create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
+    server.wait_until_gone(&format!("{CONFIG_MAPS}/of-widget")).await;
+
+    assert!((1..=2).contains(&(checks().await - before)));
 }

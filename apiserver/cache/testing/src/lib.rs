@@ -17,6 +17,7 @@ use kuorum_cache::{CommitOutcome, Expect, Resource, SnapshotError, Store, StoreE
 use kuorum_proto::release::{REVISION_PER_CHANGE_LEVEL, SUPPORTED_LEVEL};
 use kuorum_proto::v1;
 use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 const STORE_IS_ALIVE: &str = "the backend is reached through its store";
@@ -34,7 +35,7 @@ impl InMemory for Store {
     fn memory() -> Self {
         Store::with_backend(|caches| {
             caches.set_feature_level(SUPPORTED_LEVEL).expect(STORE_IS_ALIVE);
-            MemoryBackend { caches, data: Mutex::default() }
+            MemoryBackend { caches, data: Mutex::default(), released: Notify::new() }
         })
     }
 
@@ -47,6 +48,7 @@ impl InMemory for Store {
 pub struct MemoryBackend {
     caches: Caches,
     data: Mutex<MemoryData>,
+    released: Notify,
 }
 
 #[derive(Default)]
@@ -57,6 +59,9 @@ struct MemoryData {
     /// All events, with their previous values.
     events: Vec<v1::Event>,
     transactions: u64,
+    /// How many more transactions are applied before the others are held.
+    transactions_left: Option<usize>,
+    held_transactions: usize,
     interleaves: bool,
     latency: Duration,
     /// The events that are kept from the caches.
@@ -106,6 +111,26 @@ impl MemoryBackend {
     /// Makes each transaction take this long. It is applied halfway.
     pub fn delay_transactions(&self, latency: Duration) {
         self.data.lock().latency = latency;
+    }
+
+    /// Applies `count` more transactions, and holds the later ones, as if their front-end had frozen.
+    pub fn hold_transactions_after(&self, count: usize) {
+        let mut data = self.data.lock();
+        data.transactions_left = Some(count);
+        data.held_transactions = 0;
+    }
+
+    pub fn has_held_transactions(&self) -> bool {
+        self.data.lock().held_transactions > 0
+    }
+
+    /// Applies new transactions again. The held ones wait for [`MemoryBackend::release_transactions`].
+    pub fn admit_transactions(&self) {
+        self.data.lock().transactions_left = None;
+    }
+
+    pub fn release_transactions(&self) {
+        self.released.notify_waiters();
     }
 
     /// Keeps events from the caches until the next fence, as if they came from a member that lags.
@@ -303,7 +328,8 @@ impl Backend for MemoryBackend {
     }
 
     fn commit(&self, txn: Txn, _: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>> {
-        let data = self.data.lock();
+        let mut data = self.data.lock();
+        let release = data.holds_transaction().then(|| self.released.notified());
         let (interleaves, latency) = (data.interleaves, data.latency);
         let travel = move || async move {
             if !latency.is_zero() {
@@ -311,6 +337,9 @@ impl Backend for MemoryBackend {
             }
         };
         Box::pin(async move {
+            if let Some(release) = release {
+                release.await;
+            }
             if interleaves {
                 tokio::task::yield_now().await;
             }
@@ -336,6 +365,14 @@ impl MemoryData {
     fn under<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a v1::KeyValue> {
         let from = self.current.range(Bytes::copy_from_slice(prefix.as_bytes())..);
         from.map(|(_, kv)| kv).take_while(|kv| kv.key.starts_with(prefix.as_bytes()))
+    }
+
+    /// Counts a transaction, and returns whether it is held.
+    fn holds_transaction(&mut self) -> bool {
+        let is_held = self.transactions_left == Some(0);
+        self.transactions_left = self.transactions_left.map(|left| left.saturating_sub(1));
+        self.held_transactions += usize::from(is_held);
+        is_held
     }
 
     fn check_available(&self) -> Result<(), StoreError> {

@@ -7,9 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::loopback::{Client, LoopbackError};
-use kuorum_apiserver_core::objects::store_error;
-use kuorum_apiserver_core::status::ApiError;
+use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_options::EndpointReconciler;
 use kuorum_cache::{ResourceSpec, Txn, value};
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
@@ -23,6 +21,7 @@ use kuorum_schema::{Value, json, object};
 use tokio::time::Instant;
 
 use super::ensure;
+use crate::{ControllerError, requests};
 
 /// The leases are not an API resource; only this module reads these keys.
 const PREFIX: &str = "/registry/kuorum/masterleases/";
@@ -40,17 +39,8 @@ pub fn resource_spec() -> ResourceSpec {
     ResourceSpec { prefix: PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
 }
 
-/// An error in reconciling the `kubernetes` Service or its endpoints.
-#[derive(Debug, thiserror::Error)]
-pub enum ReconcileError {
-    #[error(transparent)]
-    Api(#[from] LoopbackError),
-    #[error("lease: {0}")]
-    Lease(ApiError),
-}
-
 /// Renews this front-end's lease and reconciles the objects with the current leases.
-pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), ReconcileError> {
+pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), ControllerError> {
     if app.config.endpoint_reconciler_type == EndpointReconciler::None {
         return ensure_service(app, client, port).await;
     }
@@ -58,8 +48,8 @@ pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), Reco
     // Endpoints may not contain loopback addresses, which other hosts could not use.
     if !address.is_loopback() {
         let name = SocketAddr::new(address, port).to_string();
-        let txn = Txn::new().put_with_ttl([PREFIX, &name].concat(), encode_lease(&name), LEASE_SECONDS);
-        app.store.commit(txn, Instant::now() + TIMEOUT).await.map_err(|e| ReconcileError::Lease(store_error(e)))?;
+        let txn = Txn::new().put_with_ttl([PREFIX, &name].concat(), value::named(&name), LEASE_SECONDS);
+        app.store.commit(txn, Instant::now() + TIMEOUT).await?;
     }
     let front_ends = read_leases(app).await?;
     ensure_service(app, client, front_ends.as_ref().map_or(port, |front_ends| front_ends.port)).await?;
@@ -70,23 +60,17 @@ pub async fn reconcile(app: &App, client: &Client, port: u16) -> Result<(), Reco
 }
 
 /// Removes this front-end from the endpoints. The last address is kept, since empty endpoints help no client.
-pub async fn deregister(app: &App, client: &Client, port: u16) -> Result<(), ReconcileError> {
+pub async fn deregister(app: &App, client: &Client, port: u16) -> Result<(), ControllerError> {
     if app.config.endpoint_reconciler_type == EndpointReconciler::None {
         return Ok(());
     }
     let name = SocketAddr::new(app.config.advertised_address(), port).to_string();
     let txn = Txn::new().delete([PREFIX, &name].concat());
-    app.store.commit(txn, Instant::now() + TIMEOUT).await.map_err(|e| ReconcileError::Lease(store_error(e)))?;
+    app.store.commit(txn, Instant::now() + TIMEOUT).await?;
     match read_leases(app).await? {
         Some(front_ends) => publish(client, &front_ends).await,
         None => Ok(()),
     }
-}
-
-/// Encodes a lease's value: its name and, as in every stored value, the offset for `resourceVersion`.
-fn encode_lease(name: &str) -> bytes::Bytes {
-    const HEAD: &str = "{\"metadata\":{";
-    value::pack(format!("{HEAD}\"name\":{}}}}}", Value::from(name)).as_bytes(), HEAD.len() as u32)
 }
 
 /// The front-ends as endpoints list them: addresses of one IP family that share one port.
@@ -130,17 +114,17 @@ impl FrontEnds {
     }
 }
 
-async fn read_leases(app: &App) -> Result<Option<FrontEnds>, ReconcileError> {
+async fn read_leases(app: &App) -> Result<Option<FrontEnds>, ControllerError> {
     let deadline = Instant::now() + TIMEOUT;
-    app.store.fence(deadline).await.map_err(|e| ReconcileError::Lease(store_error(e)))?;
+    app.store.fence(deadline).await?;
     let resource = app.store.register(resource_spec());
-    resource.wait_loaded(deadline).await.map_err(|e| ReconcileError::Lease(store_error(e)))?;
+    resource.wait_loaded(deadline).await?;
     let snapshot = resource.snapshot();
     let leases = snapshot.iter().filter_map(|lease| lease.name().parse().ok()).collect();
     Ok(FrontEnds::from_leases(leases, app.config.is_service_ipv6()))
 }
 
-async fn publish(client: &Client, front_ends: &FrontEnds) -> Result<(), ReconcileError> {
+async fn publish(client: &Client, front_ends: &FrontEnds) -> Result<(), ControllerError> {
     let endpoints = object!(Endpoints {
         API_VERSION: "v1", KIND: "Endpoints",
         METADATA: ObjectMeta {
@@ -163,7 +147,7 @@ async fn publish(client: &Client, front_ends: &FrontEnds) -> Result<(), Reconcil
 }
 
 /// Creates the object named `kubernetes`, or repairs its labels and the given fields.
-async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[Name]) -> Result<(), ReconcileError> {
+async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[Name]) -> Result<(), ControllerError> {
     if ensure(client, path, "kubernetes", desired).await? {
         return Ok(());
     }
@@ -171,7 +155,7 @@ async fn ensure_matches(client: &Client, path: &str, desired: &Value, fields: &[
     let current = client.get(&path).await?;
     // A slice's `addressType` is immutable. Delete the slice; the next reconciliation recreates it.
     if EndpointSlice::of(&current).address_type() != EndpointSlice::of(desired).address_type() {
-        client.delete(&path).await?;
+        requests::delete(client, &path, &current).await?;
         return Ok(());
     }
     match repaired(&current, desired, fields) {
@@ -193,7 +177,7 @@ fn repaired(current: &Value, desired: &Value, fields: &[Name]) -> Option<Value> 
 }
 
 /// Creates or repairs the `kubernetes` Service, which has the first address of the service range.
-async fn ensure_service(app: &App, client: &Client, port: u16) -> Result<(), ReconcileError> {
+async fn ensure_service(app: &App, client: &Client, port: u16) -> Result<(), ControllerError> {
     let address = app.service_ranges.addresses[0].nth(1).to_string();
     let ports = json!([object!(ServicePort { NAME: "https", PORT: 443, PROTOCOL: "TCP", TARGET_PORT: port })]);
     let service = object!(Service {
@@ -285,7 +269,7 @@ mod tests {
 
     #[test]
     fn a_lease_is_a_stored_value() {
-        let packed = encode_lease("10.0.0.1:6443");
+        let packed = value::named("10.0.0.1:6443");
         let (offset, json) = value::unpack(&packed).unwrap();
         let spliced: Value = serde_json::from_slice(&value::splice(json, offset, 7)).unwrap();
         assert_eq!(spliced, json!({"metadata": {"name": "10.0.0.1:6443", "resourceVersion": "7"}}));

@@ -22,13 +22,12 @@ use kuorum_schema::value::name::ITEMS;
 use kuorum_schema::{Value, json, object};
 
 use super::ensure;
+use crate::requests;
 
 /// The duration of an identity Lease.
 const LEASE_SECONDS: i64 = 3600;
 /// Digits of the address hash in the Lease's name; enough to avoid collisions.
 const NAME_DIGITS: usize = 26;
-/// Renewals between two garbage collections, which makes one per minute.
-const RENEWALS_PER_COLLECTION: i64 = 6;
 /// How often a front-end checks whether the annotations of its Lease are outdated.
 const STATE_POLL: Duration = Duration::from_secs(1);
 /// A front-end that has not renewed its Lease for this long has probably crashed.
@@ -39,8 +38,7 @@ const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases
 /// Distinguishes this process from earlier and later ones with the same Lease name.
 static INSTANCE_ID: LazyLock<uuid::Uuid> = LazyLock::new(uuid::Uuid::new_v4);
 
-/// Creates or renews this front-end's Lease, and periodically deletes expired ones. The name is derived from the
-/// address, so a restarted front-end reuses its Lease.
+/// Creates or renews this front-end's Lease. The name is derived from the address, so a restarted front-end reuses it.
 pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), LoopbackError> {
     if !app.features().enabled(Gate::APIServerIdentity) {
         return Ok(());
@@ -71,9 +69,6 @@ pub async fn renew(app: &App, client: &Client, port: u16) -> Result<(), Loopback
         Lease::of_mut(&mut current).spec_mut().set(spec);
         annotate(&mut current, &annotations);
         client.put(&path, &current).await?;
-    }
-    if now / super::RENEW_INTERVAL.as_secs() as i64 % RENEWALS_PER_COLLECTION == 0 {
-        delete_expired(client, now).await?;
     }
     Ok(())
 }
@@ -140,16 +135,17 @@ pub async fn state_changed(app: &App, published: &[(&'static str, String)]) {
     }
 }
 
-async fn delete_expired(client: &Client, now: i64) -> Result<(), LoopbackError> {
+pub async fn delete_expired(app: &App, client: &Client) -> Result<(), LoopbackError> {
+    if !app.features().enabled(Gate::APIServerIdentity) {
+        return Ok(());
+    }
+
+    let now = unix_now();
     let list = client.get(&format!("{LEASES}?labelSelector={IDENTITY_LABEL}%3Dkube-apiserver")).await?;
     for lease in Items::<&Lease>::of(&list[ITEMS]).iter().filter(|lease| is_expired(lease, now)) {
         let name = lease.metadata().name();
-        match client.delete(&format!("{LEASES}/{name}")).await {
-            Ok(_) => tracing::info!(lease = name, "deleted expired API server identity Lease"),
-            // Another front-end deleted it first.
-            Err(error) if error.code == 404 => {}
-            Err(error) => return Err(error),
-        }
+        requests::delete(client, &format!("{LEASES}/{name}"), lease).await?;
+        tracing::info!(lease = name, "deleted expired API server identity Lease");
     }
     Ok(())
 }

@@ -69,7 +69,7 @@ async fn ensure_one(client: &Client, desired: &PolicyObject) -> Result<(), Loopb
                     name = desired.name(),
                     "default RBAC binding had a different roleRef; recreated it"
                 );
-                client.delete(&path).await?;
+                crate::requests::delete(client, &path, &existing.unwrap_or_default()).await?;
                 client.post(&collection, &desired.object).await.map(drop)
             }
         };

@@ -16,12 +16,12 @@ use kuorum_schema::value::ToValue;
 use kuorum_schema::{Value, object};
 use parking_lot::Mutex;
 
-use crate::queue::Queue;
+use crate::runtime::Queue;
 
-/// Observes CRDs and queues those that need a sync.
+/// Observes CRDs and queues those for which a name may have become available.
 pub struct NameIndex {
     groups: Mutex<Groups>,
-    queue: Arc<Queue>,
+    queue: Queue,
 }
 
 /// Keyed by group, then by CRD name.
@@ -92,7 +92,7 @@ impl Entry {
 }
 
 impl NameIndex {
-    pub fn new(queue: Arc<Queue>) -> Self {
+    pub fn new(queue: Queue) -> Self {
         NameIndex { groups: Mutex::default(), queue }
     }
 
@@ -125,7 +125,6 @@ impl NameIndex {
         if let Some(entry) = entry {
             group.insert(name.to_owned(), entry);
         }
-        self.queue.add(name);
         if !same {
             // A name may have become available to a CRD that is waiting for it.
             group.iter().filter(|(_, entry)| !entry.settled).for_each(|(waiting, _)| self.queue.add(waiting));
@@ -144,7 +143,6 @@ impl Observer for NameIndex {
             groups.entry(group_of(name).to_owned()).or_default().insert(name.to_owned(), entry);
         }
         *self.groups.lock() = groups;
-        objects.iter().for_each(|object| self.queue.add(object.name()));
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -184,7 +182,7 @@ mod tests {
         let spec = ResourceSpec { prefix: "/registry/g/definitions/".into(), namespaced: false, fields: vec![] };
         let resource = store.register(spec);
         store.start();
-        let queue = Arc::new(Queue::new("crd"));
+        let queue = Queue::new("crd");
         let _open = queue.open();
         let names = Arc::new(NameIndex::new(queue.clone()));
         resource.add_event_handler(names.clone());
@@ -194,7 +192,7 @@ mod tests {
         let states = || ["z.example.com", "a.example.com", "b.example.com"].map(|name| names.sync_state(name));
         assert_eq!(states(), [SyncState::Ready, SyncState::BlockedByOlder, SyncState::Ready]);
         for _ in 0..3 {
-            queue.next().await;
+            queue.finish(queue.next().await, Ok(crate::runtime::Action::Done));
         }
         // Once the older CRD has its names, the newer one is queued again and finds them taken.
         let conditions =
@@ -202,7 +200,7 @@ mod tests {
         let accepted = json!({"plural": "z", "singular": "z", "kind": "Same", "listKind": "SameList"});
         write(&store, &resource, "z", "Same", json!({"acceptedNames": accepted, "conditions": conditions})).await;
         assert_eq!(states(), [SyncState::Settled, SyncState::Ready, SyncState::Ready]);
-        assert_eq!(queue.next().await, "a.example.com");
+        assert_eq!(&*queue.next().await, "a.example.com");
         assert!(
             names
                 .accepted_in_group("a.example.com")

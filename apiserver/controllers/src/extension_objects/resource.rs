@@ -56,7 +56,7 @@ pub fn object_key(object: &Value) -> String {
 }
 
 impl ExtensionResource {
-    fn new(extension: &Arc<Extension>, discovered: &APIResourceDiscovery) -> Self {
+    pub fn new(extension: &Arc<Extension>, discovered: &APIResourceDiscovery) -> Self {
         ExtensionResource {
             extension: extension.clone(),
             plural: discovered.resource().to_owned(),
@@ -66,10 +66,10 @@ impl ExtensionResource {
     }
 
     /// Finds a kind in the last known discovery of a server.
-    pub fn of_kind(extension: &Arc<Extension>, kind: &str) -> Option<Self> {
+    pub fn of_kind(extension: &Arc<Extension>, is_kind: impl Fn(&str) -> bool) -> Option<Self> {
         let documents = extension.documents.load();
         let mut resources = documents.resources.iter().map(APIResourceDiscovery::of);
-        resources.find(|found| found.response_kind().kind() == kind).map(|found| Self::new(extension, found))
+        resources.find(|found| is_kind(found.response_kind().kind())).map(|found| Self::new(extension, found))
     }
 
     /// Returns the resources that the controllers track, each in its most stable version.

@@ -4,13 +4,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
-use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::flowcontrol_v1::{FlowSchema, FlowSchemaCondition, FlowSchemaStatus};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::{Value, object};
 use tokio::time::Instant;
 
-use super::{GROUP, SCHEMAS, VERSION, path};
+use super::{GROUP, SCHEMAS, VERSION, object_path};
 
 /// The field manager that kube-apiserver uses, so that `managedFields` match.
 const MANAGER: &str = "api-priority-and-fairness-config-consumer-v1";
@@ -22,50 +21,33 @@ const PERIOD: Duration = Duration::from_secs(60);
 
 /// Rate-limits condition writes per schema.
 #[derive(Default)]
-pub struct ConditionWriter {
-    /// The start of the current period and the number of writes in it.
-    written: HashMap<String, (Instant, u32)>,
+pub struct WriteLimiter(HashMap<String, Period>);
+
+struct Period {
+    ends: Instant,
+    writes: u32,
 }
 
-/// The condition writes that are due.
-pub struct PendingWrites {
-    /// Schema names with their new conditions.
-    pub schemas: Vec<(String, Value)>,
-    /// When to retry the schemas that were rate-limited.
-    pub retry_at: Option<Instant>,
-}
+impl WriteLimiter {
+    /// Returns how long the next write to a schema must wait, if at all.
+    pub fn delay(&mut self, name: &str, now: Instant) -> Option<Duration> {
+        self.0.retain(|_, period| now < period.ends);
+        self.0.get(name).filter(|period| period.writes >= WRITES_MAX).map(|period| period.ends - now)
+    }
 
-impl ConditionWriter {
-    /// Returns the writes for schemas whose condition is out of date. `level_exists` looks up a level, and `timestamp`
-    /// formats the current time.
-    pub fn due(
-        &mut self,
-        schemas: &[Value],
-        level_exists: impl Fn(&str) -> bool,
-        now: Instant,
-        timestamp: impl Fn() -> String,
-    ) -> PendingWrites {
-        self.written.retain(|_, (since, _)| now.saturating_duration_since(*since) < PERIOD);
-        let mut writes = PendingWrites { schemas: Vec::new(), retry_at: None };
-        for schema in schemas {
-            let level = FlowSchema::of(schema).spec().priority_level_configuration().name();
-            let Some(condition) = desired_condition(schema, level, level_exists(level), &timestamp) else { continue };
-            let name = object_meta(schema).name().to_owned();
-            let (since, count) = self.written.entry(name.clone()).or_insert((now, 0));
-            if *count >= WRITES_MAX {
-                let at = *since + PERIOD;
-                writes.retry_at = Some(writes.retry_at.map_or(at, |other| other.min(at)));
-                continue;
-            }
-            *count += 1;
-            writes.schemas.push((name, condition));
-        }
-        writes
+    pub fn record(&mut self, name: &str, now: Instant) {
+        self.0.entry(name.to_owned()).or_insert(Period { ends: now + PERIOD, writes: 0 }).writes += 1;
     }
 }
 
+/// Returns the name of the priority level that a schema references.
+pub fn level_of(schema: &Value) -> &str {
+    FlowSchema::of(schema).spec().priority_level_configuration().name()
+}
+
 /// Returns the desired condition, or `None` if the schema already has it.
-fn desired_condition(schema: &Value, level: &str, level_exists: bool, timestamp: impl Fn() -> String) -> Option<Value> {
+pub fn desired(schema: &Value, level_exists: bool, now: &str) -> Option<Value> {
+    let level = level_of(schema);
     let prefix = format!("This FlowSchema references the PriorityLevelConfiguration object named {level:?}");
     let (status, reason, message) = match level_exists {
         true => ("False", "Found", format!("{prefix} and it exists")),
@@ -83,13 +65,13 @@ fn desired_condition(schema: &Value, level: &str, level_exists: bool, timestamp:
         STATUS: status,
         REASON: reason,
         MESSAGE: message,
-        LAST_TRANSITION_TIME: timestamp(),
+        LAST_TRANSITION_TIME: now,
     }))
 }
 
 /// Applies a schema's `Dangling` condition without touching its other conditions.
 pub async fn write(client: &Client, name: &str, condition: &Value) -> Result<(), LoopbackError> {
-    let path = format!("{}&force=true", path(SCHEMAS, &format!("/{name}"), "/status", MANAGER));
+    let path = format!("{}/status?fieldManager={MANAGER}&force=true", object_path(SCHEMAS, name));
     let configuration = object!(FlowSchema {
         API_VERSION: format!("{GROUP}/{VERSION}"),
         KIND: "FlowSchema",
@@ -114,32 +96,31 @@ mod tests {
 
     #[test]
     fn condition_reports_whether_the_level_exists() {
-        let now = Instant::now();
-        let due = |object: &Value, found: bool| {
-            ConditionWriter::default().due(std::slice::from_ref(object), |_| found, now, || "d".to_owned()).schemas
-        };
         let other = json!({"type": "Checked", "status": "True"});
         let found = json!({
             "type": "Dangling", "status": "False", "reason": "Found", "lastTransitionTime": "d",
             "message": "This FlowSchema references the PriorityLevelConfiguration object named \"l\" and it exists",
         });
-        assert_eq!(due(&schema(json!([other])), true), [("s".to_owned(), found.clone())]);
+        assert_eq!(desired(&schema(json!([other])), true, "d"), Some(found.clone()));
+
         let written = schema(json!([other, found]));
-        assert!(due(&written, true).is_empty(), "an up-to-date condition is not rewritten");
-        let (_, missing) = due(&written, false).remove(0);
+        assert_eq!(desired(&written, true, "d"), None, "an up-to-date condition is not rewritten");
+
+        let missing = desired(&written, false, "d").unwrap();
         assert_eq!((&missing["status"], &missing["reason"]), (&json!("True"), &json!("NotFound")));
     }
 
     #[test]
     fn writes_are_rate_limited() {
-        let mut conditions = ConditionWriter::default();
+        let mut limiter = WriteLimiter::default();
         let start = Instant::now();
-        let mut due = |now| conditions.due(&[schema(json!([]))], |_| true, now, || "d".to_owned());
         for _ in 0..WRITES_MAX {
-            assert_eq!(due(start).schemas.len(), 1);
+            assert_eq!(limiter.delay("s", start), None);
+            limiter.record("s", start);
         }
-        let late = due(start + PERIOD / 2);
-        assert_eq!((late.schemas.len(), late.retry_at), (0, Some(start + PERIOD)));
-        assert_eq!(due(start + PERIOD).schemas.len(), 1);
+
+        assert_eq!(limiter.delay("s", start + PERIOD / 2), Some(PERIOD / 2));
+        assert_eq!(limiter.delay("other", start + PERIOD / 2), None);
+        assert_eq!(limiter.delay("s", start + PERIOD), None);
     }
 }

@@ -4,7 +4,6 @@
 //! is absent and the spec has never been changed. Mandatory objects are always managed. An object annotated `true` that
 //! is not in the bootstrap set is left over from an earlier version and is deleted.
 
-use futures_util::future::join_all;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
 use kuorum_fairness::bootstrap::{AUTO_UPDATE, BootstrapObject};
 use kuorum_fairness::spec::EXEMPT;
@@ -15,55 +14,43 @@ use kuorum_schema::api::flowcontrol_v1::{PriorityLevelConfiguration, PriorityLev
 use kuorum_schema::value::ToValue;
 use kuorum_schema::value::name::SPEC;
 
-use super::path;
+use super::{collection_path, object_path};
+use crate::requests;
 
 /// The field manager that kube-apiserver uses, so that `managedFields` match.
 const MANAGER: &str = "api-priority-and-fairness-config-producer-v1";
 
-/// Reconciles the bootstrap objects of one kind.
+/// Reconciles the stored object of one name with the bootstrap object of that name.
 pub async fn ensure(
     client: &Client,
     plural: &str,
-    desired: &[BootstrapObject],
-    current: &[Value],
-) -> Vec<Result<(), LoopbackError>> {
-    join_all(actions(desired, current).into_iter().map(|action| async move {
-        match action {
-            Action::Create(object) => client.post(&path(plural, "", "", MANAGER), &object).await.map(drop),
-            Action::Update(name, object) => {
-                client.put(&path(plural, &format!("/{name}"), "", MANAGER), &object).await.map(drop)
-            }
-            Action::Delete(name) => client.delete(&path(plural, &format!("/{name}"), "", MANAGER)).await.map(drop),
-        }
-    }))
-    .await
+    desired: Option<&BootstrapObject>,
+    current: Option<Value>,
+) -> Result<(), LoopbackError> {
+    let path = |object: &Value| object_path(plural, object_meta(object).name());
+    let managed = |path: String| format!("{path}?fieldManager={MANAGER}");
+
+    match next_write(desired, current) {
+        Some(Write::Create(object)) => client.post(&managed(collection_path(plural)), &object).await.map(drop),
+        Some(Write::Update(object)) => client.put(&managed(path(&object)), &object).await.map(drop),
+        Some(Write::Delete(object)) => requests::delete(client, &path(&object), &object).await,
+        None => Ok(()),
+    }
 }
 
 #[derive(Debug, PartialEq)]
-enum Action {
+enum Write {
     Create(Value),
-    Update(String, Value),
-    Delete(String),
+    Update(Value),
+    Delete(Value),
 }
 
-fn actions(desired: &[BootstrapObject], current: &[Value]) -> Vec<Action> {
-    let name = |object: &Value| object_meta(object).name().to_owned();
-    let mut actions = Vec::new();
-    for bootstrap_object in desired {
-        match current.iter().find(|object| name(object) == bootstrap_object.name) {
-            None => actions.push(Action::Create(bootstrap_object.object.clone())),
-            Some(object) => actions.extend(
-                reconciled(bootstrap_object, object)
-                    .map(|object| Action::Update(bootstrap_object.name.to_owned(), object)),
-            ),
-        }
+fn next_write(desired: Option<&BootstrapObject>, current: Option<Value>) -> Option<Write> {
+    match (desired, current) {
+        (Some(desired), None) => Some(Write::Create(desired.object.clone())),
+        (Some(desired), Some(current)) => reconciled(desired, &current).map(Write::Update),
+        (None, current) => current.filter(|object| auto_update_annotation(object) == Some(true)).map(Write::Delete),
     }
-    let left_over = current.iter().filter(|object| {
-        auto_update_annotation(object) == Some(true)
-            && !desired.iter().any(|bootstrap_object| bootstrap_object.name == name(object))
-    });
-    actions.extend(left_over.map(|object| Action::Delete(name(object))));
-    actions
 }
 
 /// Parses the auto-update annotation. Returns `None` if it is absent or not a boolean.
@@ -124,10 +111,10 @@ mod tests {
     #[test]
     fn auto_update_depends_on_annotation_and_generation() {
         let desired = bootstrap::priority_levels();
-        let all: Vec<Value> =
-            desired.iter().map(|bootstrap_object| stored(bootstrap_object.name, Some("true"), 1)).collect();
-        assert_eq!(actions(desired, &all), []);
-        assert_eq!(actions(desired, &all[1..]), [Action::Create(desired[0].object.clone())]);
+        for level in desired {
+            assert_eq!(next_write(Some(level), Some(stored(level.name, Some("true"), 1))), None);
+            assert_eq!(next_write(Some(level), None), Some(Write::Create(level.object.clone())));
+        }
         // Columns: name, annotation, generation, whether the shares were edited, whether the spec is restored,
         // resulting annotation.
         for (name, annotated, generation, changed, corrected_spec, expected_annotation) in [
@@ -158,8 +145,8 @@ mod tests {
         old["metadata"]["name"] = "workload-leader-election".into();
         let mut kept = old.clone();
         kept["metadata"]["annotations"][AUTO_UPDATE] = "false".into();
-        assert_eq!(actions(&[], &[old]), [Action::Delete("workload-leader-election".to_owned())]);
-        assert_eq!(actions(&[], &[kept]), []);
+        assert_eq!(next_write(None, Some(old.clone())), Some(Write::Delete(old)));
+        assert_eq!(next_write(None, Some(kept)), None);
     }
 
     #[test]

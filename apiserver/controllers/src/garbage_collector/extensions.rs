@@ -1,6 +1,7 @@
 //! The garbage collector's view of extension API servers: owners and dependents that are not in the store.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
@@ -10,13 +11,18 @@ use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
 use kuorum_schema::codec;
 use kuorum_schema::names::validate_path_segment_name;
 
-use super::owners::{GcMetadata, OwnerGraph, OwnerReference};
-use super::{GarbageCollector, GcItem, OwnerState, RECHECK_INTERVAL, Source};
+use super::GarbageCollector;
+use super::graph::OwnerGraph;
+use super::item::{GcItem, GcMetadata, OwnerReference, Source};
+use super::owners::OwnerState;
 use crate::ControllerError;
 use crate::extension_objects::{ExtensionResource, Listener, is_followed, object_key};
+use crate::runtime::Action;
 
 /// The most dependents of one owner in one resource that a list may return.
 const DEPENDENTS_MAX: usize = 100_000;
+/// How often an owner is requested that no mirror has.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns the start of the queue keys of a resource's objects. No store key starts with `/apis/`.
 fn key_prefix(resource: &ExtensionResource) -> String {
@@ -34,8 +40,13 @@ impl Listener for OwnerGraph {
         let after = after.unwrap_or_default();
         self.link(&key, after.owner_references);
         if !after.finalizers.is_empty() {
-            self.enqueue(&key);
+            self.queue.add(&key);
         }
+    }
+
+    /// Owners in this server may have been unknown so far.
+    fn listed(&self) {
+        self.queue.add_waiting();
     }
 }
 
@@ -74,28 +85,48 @@ impl GarbageCollector {
         extension: &Arc<Extension>,
         owner: &OwnerReference,
         item: &GcItem,
-    ) -> OwnerState {
-        let Some(resource) = ExtensionResource::of_kind(extension, &owner.kind) else { return OwnerState::Unknown };
+    ) -> Result<OwnerState, ControllerError> {
+        let Some(resource) = ExtensionResource::of_kind(extension, |kind| owner.has_kind(kind)) else {
+            return Ok(OwnerState::Unknown);
+        };
         let namespace = if resource.namespaced { item.namespace() } else { "" };
         // A name such as `a/proxy` would make the collector request a subresource.
         if (resource.namespaced && namespace.is_empty()) || !validate_path_segment_name(&owner.name).is_empty() {
-            return OwnerState::Unknown;
+            return Ok(OwnerState::Unknown);
         }
-        let mirror = self.extensions.mirror(resource.group(), &resource.plural);
-        let mirrored =
-            mirror.and_then(|mirror| codec::parse(&mirror.get(&format!("{namespace}/{}", owner.name))?).ok());
-        if mirrored.is_some_and(|object| OwnerState::of(&object, owner) == OwnerState::Present) {
-            return OwnerState::Present;
+        if self.mirrored_state(&resource, owner, item) == Some(OwnerState::Present) {
+            return Ok(OwnerState::Present);
         }
-        // No mirror may ever report the deletion of an owner that it has not seen.
-        self.queue.add_after(item.key.clone(), RECHECK_INTERVAL);
-        match resource.call(&self.app, &self.extensions.user, Method::GET, (namespace, &owner.name), None).await {
-            Ok(object) => object.map_or(OwnerState::Absent, |object| OwnerState::of(&object, owner)),
-            Err(error) => {
-                let error = error.to_string();
-                tracing::debug!(key = item.key, error, "failed to look up an owner; keeping its dependent");
-                OwnerState::Unknown
-            }
+
+        let object =
+            resource.call(&self.app, &self.extensions.user, Method::GET, (namespace, &owner.name), None).await?;
+        Ok(object.map_or(OwnerState::Absent, |object| OwnerState::of(&object, owner)))
+    }
+
+    fn mirrored_state(
+        &self,
+        resource: &ExtensionResource,
+        owner: &OwnerReference,
+        item: &GcItem,
+    ) -> Option<OwnerState> {
+        let namespace = if resource.namespaced { item.namespace() } else { "" };
+        let mirror = self.extensions.mirror(resource.group(), &resource.plural)?;
+        let object = codec::parse(&mirror.get(&format!("{namespace}/{}", owner.name))?).ok()?;
+        Some(OwnerState::of(&object, owner))
+    }
+
+    /// Has a kept object checked again if no mirror would report the deletion of one of its owners.
+    pub(super) fn recheck_for_extensions(&self, item: &GcItem) -> Action {
+        let is_unwatched = |owner: &OwnerReference| {
+            let (group, version) = owner.group_version();
+            let Some(extension) = self.app.extensions.serving(group, version) else { return false };
+            let resource = ExtensionResource::of_kind(&extension, |kind| owner.has_kind(kind));
+            resource.and_then(|resource| self.mirrored_state(&resource, owner, item)) != Some(OwnerState::Present)
+        };
+        if item.meta.owner_references.iter().any(is_unwatched) {
+            Action::RecheckAfter(RECHECK_INTERVAL)
+        } else {
+            Action::Done
         }
     }
 
@@ -108,7 +139,7 @@ impl GarbageCollector {
         }
         for resource in ExtensionResource::followed(&self.app) {
             for dependent in self.list_dependents(&resource, owner).await? {
-                self.remove_owners(&dependent, &[&*owner.meta.uid]).await?;
+                self.orphan(&dependent, owner).await?;
             }
         }
         Ok(())

@@ -1,94 +1,94 @@
 //! Deletes a namespace's objects from extension API servers. They would otherwise reappear in a new namespace of the
 //! same name.
+//!
+//! No transaction covers such a server. The controller therefore lists the objects, confirms that the namespace is
+//! still the same, and then deletes them by their UIDs.
 
-use bytes::Bytes;
 use http::Method;
-use kuorum_apiserver_core::app::App;
-use kuorum_apiserver_core::app::extensions::Extension;
-use kuorum_apiserver_core::backends::extension::{CallError, ExtensionEndpoint, JSON, resolve};
 use kuorum_apiserver_core::loopback::controller_user;
-use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_cache::Object;
 use kuorum_kinds::metadata::object_meta;
-use kuorum_schema::Value;
 use kuorum_schema::api::apidiscovery_v2::APIResourceDiscovery;
-use kuorum_schema::value::name::ITEMS;
+use kuorum_schema::api::meta_v1::{DeleteOptions, Preconditions};
+use kuorum_schema::{Value, object};
 
-use super::SERVICE_ACCOUNT;
 use super::remaining::RemainingContent;
+use super::{NamespaceController, SERVICE_ACCOUNT, needs_delete};
+use crate::ControllerError;
+use crate::extension_objects::ExtensionResource;
 
-pub async fn delete_content(app: &App, namespace: &str, remaining_content: &mut RemainingContent) {
-    for extension in app.extensions.all().iter() {
-        let ((group, version), documents) = (extension.group_version(), extension.documents.load_full());
-        let deletable: Vec<_> = documents
-            .resources
-            .iter()
-            .map(APIResourceDiscovery::of)
-            .filter(|resource| is_deletable(resource))
-            .collect();
-        if !documents.current {
-            // Do not wait for a server that is known to have no deletable resources, such as a metrics server.
-            if documents.resources.is_empty() || !deletable.is_empty() {
-                remaining_content
-                    .discovery_errors
-                    .push(format!("{group}/{version}: stale GroupVersion discovery: {group}/{version}"));
-            }
-            continue;
-        }
-        for resource in deletable {
-            match delete_all(app, extension, resource, namespace).await {
-                Ok(remaining) => {
-                    remaining.iter().for_each(|object| remaining_content.add_finalizers(object));
-                    remaining_content.add_count(resource.resource(), group, remaining.len());
+/// The most objects of one resource that an attempt deletes. The next one handles the rest.
+const DELETIONS_MAX: usize = 10_000;
+
+impl NamespaceController {
+    pub(super) async fn delete_in_extensions(&self, namespace: &Object, remaining: &mut RemainingContent) {
+        for extension in self.app.extensions.all().iter() {
+            let documents = extension.documents.load_full();
+            let discovered = documents.resources.iter().map(APIResourceDiscovery::of);
+            let deletable: Vec<_> = discovered.filter(|resource| is_deletable(resource)).collect();
+
+            if !documents.current {
+                // Do not wait for a server that is known to have no deletable resources, such as a metrics server.
+                if documents.resources.is_empty() || !deletable.is_empty() {
+                    let (group, version) = extension.group_version();
+                    let error = format!("{group}/{version}: stale GroupVersion discovery: {group}/{version}");
+                    remaining.discovery_errors.push(error);
                 }
-                Err(error) => remaining_content.failures.push(error.to_string()),
+                continue;
+            }
+
+            for discovered in deletable {
+                let resource = ExtensionResource::new(extension, discovered);
+                if let Err(error) = self.delete_from(&resource, namespace, remaining).await {
+                    remaining.failures.push(error.to_string());
+                }
             }
         }
+    }
+
+    async fn delete_from(
+        &self,
+        resource: &ExtensionResource,
+        namespace: &Object,
+        remaining: &mut RemainingContent,
+    ) -> Result<(), ControllerError> {
+        let user = controller_user(SERVICE_ACCOUNT);
+
+        let mut deletions = Vec::new();
+        let plan = |object: &Value| {
+            if needs_delete(object) && deletions.len() < DELETIONS_MAX {
+                deletions.push((object_meta(object).name().to_owned(), delete_options(object)));
+            }
+            Ok(())
+        };
+        resource.list(&self.app, &user, namespace.name(), plan).await?;
+
+        self.confirm(namespace).await?;
+        for (name, options) in deletions {
+            match resource.call(&self.app, &user, Method::DELETE, (namespace.name(), &name), Some(&options)).await {
+                Err(error) if !error.is_not_served() => return Err(error.into()),
+                _ => {}
+            }
+        }
+
+        let record = |object: &Value| {
+            remaining.add(&resource.plural, resource.group(), object);
+            Ok(())
+        };
+        resource.list(&self.app, &user, namespace.name(), record).await?;
+        Ok(())
     }
 }
 
 fn is_deletable(resource: &APIResourceDiscovery) -> bool {
-    resource.scope() == "Namespaced" && has_verb(resource, "delete") && has_verb(resource, "list")
+    resource.scope() == "Namespaced" && resource.verbs().contains("delete") && resource.verbs().contains("list")
 }
 
-fn has_verb(resource: &APIResourceDiscovery, verb: &str) -> bool {
-    resource.verbs().contains(verb)
-}
-
-/// Deletes all objects of one resource and returns those that remain.
-async fn delete_all(
-    app: &App,
-    extension: &Extension,
-    resource: &APIResourceDiscovery,
-    namespace: &str,
-) -> Result<Vec<Value>, CallError> {
-    let (server, (group, version)) = (resolve(app, extension)?, extension.group_version());
-    let plural = escape_segment(resource.resource());
-    let collection = format!("/apis/{group}/{version}/namespaces/{}/{plural}", escape_segment(namespace));
-    let delete =
-        async |path: &str| send(&server, Method::DELETE, &format!("{path}?propagationPolicy=Background")).await;
-    if !has_verb(resource, "deletecollection") || delete(&collection).await?.is_none() {
-        for object in first_page(&server, &collection).await? {
-            delete(&format!("{collection}/{}", escape_segment(object_meta(&object).name()))).await?;
-        }
-    }
-    first_page(&server, &collection).await
-}
-
-/// Returns `None` if there is nothing at `path` to list or delete.
-async fn send(server: &ExtensionEndpoint<'_>, method: Method, path: &str) -> Result<Option<Bytes>, CallError> {
-    match server.send_as(&controller_user(SERVICE_ACCOUNT), method, path, JSON, None).await {
-        Ok(body) => Ok(Some(body)),
-        Err(error) if error.is_not_served() => Ok(None),
-        Err(error) => Err(error),
-    }
-}
-
-/// Lists the first page only. The next sync of the namespace handles the rest.
-async fn first_page(server: &ExtensionEndpoint<'_>, collection: &str) -> Result<Vec<Value>, CallError> {
-    let Some(response) = send(server, Method::GET, &format!("{collection}?limit=500")).await? else {
-        return Ok(Vec::new());
-    };
-    let list: Value =
-        serde_json::from_slice(&response).map_err(|error| format!("{collection} is not a list: {error}"))?;
-    Ok(list[ITEMS].as_array().cloned().unwrap_or_default())
+fn delete_options(object: &Value) -> Value {
+    object!(DeleteOptions {
+        API_VERSION: "v1",
+        KIND: "DeleteOptions",
+        PRECONDITIONS: Preconditions { UID: object_meta(object).uid() },
+        PROPAGATION_POLICY: "Background",
+    })
 }

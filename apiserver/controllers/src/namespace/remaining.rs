@@ -2,15 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use kuorum_apiserver_core::clock::now;
+use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::core_v1::{Namespace, NamespaceCondition};
 use kuorum_schema::{Value, object};
 
+use crate::ControllerError;
+use crate::runtime::{Action, Outcome};
+
 #[derive(Default)]
 pub struct RemainingContent {
-    /// One message per resource, with its object count.
-    resources: Vec<String>,
+    /// The number of objects of each `<plural>.<group>`.
+    resources: BTreeMap<String, usize>,
     /// The number of objects that have each finalizer.
     finalizers: BTreeMap<String, usize>,
     pub failures: Vec<String>,
@@ -23,35 +26,40 @@ impl RemainingContent {
         self.resources.is_empty() && self.failures.is_empty() && self.discovery_errors.is_empty()
     }
 
-    /// Records the finalizers of an object that remains after its deletion was requested.
-    pub fn add_finalizers(&mut self, object: &Value) {
+    /// Records an object that remains after its deletion was requested.
+    pub fn add(&mut self, plural: &str, group: &str, object: &Value) {
+        *self.resources.entry(format!("{plural}.{group}")).or_default() += 1;
         for finalizer in object_meta(object).finalizers().iter() {
             *self.finalizers.entry(finalizer.to_owned()).or_default() += 1;
         }
     }
 
-    /// Records how many objects of one resource remain.
-    pub fn add_count(&mut self, plural: &str, group: &str, count: usize) {
-        if count > 0 {
-            self.resources.push(format!("{plural}.{group} has {count} resource instances"));
+    /// Describes the remaining content in the namespace's conditions, and returns whether they have changed.
+    pub fn set_conditions(&self, namespace: &mut Value) -> bool {
+        let status = Namespace::of_mut(namespace).status_mut().or_insert();
+        let before = status.conditions().raw().clone();
+        for condition in self.conditions() {
+            set_condition(status, condition);
         }
+        *status.conditions().raw() != before
     }
 
-    /// Sets the namespace's conditions to describe the remaining content.
-    pub fn set_conditions(&self, namespace: &mut Value) {
-        let before = Namespace::of(namespace).status().conditions();
-        let mut conditions = self.conditions();
-        for condition in conditions.iter_mut().map(NamespaceCondition::of_mut) {
-            let same =
-                before.iter().find(|old| old.r#type() == condition.r#type() && old.status() == condition.status());
-            let since = same.map_or_else(now, |old| old.last_transition_time().to_owned());
-            condition.last_transition_time_mut().set(since);
+    pub fn outcome(&self) -> Outcome {
+        if self.is_empty() {
+            return Ok(Action::Done);
         }
-        Namespace::of_mut(namespace).status_mut().or_insert().conditions_mut().set(conditions);
+
+        let conditions = self.conditions();
+        let problems = conditions.iter().map(NamespaceCondition::of).filter(|condition| condition.status() == "True");
+        let cause = problems.map(NamespaceCondition::message).collect::<Vec<_>>().join("; ");
+
+        if self.failures.is_empty() { Ok(Action::Poll(cause)) } else { Err(ControllerError::Incomplete(cause)) }
     }
 
     fn conditions(&self) -> Vec<Value> {
         let RemainingContent { resources, finalizers, failures, discovery_errors } = self;
+        let resources: Vec<String> =
+            resources.iter().map(|(name, count)| format!("{name} has {count} resource instances")).collect();
         let finalizers: Vec<String> =
             finalizers.iter().map(|(name, count)| format!("{name} in {count} resource instances")).collect();
         let not_discovered = format!(
@@ -78,7 +86,7 @@ impl RemainingContent {
             condition(
                 "NamespaceContentRemaining",
                 ("ContentRemoved", "All content successfully removed"),
-                problem("SomeResourcesRemain", "Some resources are remaining", resources),
+                problem("SomeResourcesRemain", "Some resources are remaining", &resources),
             ),
             condition(
                 "NamespaceFinalizersRemaining",
@@ -91,6 +99,8 @@ impl RemainingContent {
 
 /// Returns a reason and a message, or `None` if there are no `cases`.
 fn problem<'a>(reason: &'a str, summary: &str, cases: &[String]) -> Option<(&'a str, String)> {
+    let mut cases = cases.to_vec();
+    cases.sort_unstable();
     (!cases.is_empty()).then(|| (reason, format!("{summary}: {}", cases.join(", "))))
 }
 

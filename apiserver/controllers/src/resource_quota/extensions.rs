@@ -3,41 +3,61 @@
 //! Such a server enforces a quota in its own admission, by raising the recorded usage before it creates an object. Its
 //! mirror sees the object later, so a sync that the charge itself has caused must not lower the usage again.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kuorum_cache::Resource;
 use kuorum_schema::quantity::{Format, Quantity};
+use parking_lot::Mutex;
 
 use super::ResourceQuotaController;
+use crate::caches;
 use crate::extension_objects::{ExtensionResource, Listener};
-use crate::queue::Queue;
+use crate::runtime::Queue;
 
-/// The suffix of a queue key whose sync may lower the usage: after a deletion or a list, and in a periodic resync.
-pub const RECOUNT: &str = "/";
-
-/// Queues the namespaces in which the number of objects changes.
-pub struct UsageListener {
-    pub queue: Arc<Queue>,
-    pub quotas: Resource,
+/// The quotas whose next sync may lower the usage: after a deletion or a list, and in a periodic resync.
+pub struct Recounts {
+    queue: Queue,
+    quotas: Resource,
+    keys: Mutex<BTreeSet<String>>,
 }
 
-impl Listener for UsageListener {
-    fn changed(&self, _: &ExtensionResource, key: &str, before: Option<&Bytes>, after: Option<&Bytes>) {
-        let namespace = key.split('/').next().unwrap_or_default();
-        if namespace.is_empty() || self.quotas.snapshot().cursor(namespace, "").remaining() == 0 {
-            return;
+impl Recounts {
+    pub fn new(queue: Queue, quotas: Resource) -> Self {
+        Recounts { queue, quotas, keys: Mutex::default() }
+    }
+
+    /// Has the quotas of `namespace` recounted, or all quotas if it is empty.
+    pub fn request(&self, namespace: &str) {
+        for quota in caches::objects_in(&self.quotas, namespace) {
+            self.mark(quota.key());
+            self.queue.add(quota.key());
         }
+    }
+
+    pub fn mark(&self, key: &str) {
+        self.keys.lock().insert(key.to_owned());
+    }
+
+    /// Removes a quota's mark, and returns whether it had one.
+    pub fn take(&self, key: &str) -> bool {
+        self.keys.lock().remove(key)
+    }
+}
+
+impl Listener for Recounts {
+    fn changed(&self, _: &ExtensionResource, key: &str, before: Option<&Bytes>, after: Option<&Bytes>) {
+        let Some(namespace) = key.split('/').next().filter(|namespace| !namespace.is_empty()) else { return };
         match (before, after) {
             // A server without quota admission has not charged for the object.
-            (None, _) => self.queue.add(namespace),
-            (_, None) => self.queue.add(&format!("{namespace}{RECOUNT}")),
+            (None, _) => caches::objects_in(&self.quotas, namespace).for_each(|quota| self.queue.add(quota.key())),
+            (_, None) => self.request(namespace),
             _ => {}
         }
     }
 
     fn listed(&self) {
-        self.quotas.snapshot().iter().for_each(|quota| self.queue.add(&format!("{}{RECOUNT}", quota.namespace())));
+        self.request("");
     }
 }
 

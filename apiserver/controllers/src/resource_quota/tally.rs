@@ -12,11 +12,16 @@ use kuorum_schema::Value;
 pub struct Tally {
     /// The quota's spec, which decides what counts.
     spec: String,
-    /// By the revision of the Pod, as of the last recount.
-    known: HashMap<u64, Arc<ResourceList>>,
-    counted: HashMap<u64, Arc<ResourceList>>,
+    /// By the name of the Pod, as of the last recount. A revision would not do, because restored Pods can share one.
+    known: HashMap<Box<str>, Counted>,
+    counted: HashMap<Box<str>, Counted>,
     /// Replicas follow each other, and share their usage.
     latest: Arc<ResourceList>,
+}
+
+struct Counted {
+    revision: u64,
+    usage: Arc<ResourceList>,
 }
 
 impl Tally {
@@ -30,17 +35,23 @@ impl Tally {
     }
 
     pub fn usage(&mut self, pod: &Object, calculate: impl FnOnce() -> ResourceList) -> Arc<ResourceList> {
-        let usage = self.known.remove(&pod.revision()).unwrap_or_else(|| {
-            let usage = calculate();
-            if *self.latest != usage {
-                self.latest = Arc::new(usage);
-            }
-            self.latest.clone()
-        });
+        let revision = pod.revision();
+        let (name, usage) = match self.known.remove_entry(pod.name()) {
+            Some((name, known)) if known.revision == revision => (name, known.usage),
+            _ => (pod.name().into(), self.share(calculate())),
+        };
+
         // A terminating Pod stops counting when its grace period ends, without a change.
         if !pod.deleting() {
-            self.counted.insert(pod.revision(), usage.clone());
+            self.counted.insert(name, Counted { revision, usage: usage.clone() });
         }
         usage
+    }
+
+    fn share(&mut self, usage: ResourceList) -> Arc<ResourceList> {
+        if *self.latest != usage {
+            self.latest = Arc::new(usage);
+        }
+        self.latest.clone()
     }
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
-use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_cache::{Object, Resource, StoreError};
 use kuorum_encryption::IDENTITY;
 use kuorum_kinds::kind::Kind;
@@ -14,7 +13,7 @@ use kuorum_schema::json;
 use tokio::time::Instant;
 
 use super::NAME;
-use crate::{CATCH_UP_TIMEOUT, collection_path};
+use crate::{caches, requests};
 
 /// The number of concurrent writes.
 const BATCH_SIZE: usize = 16;
@@ -62,7 +61,7 @@ impl Progress {
         pause_at: Instant,
     ) -> Result<bool, RewriteError> {
         let resource = app.resource(kind).map_err(|error| RewriteError::Transient(error.to_string()))?;
-        resource.wait_loaded(Instant::now() + CATCH_UP_TIMEOUT).await?;
+        resource.wait_loaded(caches::deadline()).await?;
         // A newer object has an old key if its front-end had not reloaded the encryption configuration yet.
         let is_due = |object: &Object| object.revision() <= checkpoint || resource.is_stale(object);
         loop {
@@ -119,16 +118,14 @@ impl Progress {
 
 /// Sends an empty patch, which is stored only if the object's encoding or encryption key has changed.
 async fn rewrite(client: &Client, kind: &Kind, resource: &Resource, object: &Object) -> Result<(), RewriteError> {
-    let (collection, name) = (collection_path(kind, object.namespace()), escape_segment(object.name()));
-    let Err(error) = client.patch(&format!("{collection}/{name}?fieldManager={NAME}"), &json!({})).await else {
+    let path = format!("{}?fieldManager={NAME}", requests::object_path(kind, object));
+    let Err(error) = client.patch(&path, &json!({})).await else {
         return Ok(());
     };
     let message = format!("{}: {}", object.key(), error.message);
     match error.code {
         // A 404 can also mean that the version is no longer served.
-        404 if resource.read(object.namespace(), object.name(), Instant::now() + CATCH_UP_TIMEOUT).await?.is_none() => {
-            Ok(())
-        }
+        404 if resource.read(object.namespace(), object.name(), caches::deadline()).await?.is_none() => Ok(()),
         // Retrying would not bring back a namespace whose finalizer was removed by force.
         404 if error.message == format!("namespaces {:?} not found", object.namespace()) => {
             Err(RewriteError::Permanent(format!("{message}; create that namespace again, or delete the object")))

@@ -18,6 +18,5 @@ pub fn bump() -> Txn {
 
 /// Returns the key's value, which never changes.
 pub fn stored_value() -> Bytes {
-    const HEAD: &str = r#"{"metadata":{"#;
-    kuorum_cache::value::pack(format!("{HEAD}\"name\":\"{NAME}\"}}}}").as_bytes(), HEAD.len() as u32)
+    kuorum_cache::value::named(NAME)
 }

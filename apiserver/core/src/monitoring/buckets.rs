@@ -37,7 +37,7 @@ pub fn for_metric(name: &str) -> &'static [f64] {
         "apiserver_authorization_webhook_duration_seconds" => AUTHORIZER_DURATIONS,
         "apiserver_authorization_match_condition_evaluation_seconds" => MATCH_DURATIONS,
         "apiserver_externaljwt_request_duration_seconds" => SIGNER_DURATIONS,
-        "workqueue_queue_duration_seconds" => QUEUE_DURATIONS,
+        "workqueue_queue_duration_seconds" | "workqueue_work_duration_seconds" => QUEUE_DURATIONS,
         "apiserver_client_certificate_expiration_seconds" => CERTIFICATE_LIFETIMES,
         "apiserver_admission_step_admission_duration_seconds"
         | "apiserver_admission_controller_admission_duration_seconds" => ADMISSION_DURATIONS,

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use http::StatusCode;
 use kuorum_cache::{CommitOutcome, Expect, Object, Store, StoreError, Txn};
 use smallvec::SmallVec;
 
@@ -10,6 +11,7 @@ use super::store_error;
 use crate::app::charges::ChargeQueues;
 use crate::app::key_locks::KeyLockGuard;
 use crate::context::ResourceRequest;
+use crate::loopback::Loopback;
 use crate::status::ApiError;
 use crate::traces::Span;
 
@@ -26,6 +28,8 @@ pub enum PreconditionReason {
     Address,
     /// The webhooks and policies that admitted the write are unchanged.
     Admission,
+    /// The built-in controller that has sent the request still leads, and the basis of its decision is unchanged.
+    Controller,
 }
 
 /// The failure of one write attempt.
@@ -35,7 +39,7 @@ pub enum AttemptError {
     Rejected(ApiError),
     /// A precondition failed and nothing was written. `current` is the current value of its key.
     Conflict { reason: PreconditionReason, current: Option<Arc<Object>> },
-    /// The write may have been committed, so another attempt could apply it twice.
+    /// The write may have been committed, so that another attempt could apply it twice, or no attempt can succeed.
     Final(ApiError),
 }
 
@@ -95,9 +99,14 @@ impl Transaction {
 
     /// Returns the revision of the last write, so add that of the request's object last.
     pub fn commit<'a>(
-        self,
+        mut self,
         request: &ResourceRequest<'a>,
     ) -> impl Future<Output = Result<u64, AttemptError>> + use<'a> {
+        if let Some(loopback) = request.base.parts().extensions.get::<Loopback>() {
+            for precondition in &loopback.preconditions {
+                self.require(PreconditionReason::Controller, precondition.key.clone(), precondition.revision);
+            }
+        }
         self.commit_to(&request.app.store, &request.app.charges, request.deadline, &request.base.span)
     }
 
@@ -148,9 +157,17 @@ fn committed_revision(
         }
         Ok(CommitOutcome::Conflict { index, current, .. }) => {
             span.set_text("outcome", "conflict");
-            let unknown =
-                || AttemptError::Final(ApiError::internal("the store reported a conflict on an unknown precondition"));
-            Err(AttemptError::Conflict { reason: *reasons.get(index).ok_or_else(unknown)?, current })
+            Err(match reasons.get(index) {
+                // Only the controller can decide anew.
+                Some(PreconditionReason::Controller) => {
+                    let message = "the controller's term or the basis of its decision has changed";
+                    AttemptError::Final(ApiError::new(StatusCode::CONFLICT, "Conflict", message))
+                }
+                Some(&reason) => AttemptError::Conflict { reason, current },
+                None => {
+                    AttemptError::Final(ApiError::internal("the store reported a conflict on an unknown precondition"))
+                }
+            })
         }
         Err(error) => {
             span.fail();

@@ -10,9 +10,11 @@
  * @typedef {{count: number, failed: number, seconds: number, buckets: Record<string, number>}} Requests
  * @typedef {{name: string, objects: number, bytes: number}} Kind
  * @typedef {{client: string, cause: string, delayed: number, rejected: number, secondsAgo: number}} Throttled
+ * @typedef {{controller: string, key: string, cause: string, failures: number, seconds: number}} StuckObject
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
- *   uncached: string[], throttled: Throttled[], backups: Backup[], unbuiltGates: string[], at: number}} State
+ *   uncached: string[], throttled: Throttled[], backups: Backup[], unbuiltGates: string[],
+ *   controllersLeader: string | null, stuckObjects: StuckObject[], at: number}} State
  * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
  * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
@@ -133,6 +135,9 @@ function draw(state) {
   find("#uncached").textContent = state.uncached.length ? `served from the store: ${state.uncached.join(", ")}` : "";
   fill("#throttled", state.throttled.map(({ client, cause, delayed, rejected, secondsAgo }) =>
     ({ cells: [client, cause, number(delayed), number(rejected), `${secondsAgo} s ago`] })));
+  find("#leader").textContent = state.controllersLeader ? `the leader is ${state.controllersLeader}` : "";
+  fill("#stuck", state.stuckObjects.map(({ controller, key, cause, failures, seconds }) =>
+    ({ cells: [key, controller, cause, number(failures), `${number(seconds)} s`] })));
   drawRequests(state);
 }
 

@@ -42,6 +42,8 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "kinds": largest_kinds(&app),
             "uncached": uncached_kinds(&app),
             "throttled": throttled(&app),
+            "controllersLeader": controllers_leader(&app),
+            "stuckObjects": stuck_objects(&app),
             "unbuiltGates": unbuilt_gates.iter().map(|gate| gate.name()).collect::<Value>(),
         }))
     });
@@ -181,6 +183,27 @@ fn throttled(app: &App) -> Value {
             "delayed": counts.delayed,
             "rejected": counts.rejected,
             "secondsAgo": counts.age().as_secs(),
+        })
+    });
+    entries.collect()
+}
+
+/// Names the front-end that runs the built-in controllers, since only its page lists their objects.
+fn controllers_leader(app: &App) -> Option<String> {
+    let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases").ok()?;
+    let lease = leases.get("kube-system", kuorum_apiserver_controllers::LEASE)?.value();
+    Lease::of(&lease).spec().holder_identity().map(str::to_owned)
+}
+
+/// Lists the objects that this front-end's controllers have not been able to finish.
+fn stuck_objects(app: &App) -> Value {
+    let entries = app.work_queues.stuck_keys().into_iter().map(|stuck| {
+        json!({
+            "controller": stuck.controller,
+            "key": stuck.key,
+            "cause": stuck.cause,
+            "failures": stuck.failures,
+            "seconds": stuck.duration.as_secs(),
         })
     });
     entries.collect()

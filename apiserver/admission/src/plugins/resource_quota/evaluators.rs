@@ -218,8 +218,9 @@ fn add_pod_usage(pod: &Pod, now: i64, used: &mut ResourceList) {
         return;
     }
     let deleted = kuorum_schema::time::Timestamp::parse(pod.metadata().deletion_timestamp().unwrap_or_default());
+    // `now` is rounded down, so it has passed a time that it equals.
     if let (Ok(deleted_at), Some(grace)) = (deleted, pod.metadata().deletion_grace_period_seconds())
-        && now > deleted_at.seconds.saturating_add(grace)
+        && now >= deleted_at.seconds.saturating_add(grace)
     {
         return;
     }

@@ -1,0 +1,60 @@
+//! Records Events about objects.
+
+use kuorum_apiserver_core::clock::now;
+use kuorum_apiserver_core::loopback::Client;
+use kuorum_apiserver_core::request::query::escape_segment;
+use kuorum_kinds::metadata::object_meta;
+use kuorum_schema::api::core_v1::{Event, EventSource, ObjectReference};
+use kuorum_schema::api::meta_v1::ObjectMeta;
+use kuorum_schema::{Value, object};
+
+/// The namespace of Events about cluster-scoped objects.
+const DEFAULT_NAMESPACE: &str = "default";
+/// The digits of the object's UID in an Event's name. A fixed name gives one Event, however often it is recorded.
+const NAME_DIGITS: usize = 16;
+
+/// An Event of the type `Warning`.
+pub struct Warning<'a> {
+    pub component: &'a str,
+    pub reason: &'a str,
+    pub message: &'a str,
+}
+
+impl Warning<'_> {
+    /// A failure is only logged, because an Event must not hold up the work that it describes.
+    pub async fn record(&self, client: &Client, object: &Value) {
+        let meta = object_meta(object);
+        let namespace = if meta.namespace().is_empty() { DEFAULT_NAMESPACE } else { meta.namespace() };
+        let path = format!("/api/v1/namespaces/{}/events", escape_segment(namespace));
+
+        if let Err(error) = client.post(&path, &self.event_about(object)).await {
+            tracing::debug!(reason = self.reason, %error, "an Event was not recorded");
+        }
+    }
+
+    fn event_about(&self, object: &Value) -> Value {
+        let meta = object_meta(object);
+        let digits: String = meta.uid().chars().filter(char::is_ascii_hexdigit).take(NAME_DIGITS).collect();
+        let time = now();
+        object!(Event {
+            API_VERSION: "v1",
+            KIND: "Event",
+            METADATA: ObjectMeta { NAME: format!("{}.{digits}", meta.name()) },
+            INVOLVED_OBJECT: ObjectReference {
+                API_VERSION: object["apiVersion"],
+                KIND: object["kind"],
+                NAMESPACE: meta.namespace(),
+                NAME: meta.name(),
+                UID: meta.uid(),
+            },
+            TYPE: "Warning",
+            REASON: self.reason,
+            MESSAGE: self.message,
+            SOURCE: EventSource { COMPONENT: self.component },
+            REPORTING_COMPONENT: self.component,
+            FIRST_TIMESTAMP: time,
+            LAST_TIMESTAMP: time,
+            COUNT: 1,
+        })
+    }
+}

@@ -1,0 +1,276 @@
+//! The ownership graph: an index of every object that has owner references. Cache observers update it synchronously, so
+//! a fence that brings the caches up to date also brings the graph up to date. Objects of extension API servers are
+//! added as their watches report them.
+
+use std::collections::{BTreeSet, HashMap};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+
+use super::item::OwnerReference;
+use crate::runtime::Queue;
+
+/// The ownership graph. It queues the keys of objects whose owners or dependents change.
+pub struct OwnerGraph {
+    links: Mutex<Links>,
+    pub queue: Queue,
+    /// Notified when an object may have disappeared.
+    pub deletions: Notify,
+}
+
+/// An object that references an owner. Those that block the owner's deletion sort last.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Dependent {
+    pub blocks: bool,
+    pub key: Arc<str>,
+}
+
+/// How valid references have named an owner that is gone. Upstream: an entry of the `absentOwnerCache`.
+pub struct DeletedOwner {
+    /// The versions that were served at its deletion.
+    pub api_versions: Vec<String>,
+    pub kind: String,
+    pub namespace: String,
+    pub name: String,
+}
+
+#[derive(Default)]
+struct Links {
+    /// The references of each dependent, by its key.
+    references: HashMap<Arc<str>, Vec<Link>>,
+    /// The owners that have dependents, by their UID.
+    owners: HashMap<Box<str>, Owner>,
+}
+
+#[derive(PartialEq)]
+struct Link {
+    uid: Box<str>,
+    blocks: bool,
+    /// A hash of the whole reference, by which a corrected version, kind or name is noticed.
+    digest: u32,
+}
+
+impl From<OwnerReference> for Link {
+    fn from(reference: OwnerReference) -> Self {
+        Link {
+            digest: BuildHasherDefault::<DefaultHasher>::new().hash_one(&reference) as u32,
+            blocks: reference.block_owner_deletion == Some(true),
+            uid: reference.uid.into(),
+        }
+    }
+}
+
+#[derive(Default)]
+struct Owner {
+    dependents: BTreeSet<Dependent>,
+    /// The owner's key, while its deletion in the foreground waits for them.
+    waiting: Option<Box<str>>,
+    /// Whether a dependent has been created since the owner began to wait, and has not been queued.
+    has_latecomer: bool,
+    deleted: Option<Box<DeletedOwner>>,
+}
+
+impl Owner {
+    fn blocker(&self) -> Option<&Dependent> {
+        self.dependents.last().filter(|dependent| dependent.blocks)
+    }
+}
+
+impl OwnerGraph {
+    pub fn new(queue: Queue) -> Self {
+        OwnerGraph { links: Mutex::default(), queue, deletions: Notify::new() }
+    }
+
+    /// Records the references of the object at `key`, and queues the objects that a change affects.
+    pub fn link(&self, key: &Arc<str>, references: Vec<OwnerReference>) {
+        let new: Vec<Link> = references.into_iter().map(Link::from).collect();
+
+        let mut links = self.links.lock();
+        if links.references.get(key) == Some(&new) {
+            return;
+        }
+
+        let is_due = !new.is_empty() && !links.defer_latecomer(key, &new);
+        links.set(key, new).iter().for_each(|owner| self.queue.add(owner));
+        if is_due {
+            self.queue.add(key);
+        }
+    }
+
+    /// Queues the dependents of an object that is gone.
+    pub fn owner_deleted(&self, uid: &str) {
+        self.deletions.notify_one();
+        self.unregister_waiting(uid);
+        self.dependents(uid).iter().for_each(|dependent| self.queue.add(&dependent.key));
+    }
+
+    /// Remembers the deletion of an owner until its last dependent is gone.
+    pub fn record_deletion(&self, uid: &str, describe: impl FnOnce() -> Option<DeletedOwner>) {
+        self.with_owner(uid, |owner| owner.deleted = describe().map(Box::new));
+    }
+
+    pub fn forget_deletion(&self, uid: &str) {
+        self.with_owner(uid, |owner| owner.deleted = None);
+    }
+
+    pub fn has_deletions(&self) -> bool {
+        self.links.lock().owners.values().any(|owner| owner.deleted.is_some())
+    }
+
+    /// Whether this front-end has seen the deletion of exactly the object that a dependent in `namespace` references.
+    pub fn was_deleted(&self, reference: &OwnerReference, namespace: &str) -> bool {
+        let is_referenced = |deleted: &DeletedOwner| {
+            deleted.api_versions.contains(&reference.api_version)
+                && reference.has_kind(&deleted.kind)
+                && (deleted.namespace.is_empty() || deleted.namespace == namespace)
+                && deleted.name == reference.name
+        };
+        self.with_owner(&reference.uid, |owner| owner.deleted.as_deref().is_some_and(is_referenced)) == Some(true)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.links.lock().references.is_empty()
+    }
+
+    /// Returns the keys of the objects that have owners.
+    pub fn owned(&self) -> Vec<Arc<str>> {
+        self.links.lock().references.keys().cloned().collect()
+    }
+
+    pub fn dependents(&self, uid: &str) -> Vec<Dependent> {
+        self.with_owner(uid, |owner| owner.dependents.iter().cloned().collect()).unwrap_or_default()
+    }
+
+    /// Returns a dependent that blocks the deletion of an owner. The owner is queued when none is left, and again when
+    /// it has no dependents at all. The first call queues its dependents.
+    pub fn register_waiting(&self, uid: &str, key: &str) -> Option<Dependent> {
+        self.with_owner(uid, |owner| {
+            if owner.waiting.replace(key.into()).is_none() {
+                owner.dependents.iter().for_each(|dependent| self.queue.add(&dependent.key));
+            }
+            owner.blocker().cloned()
+        })?
+    }
+
+    pub fn unregister_waiting(&self, uid: &str) {
+        self.with_owner(uid, |owner| owner.waiting = None);
+    }
+
+    /// Queues all dependents. The waiting owners register anew, because a restore may have undone their deletion.
+    pub fn resync(&self) {
+        self.links.lock().owners.values_mut().for_each(|owner| owner.waiting = None);
+        self.queue.add_waiting();
+        self.owned().iter().for_each(|key| self.queue.add(key));
+    }
+
+    /// Returns `None` if no object references the UID.
+    fn with_owner<T>(&self, uid: &str, action: impl FnOnce(&mut Owner) -> T) -> Option<T> {
+        self.links.lock().owners.get_mut(uid).map(action)
+    }
+}
+
+impl Links {
+    /// Records and returns whether a new dependent's only owner is already blocked by other dependents. As upstream, the
+    /// new dependent stays until one of those is gone.
+    fn defer_latecomer(&mut self, key: &str, links: &[Link]) -> bool {
+        let [link] = links else { return false };
+        let Some(owner) = self.owners.get_mut(&link.uid) else { return false };
+
+        let is_late = owner.waiting.is_some() && owner.blocker().is_some() && !self.references.contains_key(key);
+        owner.has_latecomer |= is_late;
+        is_late
+    }
+
+    /// Replaces an object's references. Returns the keys of the waiting owners that may go on.
+    fn set(&mut self, key: &Arc<str>, links: Vec<Link>) -> Vec<Box<str>> {
+        let dependent = |link: &Link| Dependent { blocks: link.blocks, key: key.clone() };
+
+        let before = self.references.remove(key).unwrap_or_default();
+        for link in &before {
+            if let Some(owner) = self.owners.get_mut(&link.uid) {
+                owner.dependents.remove(&dependent(link));
+            }
+        }
+
+        for link in &links {
+            self.owners.entry(link.uid.clone()).or_default().dependents.insert(dependent(link));
+        }
+        if !links.is_empty() {
+            self.references.insert(key.clone(), links);
+        }
+
+        before.iter().filter_map(|link| self.release(link)).collect()
+    }
+
+    /// Forgets an owner that has lost its last dependent. Returns its key if it has waited for the `removed` link.
+    fn release(&mut self, removed: &Link) -> Option<Box<str>> {
+        let owner = self.owners.get_mut(&removed.uid)?;
+        if owner.dependents.is_empty() {
+            return self.owners.remove(&removed.uid)?.waiting;
+        }
+        // The owner will register anew, which queues its dependents.
+        if std::mem::take(&mut owner.has_latecomer) {
+            return owner.waiting.take();
+        }
+        owner.waiting.clone().filter(|_| removed.blocks && owner.blocker().is_none())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn set(graph: &OwnerGraph, key: &str, owners: &[(&str, bool)]) -> Vec<Box<str>> {
+        let links = owners.iter().map(|(uid, blocks)| Link { uid: (*uid).into(), blocks: *blocks, digest: 0 });
+        graph.links.lock().set(&key.into(), links.collect())
+    }
+
+    #[test]
+    fn an_owner_is_queued_when_no_dependent_blocks_it_and_when_none_is_left() {
+        let graph = OwnerGraph::new(Queue::new("test"));
+        set(&graph, "a", &[("rs", true), ("other", false)]);
+        set(&graph, "b", &[("rs", true)]);
+        set(&graph, "c", &[("rs", false)]);
+        assert_eq!(graph.register_waiting("rs", "key").unwrap().key, "b".into());
+
+        assert_eq!(set(&graph, "a", &[]), []);
+        assert_eq!(set(&graph, "b", &[("rs", false)]), ["key".into()]);
+        assert_eq!(set(&graph, "c", &[]), []);
+        assert_eq!(set(&graph, "b", &[]), ["key".into()]);
+        assert!(graph.is_empty() && graph.links.lock().owners.is_empty());
+    }
+
+    #[test]
+    fn a_deletion_counts_only_for_exact_references_and_while_there_are_any() {
+        let graph = OwnerGraph::new(Queue::new("test"));
+        set(&graph, "a", &[("uid", true)]);
+        graph.record_deletion("uid", || {
+            let api_versions = vec!["a.io/v1".to_owned()];
+            Some(DeletedOwner { api_versions, kind: "Widget".into(), namespace: "shop".into(), name: "w".into() })
+        });
+        set(&graph, "a", &[("uid", false)]);
+
+        for (api_version, kind, namespace, name, expected) in [
+            ("a.io/v1", "Widget", "shop", "w", true),
+            ("a.io/v1", "widget", "shop", "w", true),
+            ("a.io/v1", "WIDGET", "shop", "w", false),
+            ("a.io/v2", "Widget", "shop", "w", false),
+            ("a.io/v1", "Widget", "", "w", false),
+            ("a.io/v1", "Widget", "shop", "other", false),
+        ] {
+            let reference = OwnerReference {
+                api_version: api_version.into(),
+                kind: kind.into(),
+                name: name.into(),
+                uid: "uid".into(),
+                block_owner_deletion: None,
+            };
+            assert_eq!(graph.was_deleted(&reference, namespace), expected, "{reference} in {namespace:?}");
+        }
+
+        set(&graph, "a", &[]);
+        assert!(!graph.has_deletions());
+    }
+}

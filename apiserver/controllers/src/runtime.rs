@@ -1,0 +1,86 @@
+//! What all controllers share: a work queue, its workers, and the handling of failures.
+//!
+//! A controller consists of the watches that add keys to its [`Queue`], and of a function that reconciles one key. It
+//! has no loop and no retries of its own. The rules of the queue are in [`schedule`].
+
+mod metrics;
+mod queue;
+mod retries;
+mod schedule;
+#[cfg(test)]
+mod tests;
+mod timers;
+mod watch;
+
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::overload::cpu_isolation::checkpoint;
+use kuorum_apiserver_core::tasks::panic_message;
+
+use crate::error::ControllerError;
+pub use queue::Queue;
+pub use retries::backoff;
+pub use schedule::{Action, Outcome};
+pub use watch::Change;
+
+#[async_trait]
+pub trait Controller: Send + Sync {
+    /// Brings the object at `key` closer to its desired state. The key is retried after an error.
+    ///
+    /// The future can be dropped between any two writes, so the next step must follow from the stored objects.
+    async fn reconcile(&self, key: &str) -> Outcome;
+
+    /// Runs before the first key, and again whenever this front-end becomes the leader.
+    async fn start(&self, _queue: &Queue) {}
+
+    /// Runs beside the workers, to add keys for changes outside of the cache, such as those of a file.
+    async fn follow(&self, _queue: &Queue) {}
+}
+
+/// A controller with its queue.
+pub struct Runner {
+    queue: Queue,
+    controller: Box<dyn Controller>,
+}
+
+impl Runner {
+    pub fn new(queue: Queue, controller: impl Controller + 'static) -> Self {
+        Runner { queue, controller: Box::new(controller) }
+    }
+
+    /// Reconciles all watched objects and then their changes, until the front-end drains. The future can be dropped,
+    /// and `run` called again.
+    pub async fn run(&self, app: &App) {
+        app.work_queues.register(self.queue.status());
+        app.drain.run_until_cancelled(self.run_queue()).await;
+    }
+
+    async fn run_queue(&self) {
+        let _open = self.queue.open();
+        self.controller.start(&self.queue).await;
+        tokio::join!(self.controller.follow(&self.queue), self.dispatch());
+    }
+
+    async fn dispatch(&self) {
+        let mut attempts = FuturesUnordered::new();
+        loop {
+            tokio::select! {
+                biased;
+                key = self.queue.next() => attempts.push(self.attempt(key)),
+                // Most attempts never wait, and would keep the other controllers from running.
+                Some(()) = attempts.next() => checkpoint().await,
+            }
+        }
+    }
+
+    async fn attempt(&self, key: Arc<str>) {
+        let outcome = AssertUnwindSafe(self.controller.reconcile(&key)).catch_unwind().await;
+        let outcome = outcome.unwrap_or_else(|panic| Err(ControllerError::Panic(panic_message(&*panic).to_owned())));
+        self.queue.finish(key, outcome);
+    }
+}
