@@ -2,12 +2,10 @@
 
 import json
 import os
-import random
 import re
 import resource
 import select
 import signal
-import socket
 import ssl
 import subprocess
 import sys
@@ -23,6 +21,7 @@ from typing import Any
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "tests/support"))
 from local_cluster import LocalCluster as LocalCluster
+from local_cluster import free_ports as free_ports
 
 RELEASE = Path(os.environ.get("CARGO_TARGET_DIR", Path.home() / ".cache/kuorum-target")) / "release"
 KUORUM = Path(os.environ.get("KUORUM_BIN", RELEASE / "kuorum"))
@@ -46,19 +45,6 @@ def run(*command: object) -> str:
     if done.returncode:
         sys.exit(f"{' '.join(words)}: exit code {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout
-
-
-def free_ports() -> int:
-    """A base port for deploy/local/up, which takes some above it. Outside of the range that connections take."""
-    while True:
-        base = random.randrange(12_000, 30_000)
-        try:
-            for port in (base + block + number for block in (0, 100, 200) for number in range(5)):
-                with socket.socket() as probe:
-                    probe.bind(("127.0.0.1", port))
-            return base
-        except OSError:
-            continue
 
 
 def raise_limits() -> None:
@@ -207,10 +193,10 @@ class OwnServer(Server):
 
 
 class Cluster(OwnServer):
-    """Front-ends without controllers and three members, for a `with` block. The front-ends come first in `pids`."""
+    """Front-ends, by default without controllers, and three members, for a `with` block. The front-ends come first in `pids`."""
 
     def __init__(self, front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False, profile: Profile = plain,
-                 binary: Path = KUORUM) -> None:
+                 binary: Path = KUORUM, controllers: str = "-*") -> None:
         """`rsa` chooses the serving key. `port_sharing` applies if this release of kuorum has it."""
         self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
         port = self.base_port = free_ports()
@@ -222,7 +208,7 @@ class Cluster(OwnServer):
         if port_sharing and PORT_SHARING in run(KUORUM, "apiserver", "--help"):
             flags.append(f"{PORT_SHARING}=true")
         self.processes = LocalCluster(self.directory, base_port=port, front_ends=front_ends, flags=flags,
-                                      environment=ENVIRONMENT | {"KUORUM_BIN": str(binary)})
+                                      environment=ENVIRONMENT | {"KUORUM_BIN": str(binary), "KUORUM_CONTROLLERS": controllers})
         files = sorted(self.directory.glob("*-[0-9].pid"))
         super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
 
