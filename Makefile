@@ -116,6 +116,10 @@ differential: build setup-differential ## Compare with REFERENCE, a kube-apiserv
 differential-settings: build setup-differential ## Compare with REFERENCE on generated flags, files and reloads; docs/testing.md
 	python3 -B -m tests.differential.settings --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
 
+.PHONY: differential-controllers
+differential-controllers: build setup-differential ## Compare the built-in controllers with kube-controller-manager; docs/testing.md
+	python3 -B -m tests.differential.controllers --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
+
 # Differences do not fail this target.
 .PHONY: coverage
 coverage: setup-build setup-coverage ## List the rules of validation that no generated request reaches; docs/testing.md

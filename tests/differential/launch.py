@@ -13,6 +13,7 @@ from contextlib import ExitStack
 from pathlib import Path
 from signal import SIGKILL, SIGTERM
 
+from ..support.local_cluster import LocalCluster, free_ports
 from . import gates
 from .client import Server, SetupError
 
@@ -28,6 +29,8 @@ COMMON_FLAGS = [
 # In memory, no write waits for a disk.
 MEMORY = Path("/dev/shm")
 START_SECONDS = 120
+CONTROLLER_FRONT_ENDS = ["apiserver-1", "apiserver-2"]
+CLIENT_FRONT_END = "apiserver-3"
 
 
 class Launcher(ExitStack):
@@ -63,13 +66,56 @@ class Launcher(ExitStack):
 
     def start_candidate(self, kuorum: str, reference: Server) -> Server:
         """Starts kuorum, which emulates the reference's release."""
-        version = reference.get("/version")
-        if not version.ok:
-            raise SetupError(f"{reference.url} responds {version.code} {version.raw!r}")
-        release = release_of(version.json["gitVersion"])
+        release = _served_release(reference)
         flags = [f"--data-dir={self.directory}/kuorum", f"--emulated-version={release}", "--controllers=-*"]
         # An instrumented binary writes its counters only if it exits normally.
         return self._serve(kuorum, "dev", *flags, *gates.flags(release, self.gate_setting), stop=SIGTERM)
+
+    def start_candidate_cluster(self, kuorum: str, reference: Server, controllers: str) -> tuple[LocalCluster, Server]:
+        """Starts two front-ends with controllers, and one without, whose clients outlast any fault of the leader."""
+        run(kuorum, "--version")  # If the program is missing, `up` would take the one on the PATH.
+        base_port = free_ports()
+        cluster = LocalCluster(
+            self.directory / "cluster",
+            base_port=base_port,
+            members=1,
+            front_ends=3,
+            flags=[*self.flags, f"--emulated-version={_served_release(reference)}"],
+            environment={"KUORUM_BIN": kuorum, "KUORUM_CONTROLLERS": controllers, "RUST_MIN_STACK": str(16 << 20)},
+        )
+        self.callback(cluster.stop)
+
+        command = cluster.command(CLIENT_FRONT_END)
+        command.remove(f"--controllers={controllers}")
+        os.kill(cluster.pid(CLIENT_FRONT_END), SIGTERM)
+        cluster.start_again(CLIENT_FRONT_END, [*command, "--controllers=-*"])
+
+        server = Server(f"https://127.0.0.1:{base_port + 3}", self.token)
+        server.wait_until("kuorum is ready", lambda server: server.get("/readyz").ok, START_SECONDS)
+        return cluster, server
+
+    def start_controller_manager(self, program: str, reference: Server, controllers: list[str]) -> None:
+        """Returns before the controllers run."""
+        kubeconfig = {
+            "clusters": [{"name": "local", "cluster": {"server": reference.url, "insecure-skip-tls-verify": True}}],
+            "users": [{"name": "admin", "user": {"token": self.token}}],
+            "contexts": [{"name": "local", "context": {"cluster": "local", "user": "admin"}}],
+            "current-context": "local",
+        }
+        file = self.directory / "kubeconfig"
+        file.write_text(json.dumps(kubeconfig))
+
+        self._spawn(
+            program,
+            f"--kubeconfig={file}",
+            f"--controllers={','.join(controllers)}",
+            f"--service-account-private-key-file={self.directory / 'service-accounts.key'}",
+            f"--root-ca-file={self.directory / 'certificates/apiserver.crt'}",
+            "--leader-elect=false",
+            "--secure-port=0",
+            "--kube-api-qps=10000",
+            "--kube-api-burst=10000",
+        )
 
     def start_etcd(self, etcd: str) -> None:
         peer_url, file = f"http://127.0.0.1:{free_port()}", self.directory / "etcd.json"
@@ -115,6 +161,13 @@ class Launcher(ExitStack):
 def _roomy_memory() -> Path | None:
     """A container may have too little shared memory for etcd's log."""
     return MEMORY if MEMORY.is_dir() and shutil.disk_usage(MEMORY).free > 2 << 30 else None
+
+
+def _served_release(server: Server) -> str:
+    version = server.get("/version")
+    if not version.ok:
+        raise SetupError(f"{server.url} responds {version.code} {version.raw!r}")
+    return release_of(version.json["gitVersion"])
 
 
 def release_of(version: str) -> str:

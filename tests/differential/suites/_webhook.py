@@ -15,9 +15,13 @@ from ._scenario import unique_name
 
 SELF_SIGN = """openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem
     -subj /CN=webhook -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"""
+HANGING_PATH = "/hang"
 
 
 class Webhook(ThreadingHTTPServer):
+    # The workers of a controller connect at the same time.
+    request_queue_size = 128
+
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), Handler)
         self.responses: dict[str, Json] = {}
@@ -36,6 +40,13 @@ class Webhook(ThreadingHTTPServer):
             response = response | {"patch": base64.b64encode(compact(response["patch"]).encode()).decode()}
         path = "/" + unique_name()
         self.responses[path] = response
+        return self._client_config(path)
+
+    def hanging_client_config(self) -> Json:
+        """Returns the configuration of a path that never responds."""
+        return self._client_config(HANGING_PATH)
+
+    def _client_config(self, path: str) -> Json:
         return {"url": f"https://127.0.0.1:{self.server_port}{path}", "caBundle": self.ca_bundle}
 
 
@@ -51,6 +62,8 @@ class Handler(BaseHTTPRequestHandler):
     def do_POST(self) -> None:
         review = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         path = self.path.partition("?")[0]
+        if path == HANGING_PATH:
+            return  # The connection stays open until the server gives up.
         self.server.received.append({"path": path, **review})
         response = {"uid": review["request"]["uid"], "allowed": True} | self.server.responses[path]
         body = compact({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response}).encode()

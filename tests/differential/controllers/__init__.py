@@ -1,0 +1,1 @@
+"""Compares the built-in controllers with kube-controller-manager on generated histories."""
