@@ -1,4 +1,4 @@
-//! Gives generated requests and settings to kuorum and to conda-forge's kube-apiserver (`tests/differential`).
+//! Gives generated requests, settings and histories to kuorum and to conda-forge's Kubernetes (`tests/differential`).
 
 use std::process::Command;
 
@@ -15,6 +15,11 @@ fn generated_requests_get_the_responses_of_kube_apiserver() -> Result<()> {
 #[test]
 fn generated_settings_have_the_effects_that_they_have_in_kube_apiserver() -> Result<()> {
     compare("tests.differential.settings", &["--seed=1", "--count=30"])
+}
+
+#[test]
+fn generated_histories_settle_as_under_kube_controller_manager() -> Result<()> {
+    compare("tests.differential.controllers", &["--seed=1", "--count=60", "--quick", "--confirm"])
 }
 
 fn compare(module: &str, arguments: &[&str]) -> Result<()> {
