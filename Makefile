@@ -138,6 +138,11 @@ torture: setup-build setup-test ## Inject faults into a cluster under load for D
 	cargo build --release --workspace --bin kuorum --bin torture
 	KUORUM_BIN=$(BIN) $(dir $(BIN))torture $(ARGS)
 
+.PHONY: checker-test
+checker-test: setup-build setup-test ## Show that the simulation and the torture suite find planted defects; docs/releasing.md
+	deploy/scripts/test --test simulation -- --ignored
+	deploy/scripts/test --test e2e torture:: -- --ignored
+
 .PHONY: upgrade-test
 upgrade-test: setup-build setup-test ## Upgrade from the previous release and roll back, under load; builds that release once
 	previous=$${KUORUM_PREVIOUS_BIN:-$$(deploy/scripts/previous-release)}; \

@@ -76,6 +76,8 @@ def replay(server, name, ignore, hopeless):
     got, differ = oracle.run(server, server.backend, name, scenario), {}
     for i, w in enumerate(want):
         g = got[i] if i < len(got) else {"do": w["do"], "status": "no answer"}
+        if json.dumps(g, sort_keys=True) == json.dumps(w, sort_keys=True):
+            continue
         found = list(oracle.differences(oracle.without(oracle.canon(w), ignore), oracle.without(oracle.canon(g), ignore)))
         if found:
             differ[i + 1] = found

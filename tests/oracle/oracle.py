@@ -49,7 +49,7 @@ the second they were made in), nor that of the causes of an apply conflict (it i
 Needs Python 3.9, PyYAML and, for the backend, the openssl command. Exit status 0 when all steps
 are the same, 1 when some differ.
 """
-import argparse, base64, json, os, re, ssl, subprocess, sys, tempfile, threading, time
+import argparse, base64, json, os, re, select, ssl, subprocess, sys, tempfile, threading, time
 import http.client, http.server, urllib.parse
 import yaml
 
@@ -67,11 +67,14 @@ RECEIVED = re.compile("content-type|accept|authorization|x-remote-.*|x-forwarded
 class Server:
     def __init__(self, url, token):
         self.url, self.token = urllib.parse.urlsplit(url), token
-        self.tls = ssl.create_default_context()
+        self.tls = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         self.tls.check_hostname, self.tls.verify_mode = False, ssl.CERT_NONE
+        self.conn = http.client.HTTPSConnection(self.url.hostname, self.url.port, context=self.tls, timeout=30)
 
     def call(self, method, path, headers, body, token=None):
-        conn = http.client.HTTPSConnection(self.url.hostname, self.url.port, context=self.tls, timeout=30)
+        conn, reusable = self.conn, False
+        if conn.sock and select.select([conn.sock], [], [], 0)[0]:
+            conn.close()  # the server has closed it
         try:
             head = {"User-Agent": "oracle/1.0", "Accept": "application/json"}
             if token != "":
@@ -87,9 +90,14 @@ class Server:
             for k, v in resp.getheaders():
                 k = k.lower()
                 got[k] = got[k] + "\n" + v if k in got else v
-            return resp.status, got, resp.read()
+            raw = resp.read()
+            # A handshake costs more than most requests. After other answers the server may not have read the body.
+            reusable = resp.status in (200, 201) and (body is None or method in ("POST", "PUT", "PATCH")) or (
+                resp.status == 422 and "?" not in path)
+            return resp.status, got, raw
         finally:
-            conn.close()
+            if not reusable:
+                conn.close()
 
 
 def certificate(pki, name, *sans):

@@ -1,5 +1,6 @@
 //! Finds and runs the kubectl versions installed on this machine.
 
+use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::LazyLock;
@@ -172,13 +173,16 @@ fn find_installed() -> Vec<(PathBuf, (u32, u32))> {
     directories.push("/usr/lib/google-cloud-sdk/bin".into());
     directories.push(paths::tools().join("debian-kubectl/usr/bin"));
     let mut found = Vec::new();
+    let mut seen = HashSet::new();
     for directory in directories {
         let Ok(entries) = std::fs::read_dir(&directory) else { continue };
         // Starting kubectl takes 100 ms, so only the highest `kubectl.1.N` is queried for its version.
         let minor = |path: &PathBuf| path.file_name()?.to_str()?.strip_prefix("kubectl.1.")?.parse::<u32>().ok();
         let numbered = entries.flatten().map(|entry| entry.path()).filter(|path| minor(path).is_some());
         for program in numbered.max_by_key(minor).into_iter().chain([directory.join("kubectl")]) {
-            found.extend(version(&program).map(|version| (program, version)));
+            if program.canonicalize().is_ok_and(|file| seen.insert(file)) {
+                found.extend(version(&program).map(|version| (program, version)));
+            }
         }
     }
     found

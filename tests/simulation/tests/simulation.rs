@@ -76,46 +76,55 @@ fn assert_found(defect: &str, check: &str) {
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_disk_that_lies_about_fsync() {
     assert_found("lying-fsync", "Linearizability");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_forgotten_vote() {
     assert_found("forgotten-vote", "Votes");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_diverged_member() {
     assert_found("diverged-member", "Convergence");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_lost_event() {
     assert_found("lost-event", "WatchOrder");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_stale_fence() {
     assert_found("stale-fence", "Linearizability");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_write_that_is_applied_twice() {
     assert_found("repeated-write", "ExactlyOnce");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_front_end_that_serves_watches_on_a_frozen_cache() {
     assert_found("silent-session", "WatchLag");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_followers_that_do_not_forward_writes() {
     assert_found("no-forwarding", "Progress");
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn finds_a_member_that_keeps_what_a_reverted_majority_has_lost() {
     assert_found("unnoticed-divergence", "Convergence");
 }

@@ -1,8 +1,11 @@
 //! A role with one verb on one resource or subresource must not read or change anything else in the store.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 
+use kuorum_cache::Snapshot;
 use kuorum_kinds::descriptor::SubresourceRole;
+use kuorum_kinds::kind::Kind;
 use kuorum_schema::Verb;
 use kuorum_schema::json;
 
@@ -99,11 +102,16 @@ impl Permission {
     }
 }
 
-fn stored(subject: &Subject) -> BTreeSet<StoredObject> {
+fn snapshots(subject: &Subject) -> Vec<(Arc<Kind>, Snapshot)> {
+    let snapshot =
+        |kind: &Arc<Kind>| Some((kind.clone(), subject.server.store.resource(&kind.storage_prefix)?.snapshot()));
+    subject.server.app.kinds.load().registry.iter().filter_map(snapshot).collect()
+}
+
+fn stored(snapshots: Vec<(Arc<Kind>, Snapshot)>) -> BTreeSet<StoredObject> {
     let mut all = BTreeSet::new();
-    for kind in subject.server.app.kinds.load().registry.iter() {
-        let Some(resource) = subject.server.store.resource(&kind.storage_prefix) else { continue };
-        all.extend(resource.snapshot().iter().map(|object| StoredObject {
+    for (kind, snapshot) in snapshots {
+        all.extend(snapshot.iter().map(|object| StoredObject {
             prefix: kind.storage_prefix.to_string(),
             namespace: object.namespace().to_owned(),
             name: object.name().to_owned(),
@@ -130,14 +138,24 @@ async fn try_each_permission(subject: Subject) -> usize {
     let mut used = 0;
     for permission in &permissions {
         subject.create_objects().await;
-        let (user, before) = (permission.user(), stored(&subject));
+        let user = permission.user();
+        let revision = subject.server.store.revision();
+        let before = snapshots(&subject);
+
         let probes = subject.probes(permission.subresource, &METHODS[..5]);
         let outcomes = outcomes(&subject, Some(&user), &probes).await;
         for (probe, outcome) in probes.iter().zip(&outcomes) {
             permission.check_response(&subject, outcome, &format!("{user}: {probe:?}"));
         }
-        for changed in before.symmetric_difference(&stored(&subject)) {
-            assert!(permission.may_change(&subject, changed), "{user} on {} changed {changed:?}", descriptor.plural);
+
+        if subject.server.store.revision() != revision {
+            for changed in stored(before).symmetric_difference(&stored(snapshots(&subject))) {
+                assert!(
+                    permission.may_change(&subject, changed),
+                    "{user} on {} changed {changed:?}",
+                    descriptor.plural
+                );
+            }
         }
         used += usize::from(outcomes.iter().any(|outcome| outcome.code < 300));
     }

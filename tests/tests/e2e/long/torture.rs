@@ -32,6 +32,7 @@ fn cluster_recovers_from_disasters_and_mistakes() -> Result<()> {
 }
 
 #[test]
+#[ignore = "tests a checker: make checker-test"]
 fn every_planted_defect_is_found() -> Result<()> {
     torture(&["--defects"])
 }
