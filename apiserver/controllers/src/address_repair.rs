@@ -4,7 +4,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::{Client, Precondition};
 use kuorum_cache::{Object, Resource};
@@ -41,7 +40,6 @@ fn service_key(address: &Object) -> Option<String> {
     is_service.then(|| format!("{}/{}", parent.namespace(), parent.name()))
 }
 
-#[async_trait]
 impl Controller for AddressRepair {
     async fn reconcile(&self, key: &str) -> Outcome {
         if self.services.get_key(key).is_none_or(|service| self.missing_addresses(&service).is_empty()) {

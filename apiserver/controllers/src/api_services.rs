@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
@@ -104,7 +103,6 @@ struct ApiServices {
     services: Resource,
 }
 
-#[async_trait]
 impl Controller for ApiServices {
     async fn reconcile(&self, name: &str) -> Outcome {
         self.sync(name).await.map(|()| Action::Done)

@@ -6,7 +6,6 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::omit_empty;
 use kuorum_apiserver_core::request::query::escape_segment;
@@ -57,7 +56,6 @@ fn affected_roles(known: &Selectors, change: Change<'_>) -> Vec<String> {
     selecting.map(|(name, _)| name.clone()).chain(change.key()).collect()
 }
 
-#[async_trait]
 impl Controller for Aggregator {
     /// Upstream: `syncClusterRole`.
     async fn reconcile(&self, name: &str) -> Outcome {

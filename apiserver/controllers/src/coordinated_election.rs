@@ -5,7 +5,6 @@ mod decision;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError, Term};
 use kuorum_apiserver_core::request::query::escape_segment;
@@ -63,7 +62,6 @@ fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
     Some(Runner::new(queue, Elections { client, candidate_kind, candidates, leases }))
 }
 
-#[async_trait]
 impl Controller for Elections {
     /// The key is that of the Lease.
     async fn reconcile(&self, key: &str) -> Outcome {

@@ -8,7 +8,6 @@ mod names;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::custom::{self, is_built_in};
@@ -50,7 +49,6 @@ pub async fn run(app: Arc<App>) {
     Runner::new(queue, controller).run(&app).await;
 }
 
-#[async_trait]
 impl Controller for CrdController {
     async fn reconcile(&self, name: &str) -> Outcome {
         let Some(object) = self.crds.get("", name) else { return Ok(Action::Done) };

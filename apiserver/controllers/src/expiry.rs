@@ -5,7 +5,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_cache::Resource;
@@ -98,7 +97,6 @@ struct ExpiryController {
     expiry: Expiry,
 }
 
-#[async_trait]
 impl Controller for ExpiryController {
     async fn reconcile(&self, key: &str) -> Outcome {
         let Some(object) = self.objects.get_key(key).filter(|object| !object.deleting()) else {

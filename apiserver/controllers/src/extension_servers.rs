@@ -7,7 +7,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use http::Method;
@@ -69,7 +68,6 @@ fn leads_to(object: &Object, extension: &Extension) -> bool {
     object.namespace() == service.namespace() && name == service.name()
 }
 
-#[async_trait]
 impl Controller for AvailabilityController {
     async fn reconcile(&self, name: &str) -> Outcome {
         let Some(extension) = self.extension(name) else {

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
@@ -38,7 +37,6 @@ struct TrustPublisher {
     client: Client,
 }
 
-#[async_trait]
 impl Controller for TrustPublisher {
     async fn reconcile(&self, _: &str) -> Outcome {
         reconcile(&self.app, &self.client).await?;

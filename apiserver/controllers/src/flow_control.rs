@@ -11,7 +11,6 @@ mod objects;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock;
 use kuorum_apiserver_core::loopback::Client;
@@ -87,7 +86,6 @@ fn schemas_of(schemas: &Resource, level: &str) -> Vec<String> {
     referencing.map(|schema| format!("{SCHEMAS}/{}", object_meta(&schema).name())).collect()
 }
 
-#[async_trait]
 impl Controller for FlowController {
     async fn reconcile(&self, key: &str) -> Outcome {
         let Some((plural, name)) = key.split_once('/') else {

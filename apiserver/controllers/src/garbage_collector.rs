@@ -16,7 +16,6 @@ mod uncached;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_kinds::metadata::object_meta;
@@ -57,7 +56,6 @@ pub fn build(context: &Context) -> Built {
     Ok(vec![Runner::new(queue.clone(), GarbageCollector { app, client, queue, graph, extensions })])
 }
 
-#[async_trait]
 impl Controller for GarbageCollector {
     /// Upstream: `attemptToDeleteItem` and `attemptToOrphanWorker`.
     async fn reconcile(&self, key: &str) -> Outcome {

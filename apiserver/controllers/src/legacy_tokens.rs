@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::loopback::Client;
@@ -26,7 +25,6 @@ pub async fn run(app: Arc<App>, uses: mpsc::Receiver<LegacyTokenUse>) {
     Runner::new(Queue::new("legacy_token_tracking"), controller).run(&app).await;
 }
 
-#[async_trait]
 impl Controller for LastUses {
     /// The key is the Secret's path and its UID.
     async fn reconcile(&self, key: &str) -> Outcome {

@@ -10,7 +10,6 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::{Client, Precondition};
 use kuorum_apiserver_core::request::query::escape_segment;
@@ -73,7 +72,6 @@ fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
     });
 }
 
-#[async_trait]
 impl Controller for NamespaceController {
     /// Upstream: `namespacedResourcesDeleter.Delete`.
     async fn reconcile(&self, name: &str) -> Outcome {

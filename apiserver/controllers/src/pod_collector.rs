@@ -7,7 +7,6 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::conditions::set_condition;
@@ -100,7 +99,6 @@ fn affected_pods(pods: &Resource, change: Change<'_>) -> Option<Vec<String>> {
     Some(std::iter::from_fn(|| cursor.next_object().map(|pod| pod.key().to_owned())).collect())
 }
 
-#[async_trait]
 impl Controller for PodCollector {
     async fn reconcile(&self, key: &str) -> Outcome {
         let Some(object) = self.pods.get_key(key).filter(|pod| self.starts_deletions || pod.deleting()) else {

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::info::group_version;
@@ -44,7 +43,6 @@ pub fn build(context: &Context) -> Built {
     Ok(vec![Runner::new(queue, PolicyStatusController { app: context.app.clone(), client, policies })])
 }
 
-#[async_trait]
 impl Controller for PolicyStatusController {
     async fn reconcile(&self, name: &str) -> Outcome {
         let Some(mut policy) = self.policies.get("", name).map(|policy| policy.value()) else {

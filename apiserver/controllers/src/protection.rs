@@ -10,7 +10,6 @@ mod uses;
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_cache::Resource;
@@ -113,7 +112,6 @@ struct ProtectionController {
     users: Users,
 }
 
-#[async_trait]
 impl Controller for ProtectionController {
     async fn reconcile(&self, key: &str) -> Outcome {
         let Some(object) = self.objects.get_key(key) else { return Ok(Action::Done) };

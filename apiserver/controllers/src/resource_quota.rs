@@ -11,7 +11,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use kuorum_apiserver_admission::resource_list::{self, ResourceList};
 use kuorum_apiserver_admission::resource_quota::evaluators::{Evaluator, changes_pod_usage, count_name};
 use kuorum_apiserver_admission::resource_quota::quota;
@@ -102,7 +101,6 @@ fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Optio
     }
 }
 
-#[async_trait]
 impl Controller for ResourceQuotaController {
     async fn reconcile(&self, key: &str) -> Outcome {
         let mut tally = self.tallies.lock().remove(key).unwrap_or_default();

@@ -1,7 +1,6 @@
 //! The root CA publisher maintains the ConfigMap `kube-root-ca.crt` in every namespace. Pods use it to verify the API
 //! server.
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_cache::Resource;
@@ -43,7 +42,6 @@ pub fn build(context: &Context) -> Built {
     Ok(vec![Runner::new(queue, RootCaPublisher { client, namespaces, config_maps, ca })])
 }
 
-#[async_trait]
 impl Controller for RootCaPublisher {
     async fn reconcile(&self, namespace: &str) -> Outcome {
         if !caches::is_active(&self.namespaces, namespace) {

@@ -15,7 +15,7 @@ mod watch;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use async_trait::async_trait;
+use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
 use kuorum_apiserver_core::app::App;
@@ -28,24 +28,49 @@ pub use retries::backoff;
 pub use schedule::{Action, Outcome};
 pub use watch::Change;
 
-#[async_trait]
 pub trait Controller: Send + Sync {
     /// Brings the object at `key` closer to its desired state. The key is retried after an error.
     ///
     /// The future can be dropped between any two writes, so the next step must follow from the stored objects.
-    async fn reconcile(&self, key: &str) -> Outcome;
+    fn reconcile(&self, key: &str) -> impl Future<Output = Outcome> + Send;
 
     /// Runs before the first key, and again whenever this front-end becomes the leader.
-    async fn start(&self, _queue: &Queue) {}
+    fn start(&self, _queue: &Queue) -> impl Future<Output = ()> + Send {
+        async {}
+    }
 
     /// Runs beside the workers, to add keys for changes outside of the cache, such as those of a file.
-    async fn follow(&self, _queue: &Queue) {}
+    fn follow(&self, _queue: &Queue) -> impl Future<Output = ()> + Send {
+        async {}
+    }
+}
+
+/// A [`Controller`] as a trait object. The lifetime bounds of `async_trait` would defeat the compiler's trait cache, and
+/// add two minutes to this crate's build.
+trait DynController: Send + Sync {
+    fn reconcile<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Outcome>;
+    fn start<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, ()>;
+    fn follow<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, ()>;
+}
+
+impl<C: Controller> DynController for C {
+    fn reconcile<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Outcome> {
+        Controller::reconcile(self, key).boxed()
+    }
+
+    fn start<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, ()> {
+        Controller::start(self, queue).boxed()
+    }
+
+    fn follow<'a>(&'a self, queue: &'a Queue) -> BoxFuture<'a, ()> {
+        Controller::follow(self, queue).boxed()
+    }
 }
 
 /// A controller with its queue.
 pub struct Runner {
     queue: Queue,
-    controller: Box<dyn Controller>,
+    controller: Box<dyn DynController>,
 }
 
 impl Runner {

@@ -4,7 +4,6 @@
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_apiserver_core::app::App;
@@ -73,7 +72,6 @@ fn secret_key(change: Change<'_>) -> Option<String> {
     Some(format!("{}/{}/{}", secret.key(), account.name, account.uid))
 }
 
-#[async_trait]
 impl Controller for TokenController {
     /// The key is a namespace, `<namespace>/<secret>`, or `<namespace>/<deleted secret>/<account>/<account's UID>`.
     async fn reconcile(&self, key: &str) -> Outcome {

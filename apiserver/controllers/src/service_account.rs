@@ -1,6 +1,5 @@
 //! The ServiceAccount controller ensures that every namespace has a service account named `default`.
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_cache::Resource;
 use kuorum_schema::json;
@@ -27,7 +26,6 @@ pub fn build(context: &Context) -> Built {
     Ok(vec![Runner::new(queue, DefaultAccounts { client, namespaces, accounts })])
 }
 
-#[async_trait]
 impl Controller for DefaultAccounts {
     async fn reconcile(&self, namespace: &str) -> Outcome {
         if caches::is_active(&self.namespaces, namespace) && self.accounts.get(namespace, "default").is_none() {

@@ -7,7 +7,6 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
@@ -77,7 +76,6 @@ fn terminating(cidrs: &Resource) -> Vec<String> {
     cidrs.snapshot().iter().filter(|cidr| cidr.deleting()).map(|cidr| cidr.name().to_owned()).collect()
 }
 
-#[async_trait]
 impl Controller for ServiceCidrController {
     async fn reconcile(&self, name: &str) -> Outcome {
         let Some(object) = self.cidrs.get("", name) else { return Ok(Action::Done) };

@@ -11,7 +11,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::custom;
 use kuorum_apiserver_core::loopback::Client;
@@ -83,7 +82,6 @@ pub fn build(context: &Context) -> Built {
     Ok(vec![Runner::new(queue, migrator)])
 }
 
-#[async_trait]
 impl Controller for StorageVersionMigrator {
     async fn reconcile(&self, resource: &str) -> Outcome {
         let earlier = self.interrupted.lock().remove(resource);

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::clock;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
@@ -45,7 +44,6 @@ struct Publisher {
     entries: BTreeMap<String, Value>,
 }
 
-#[async_trait]
 impl Controller for Publisher {
     async fn reconcile(&self, name: &str) -> Outcome {
         if let Some(entry) = self.entries.get(name) {

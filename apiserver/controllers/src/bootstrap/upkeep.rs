@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
 
@@ -55,7 +54,6 @@ struct Upkeep {
     port: u16,
 }
 
-#[async_trait]
 impl Controller for Upkeep {
     async fn reconcile(&self, key: &str) -> Outcome {
         let Upkeep { app, client, port } = self;

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use async_trait::async_trait;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::objects::conditions::set_condition;
 use kuorum_cache::Resource;
@@ -46,7 +45,6 @@ pub fn build(context: &Context, service_account: &str) -> Built {
     Ok(vec![Runner::new(queue, UnusedClaims { client: context.client(service_account), kind, claims, pods })])
 }
 
-#[async_trait]
 impl Controller for UnusedClaims {
     /// Upstream: `updateUnusedCondition`.
     async fn reconcile(&self, key: &str) -> Outcome {

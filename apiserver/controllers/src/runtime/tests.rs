@@ -18,7 +18,6 @@ struct Script {
     is_repaired: AtomicBool,
 }
 
-#[async_trait]
 impl Controller for Arc<Script> {
     async fn reconcile(&self, key: &str) -> Outcome {
         self.attempts.lock().push((key.to_owned(), Instant::now()));
