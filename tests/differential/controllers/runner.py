@@ -44,14 +44,12 @@ class Runner:
         return Result(case, history.variant, Verdict.LISTED if reasons else Verdict.AGREES, reasons)
 
     def _examine(self, case: Case, steps: int, evidence: Evidence) -> None:
-        """A sign of a race, on either side, gives the reference more chances to match."""
+        """Repeats the case until the reference matches, which some of its races do only once in six plays."""
         with ThreadPoolExecutor(REPETITIONS_AT_ONCE) as pool:
             for done in range(0, self.repetitions, REPETITIONS_AT_ONCE):
                 batch = range(min(REPETITIONS_AT_ONCE, self.repetitions - done))
                 evidence.outcomes += pool.map(lambda _: self._repeat(case, steps), batch)
                 if evidence.verdict(confirm=self.confirm) not in FAILURES:
-                    return
-                if not self.confirm and not evidence.varies():
                     return
 
     def _repeat(self, case: Case, steps: int) -> Outcome:

@@ -34,9 +34,6 @@ class Evidence:
         states = (outcome.candidate for outcome in self.outcomes)
         return sum(any(each.value_in(state) == each.candidate for each in unexplained) for state in states)
 
-    def varies(self) -> bool:
-        return any(outcome != self.outcomes[0] for outcome in self.outcomes)
-
     def verdict(self, *, confirm: bool) -> Verdict:
         unexplained = self.unexplained()
         if not unexplained:
