@@ -52,7 +52,10 @@ class Page(Case):
     def test_in_a_browser(self):
         cluster = self.cluster()
         cluster.ok("POST", "/api/v1/namespaces/default/configmaps", {"metadata": {"name": "large"}, "data": {"a": "x" * 900_000}})
-        proxy = self.start(*cluster.command("proxy"))
+        owner = {"apiVersion": "example.com/v1", "kind": "Widget", "name": "<b>w</b>", "uid": "1"}
+        cluster.ok("POST", "/api/v1/namespaces/default/secrets", {"metadata": {"name": "kept", "ownerReferences": [owner]}})
+        leader = cluster.ok("GET", "/ui/state")["controllersLeader"]
+        proxy = self.start(*cluster.command("proxy", f"--server=https://127.0.0.1:{leader.split('_')[1]}"))
         self.wait_for(proxy, "http://127.0.0.1:8001/livez")
         # Chromium's sandbox does not start for root, which the test is in its namespace.
         browser = self.start(BROWSER, "--headless", "--no-sandbox", "--remote-debugging-port=9222", f"--user-data-dir={self.dir}/profile", "about:blank")
@@ -75,6 +78,7 @@ class Page(Case):
         self.start(KUORUM, "ctl", "backup", "run", self.dir / "backup", f"--endpoints=https://127.0.0.1:{BALANCER + 101}",
                    f"--cacert={store}/ca.crt", f"--cert={store}/backup.crt", f"--key={store}/backup.key")
         until("a backup", lambda: re.fullmatch(r"Backup default is [\d.]+ m?s behind", tab.text("#backups")))
+        until("a stuck object", lambda: re.search(r'default/kept\t.*Widget "<b>w</b>" cannot be resolved', tab.text("#stuck")))
         self.assertGreater(tab.show("desk", 1280, 720, "light"), 200)
 
         first, second = (name for name, role in roles.items() if role == "follower")
