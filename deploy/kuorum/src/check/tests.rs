@@ -75,7 +75,7 @@ async fn flags_that_require_each_other_are_blockers_only_without_their_partner()
     assert_findings(pairs, &[files]).await;
     assert_findings(&format!("--teleport {pairs} --warp"), &[(Blocker, "--teleport"), (Blocker, "--warp"), files])
         .await;
-    assert_findings("--kubelet-client-certificate=/none --v=2", &[(Blocker, "--kubelet-client-key")]).await;
+    assert_findings("--kubelet-client-certificate=/none", &[(Blocker, "--kubelet-client-key")]).await;
 
     let manifest = r"
 kind: Pod
