@@ -79,6 +79,7 @@ STEPS = {
     "fair-share": Step(benchmark("tenants --fair-share"), ALONE),
     "objects": Step(performance.objects, ALONE),
     "extensions": Step(benchmark("extensions"), ALONE),
+    "controllers": Step(benchmark("controllers --rounds 1"), [*SERVERS]),
     "criterion": Step(performance.criterion, ["criterion"], TOOLS),
     "conformance": Step(reliability.conformance, ["kuorum", "e2e.test", "ginkgo", "--kubeconfig"]),
     "build": Step(performance.build, ["--build-minutes"], "`make build`"),
