@@ -10,6 +10,7 @@ use std::time::Duration;
 use arc_swap::{ArcSwap, ArcSwapOption};
 use kuorum_proto::v1;
 use kuorum_raft::ports;
+use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -17,7 +18,8 @@ use super::clock::Clock;
 use super::prefix_quota::PrefixQuotas;
 use crate::engine::{self, ClosedEngine, Engine, Read, RocksEngine, decode_applied};
 use crate::mvcc::{
-    self, Alarm, Bounds, ChangeLogReader, HistoryRow, MvccState, ObjectCursor, RangeReader, TxnEvents, key,
+    self, Alarm, Bounds, ChangeLogReader, ExpiryScanner, HistoryRow, MvccState, ObjectCursor, RangeReader, TxnEvents,
+    key,
 };
 use crate::watch::{Hub, Progress};
 
@@ -53,8 +55,6 @@ impl Counters {
 /// How long [`Store::close`] waits for readers. A range read could block forever on a client that stopped reading.
 const CLOSE_WAIT: Duration = Duration::from_secs(2);
 const CLOSE_POLL: Duration = Duration::from_millis(2);
-/// Bounds the values that one expiry command copies into the change log, in one write batch.
-const EXPIRE_BYTES_MAX: usize = 1 << 20;
 
 /// The readable side of one member's state. Reads never wait for apply.
 pub struct Store {
@@ -63,6 +63,7 @@ pub struct Store {
     counters: ArcSwapOption<Counters>,
     alarms: watch::Sender<BTreeSet<Alarm>>,
     clock: Clock,
+    expiry: Mutex<ExpiryScanner>,
     /// This member's id, once it is known.
     pub(super) member_id: AtomicU64,
     /// The first corruption that was found.
@@ -78,6 +79,7 @@ impl Store {
             counters: ArcSwapOption::default(),
             alarms: watch::Sender::default(),
             clock: Clock::new(state.time_ms),
+            expiry: Mutex::default(),
             member_id: AtomicU64::new(0),
             corruption: watch::Sender::default(),
             prefix_quotas: OnceLock::new(),
@@ -89,6 +91,7 @@ impl Store {
     /// Switches to the state of an installed snapshot.
     pub(super) fn replace(&self, engine: Arc<Box<dyn Engine>>, state: &MvccState, progress: Progress) {
         self.engine.store(engine);
+        *self.expiry.lock() = ExpiryScanner::default();
         self.set_counters(Counters::of(state));
         self.clock.reset(state.time_ms);
         self.hub.reset(progress);
@@ -322,33 +325,14 @@ impl Store {
         })
     }
 
-    /// Returns up to `limit` keys whose TTL has expired at `now_ms`, oldest first, with their mod revisions. Their
-    /// values have about [`EXPIRE_BYTES_MAX`] at most.
+    /// See [`ExpiryScanner::scan`].
     ///
     /// # Errors
     /// Storage failures.
     pub fn expired_keys(&self, now_ms: u64, limit: usize) -> mvcc::Result<Vec<v1::command::ExpiredKey>> {
-        self.read(|view| {
-            let (start, end) = key::expiry_due(now_ms);
-            let mut cursor = view.cursor(&start, &end)?;
-            let (mut expired, mut bytes) = (Vec::new(), 0);
-            while let Some((row_key, _)) = cursor.current()? {
-                if expired.len() >= limit || bytes >= EXPIRE_BYTES_MAX {
-                    break;
-                }
-                let (_, user_key) =
-                    key::expiry_parts(row_key).ok_or_else(|| engine::Error::bad_row("expiry", row_key))?;
-                if let Some((meta, size)) = mvcc::stat(view, user_key)? {
-                    bytes += size;
-                    expired.push(v1::command::ExpiredKey {
-                        key: user_key.to_vec().into(),
-                        mod_revision: meta.mod_revision,
-                    });
-                }
-                cursor.advance()?;
-            }
-            Ok(expired)
-        })
+        // Locked before the view is taken, so that a scan of a replaced database cannot undo the scanner's reset.
+        let mut scanner = self.expiry.lock();
+        self.read(|view| Ok(scanner.scan(view, now_ms, limit)?))
     }
 
     /// Returns the clients that are idle according to store time.

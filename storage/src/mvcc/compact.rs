@@ -43,7 +43,8 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
             cursor.advance()?;
         }
     }
-    batch.delete_range(&key::event(0, 0), &key::event(reached + 1, 0));
+    // Range tombstones that overlap would cost RocksDB's readers quadratic time.
+    batch.delete_range(&key::event(cleaned + 1, 0), &key::event(reached + 1, 0));
     batch.put(key::CLEANED, &reached.to_le_bytes());
     engine.write(batch)?;
     Ok(more)

@@ -126,9 +126,9 @@ pub fn expiry(at_ms: u64, user_key: &[u8]) -> Vec<u8> {
     key
 }
 
-/// Expiry rows due at `now_ms` or before.
-pub fn expiry_due(now_ms: u64) -> (Vec<u8>, Vec<u8>) {
-    (vec![EXPIRY], expiry(now_ms.saturating_add(1), b""))
+/// Expiry rows due in `first_ms..=last_ms`.
+pub fn expiry_range(first_ms: u64, last_ms: u64) -> (Vec<u8>, Vec<u8>) {
+    (expiry(first_ms, b""), expiry(last_ms.saturating_add(1), b""))
 }
 
 /// Time and user key of an `x` row.

@@ -13,6 +13,7 @@ use super::*;
 use crate::engine::{Engine, Read, RocksEngine};
 
 mod blobs;
+mod scans;
 
 /// A store without Raft that applies commands directly.
 struct Fixture {
@@ -219,7 +220,7 @@ fn keys_expire_unless_rewritten() {
     fixture.apply(11_000, vec![batch(vec![txn(3, &[], vec![put("b", "2", 10)])]), expire(3)]);
     let left = fixture.range(fixture.state.revision).unwrap();
     assert_eq!(left.iter().map(|kv| kv.key.clone()).collect::<Vec<_>>(), ["b"]);
-    let (start, end) = key::expiry_due(u64::MAX - 1);
+    let (start, end) = key::expiry_range(0, u64::MAX - 1);
     let row = fixture.engine.first(&start, &end).unwrap().unwrap();
     assert_eq!(key::expiry_parts(&row.0), Some((21_000, b"b".as_slice())), "one index row, of the newest put");
 }
