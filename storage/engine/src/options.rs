@@ -28,6 +28,9 @@ const OPEN_FILES_PART: u64 = 4;
 const BACKGROUND_JOBS: i32 = 2;
 /// Maximum size of RocksDB's info log, which receives only warnings.
 const INFO_LOG_BYTES: usize = 1 << 20;
+/// The MANIFEST records every flush and compaction, and each start and checkpoint replays it. RocksDB rewrites it at
+/// this size, or at six times the size of its list of live files if that is more.
+const MANIFEST_BYTES: usize = 512 << 10;
 /// Bits per key of the bloom filters: 1 % false positives, so a compare with "absent" rarely touches a block.
 const BLOOM_BITS_PER_KEY: f64 = 10.0;
 
@@ -50,6 +53,8 @@ pub(super) fn state_machine_options(cache: &Cache) -> Options {
     options.set_paranoid_checks(true);
     options.set_keep_log_file_num(2);
     options.set_max_log_file_size(INFO_LOG_BYTES);
+    options.set_max_manifest_file_size(MANIFEST_BYTES);
+    options.set_manifest_preallocation_size(MANIFEST_BYTES);
     options.set_log_level(LogLevel::Warn);
     options.set_stats_dump_period_sec(0);
     options.set_stats_persist_period_sec(0);

@@ -17,7 +17,7 @@ use crate::{Batch, Cursor, Engine, Error, FsUsage, Read, Result, verify};
 const FULL_DISK_RETRY: Duration = Duration::from_millis(200);
 /// For how long an ENOSPC counts, unless it is repeated.
 const OUT_OF_SPACE_HOLD: Duration = Duration::from_secs(2);
-/// What a checkpoint needs besides the flushed memtables: the manifest, and room for writes that arrive meanwhile.
+/// What a checkpoint needs besides the flushed memtables and the MANIFEST: room for writes that arrive meanwhile.
 const CHECKPOINT_MARGIN_BYTES: u64 = 1 << 20;
 /// The files and directories that a flush and a checkpoint create.
 const CHECKPOINT_INODES: u64 = 16;
@@ -104,6 +104,13 @@ impl RocksEngine {
         self.property("rocksdb.cur-size-all-mem-tables")
     }
 
+    /// Returns 0 if RocksDB replaces the file at this moment. The new one is small.
+    fn manifest_bytes(&self) -> u64 {
+        let name = std::fs::read_to_string(self.directory().join("CURRENT"));
+        let metadata = name.and_then(|name| self.directory().join(name.trim_end()).metadata());
+        metadata.map_or(0, |metadata| metadata.len())
+    }
+
     /// The sizes apply to new memtables and files.
     fn set_sizes(&self, sizes: Sizes) -> Result<()> {
         options::block_cache().clone().set_capacity(sizes.block_cache as usize);
@@ -116,7 +123,7 @@ impl RocksEngine {
     /// otherwise still fit in the memtable.
     fn check_checkpoint_space(&self) -> io::Result<()> {
         let space = FsUsage::measure(self.directory())?;
-        let fits = space.free >= self.memtable_bytes() + CHECKPOINT_MARGIN_BYTES
+        let fits = space.free >= self.memtable_bytes() + self.manifest_bytes() + CHECKPOINT_MARGIN_BYTES
             && space.free_inodes.is_none_or(|free| free >= CHECKPOINT_INODES);
         if fits { Ok(()) } else { Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full")) }
     }
@@ -288,6 +295,26 @@ impl Engine for RocksEngine {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_manifest_stays_small_while_the_data_is_constant() {
+        let root = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(&root.path().join("database")).unwrap();
+        // The MANIFEST has the first and last key of each new file, so these rounds append at least 1.25 MiB.
+        let key = vec![b'k'; 16 << 10];
+        for round in 0..40 {
+            let mut batch = Batch::default();
+            batch.put(&key, &[round]);
+            engine.write(batch).unwrap();
+            engine.shrink();
+        }
+        let bytes = engine.manifest_bytes();
+        assert!((1..1 << 20).contains(&bytes), "{bytes}");
+
+        let copy = root.path().join("copy");
+        engine.checkpoint(&copy).unwrap();
+        assert_eq!(RocksEngine::read_checkpoint(&copy).unwrap().get(&key).unwrap(), Some(vec![39]));
+    }
 
     #[test]
     fn a_resized_database_flushes_less_often_and_its_checkpoint_opens_with_the_small_sizes() {
