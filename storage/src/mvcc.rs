@@ -41,7 +41,7 @@ pub use history_row::HistoryRow;
 pub use key_cache::KeyCache;
 pub use kuorum_proto::CommandResult;
 pub use kuorum_proto::codec::TXN_OPS_MAX;
-pub use range::{Bounds, RangeReader};
+pub use range::{Bounds, RangeEntry, RangeReader};
 pub use state::{Alarm, MvccState};
 
 /// Why a read failed.

@@ -18,8 +18,8 @@ use super::clock::Clock;
 use super::prefix_quota::PrefixQuotas;
 use crate::engine::{self, ClosedEngine, Engine, Read, RocksEngine, decode_applied};
 use crate::mvcc::{
-    self, Alarm, Bounds, ChangeLogReader, ExpiryScanner, HistoryRow, MvccState, ObjectCursor, RangeReader, TxnEvents,
-    key,
+    self, Alarm, Bounds, ChangeLogReader, ExpiryScanner, HistoryRow, MvccState, ObjectCursor, RangeEntry, RangeReader,
+    TxnEvents, key,
 };
 use crate::watch::{Hub, Progress};
 
@@ -215,14 +215,14 @@ impl Store {
         &self,
         bounds: &Bounds,
         revision: u64,
-        mut visit: impl FnMut(u64, v1::KeyValue) -> bool,
+        mut visit: impl FnMut(u64, RangeEntry<'_>) -> mvcc::Result<bool>,
     ) -> mvcc::Result<u64> {
         self.read(|view| {
             let (newest, compacted) = revisions(view)?;
             let revision = if revision == 0 { newest } else { revision };
             let mut range = RangeReader::new(view, bounds, revision, newest, compacted)?;
-            while let Some(kv) = range.next_key()? {
-                if !visit(revision, kv) {
+            while let Some(entry) = range.next_entry()? {
+                if !visit(revision, entry)? {
                     break;
                 }
             }
@@ -240,11 +240,31 @@ impl Store {
         bounds: &Bounds,
         mut visit: impl FnMut(u64, &[u8], mvcc::row::Meta, &[u8]) -> bool,
     ) -> mvcc::Result<u64> {
+        self.walk(bounds, |revision, cursor| {
+            Ok(cursor.current()?.map(|(key, meta, value)| visit(revision, key, meta, value)))
+        })
+    }
+
+    /// Like [`Store::scan`], with only each key and the size of its value. It reads no blob.
+    ///
+    /// # Errors
+    /// As [`Store::scan`].
+    pub fn scan_keys(&self, bounds: &Bounds, mut visit: impl FnMut(&[u8], usize) -> bool) -> mvcc::Result<u64> {
+        self.walk(bounds, |_, cursor| Ok(cursor.current_size()?.map(|(key, size)| visit(key, size))))
+    }
+
+    /// `visit` returns whether to continue, or `None` if the cursor is past the end.
+    fn walk(
+        &self,
+        bounds: &Bounds,
+        mut visit: impl FnMut(u64, &mut ObjectCursor<'_>) -> engine::Result<Option<bool>>,
+    ) -> mvcc::Result<u64> {
         self.read(|view| {
             let state = MvccState::load_counters(view)?;
-            let (mut cursor, mut keys) = (ObjectCursor::new(view, bounds)?, 0);
-            while let Some((key, meta, value)) = cursor.current()? {
-                if !visit(state.revision, key, meta, value) {
+            let mut cursor = ObjectCursor::new(view, bounds)?;
+            let mut keys = 0;
+            while let Some(continues) = visit(state.revision, &mut cursor)? {
+                if !continues {
                     return Ok(state.revision);
                 }
                 keys += 1;

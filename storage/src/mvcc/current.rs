@@ -44,6 +44,13 @@ impl<'a> ObjectCursor<'a> {
         Ok(Some((user_key, meta, value)))
     }
 
+    /// Returns the key and the size of its value, without reading a blob.
+    pub fn current_size(&mut self) -> Result<Option<(&[u8], usize)>> {
+        let Some((row_key, row)) = self.rows.current()? else { return Ok(None) };
+        let (_, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
+        Ok(Some((key::current_user(row_key), value.size())))
+    }
+
     pub fn advance(&mut self) -> Result<()> {
         self.rows.advance()
     }

@@ -1,12 +1,18 @@
 //! The keys of a range as they were at one revision: current rows, with newer changes undone.
 
 use std::cmp::Ordering;
+use std::collections::VecDeque;
 
 use kuorum_proto::v1::KeyValue;
 
 use super::row::Object;
 use super::{Error, Result, blob, key};
 use crate::engine::{Cursor, Error as EngineError, Read};
+
+/// A read at an old revision proceeds in windows of current rows, and scans only the undo rows of one window at a time.
+/// Without that bound, each page of a list would pass all older undo rows and tombstones up to the end of the range.
+pub(super) const WINDOW_KEYS_MAX: usize = 512;
+const WINDOW_BYTES_MAX: usize = 256 << 10;
 
 /// `[start, end)` of user keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -37,8 +43,35 @@ pub struct RangeReader<'a> {
     view: &'a dyn Read,
     revision: u64,
     current: Box<dyn Cursor + 'a>,
-    /// `None` when the revision is the newest: there is nothing to undo.
+    /// At the newest revision there is nothing to undo.
+    is_newest: bool,
+    /// The current rows that remain of the window.
+    window: VecDeque<(Vec<u8>, Object)>,
+    /// The undo rows of the window.
     undo: Option<UndoCursor<'a>>,
+    /// The part of the range after the window.
+    rest: Option<Bounds>,
+}
+
+/// A key of a range. Its blob, if it has one, has not been read.
+pub struct RangeEntry<'a> {
+    view: &'a dyn Read,
+    key: Vec<u8>,
+    object: Object,
+}
+
+impl RangeEntry<'_> {
+    /// The size of the key and the value.
+    pub fn data_bytes(&self) -> usize {
+        self.key.len() + self.object.value.size()
+    }
+
+    /// Reads the value.
+    pub fn load(self) -> Result<KeyValue> {
+        let meta = self.object.meta;
+        let value = blob::value_of(self.view, &self.key, self.object)?;
+        Ok(meta.key_value(self.key.into(), value))
+    }
 }
 
 impl<'a> RangeReader<'a> {
@@ -54,42 +87,88 @@ impl<'a> RangeReader<'a> {
             return Err(Error::Compacted { requested: revision, compacted });
         }
         let current = view.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
-        let undo = if revision == newest { None } else { Some(UndoCursor::new(view, bounds, revision)?) };
-        Ok(Self { view, revision, current, undo })
+        Ok(Self {
+            view,
+            revision,
+            current,
+            is_newest: revision == newest,
+            window: VecDeque::new(),
+            undo: None,
+            rest: Some(bounds.clone()),
+        })
+    }
+
+    /// The next key, in order, with its value.
+    pub fn next_key(&mut self) -> Result<Option<KeyValue>> {
+        self.next_entry()?.map(RangeEntry::load).transpose()
     }
 
     /// The next key, in order.
-    pub fn next_key(&mut self) -> Result<Option<KeyValue>> {
-        loop {
-            let undone = self.undo.as_ref().and_then(|u| u.pending.as_ref()).map(|(user_key, _)| user_key.as_slice());
-            let current = self.current.current()?;
-            let order = match (undone, &current) {
-                (None, None) => return Ok(None),
-                (None, Some(_)) => Ordering::Greater,
-                (Some(_), None) => Ordering::Less,
-                (Some(undone), Some((row_key, _))) => undone.cmp(key::current_user(row_key)),
-            };
-            let candidate = if let (Ordering::Greater, Some((row_key, row))) = (order, current) {
-                let object = Object::decode(row.to_vec()).ok_or_else(|| EngineError::bad_row("object", row_key))?;
-                let candidate = (key::current_user(row_key).to_vec(), object);
-                self.current.advance()?;
-                Some(candidate)
-            } else {
-                if order.is_eq() {
-                    self.current.advance()?;
-                }
-                match &mut self.undo {
-                    Some(undo) => undo.take(self.revision)?,
-                    None => None,
-                }
-            };
+    pub fn next_entry(&mut self) -> Result<Option<RangeEntry<'a>>> {
+        while let Some((key, object)) = self.next_candidate()? {
             // A key with a later mod revision did not exist then.
-            if let Some((user_key, object)) = candidate.filter(|(_, object)| object.meta.mod_revision <= self.revision)
-            {
-                let (meta, value) = (object.meta, blob::value_of(self.view, &user_key, object)?);
-                return Ok(Some(meta.key_value(user_key.into(), value)));
+            if object.meta.mod_revision <= self.revision {
+                return Ok(Some(RangeEntry { view: self.view, key, object }));
             }
         }
+        Ok(None)
+    }
+
+    fn next_candidate(&mut self) -> Result<Option<(Vec<u8>, Object)>> {
+        if self.is_newest {
+            return self.next_current();
+        }
+        loop {
+            if let Some(candidate) = self.next_in_window()? {
+                return Ok(Some(candidate));
+            }
+            let Some(rest) = self.rest.take() else { return Ok(None) };
+            self.open_window(rest)?;
+        }
+    }
+
+    fn next_current(&mut self) -> Result<Option<(Vec<u8>, Object)>> {
+        let Some((row_key, row)) = self.current.current()? else { return Ok(None) };
+        let object = Object::decode(row.to_vec()).ok_or_else(|| EngineError::bad_row("object", row_key))?;
+        let user_key = key::current_user(row_key).to_vec();
+        self.current.advance()?;
+        Ok(Some((user_key, object)))
+    }
+
+    /// Merges the window's current and undo rows. An undo row replaces the current row of its key.
+    fn next_in_window(&mut self) -> Result<Option<(Vec<u8>, Object)>> {
+        let Some(undo) = &mut self.undo else { return Ok(None) };
+        let order = match (&undo.pending, self.window.front()) {
+            (None, _) => Ordering::Greater,
+            (Some(_), None) => Ordering::Less,
+            (Some((undone, _)), Some((current, _))) => undone.cmp(current),
+        };
+
+        if order.is_gt() {
+            return Ok(self.window.pop_front());
+        }
+        if order.is_eq() {
+            self.window.pop_front();
+        }
+        undo.take(self.revision)
+    }
+
+    /// Moves the window to the start of `bounds`.
+    fn open_window(&mut self, mut bounds: Bounds) -> Result<()> {
+        let mut bytes = 0;
+        while self.window.len() < WINDOW_KEYS_MAX && bytes < WINDOW_BYTES_MAX {
+            let Some((user_key, object)) = self.next_current()? else { break };
+            bytes += if object.has_blob() { 0 } else { object.value.size() };
+            self.window.push_back((user_key, object));
+        }
+
+        if let Some((row_key, _)) = self.current.current()? {
+            let start = key::current_user(row_key).to_vec();
+            let end = std::mem::replace(&mut bounds.end, start.clone());
+            self.rest = Some(Bounds { start, end });
+        }
+        self.undo = Some(UndoCursor::new(self.view, &bounds, self.revision)?);
+        Ok(())
     }
 }
 

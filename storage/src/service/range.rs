@@ -13,7 +13,7 @@ use tonic::Status;
 
 use super::StoreService;
 use super::status::{from_engine, from_join, from_mvcc, from_read};
-use crate::mvcc::{Bounds, KEY_BYTES_MAX};
+use crate::mvcc::{self, Bounds, KEY_BYTES_MAX, RangeEntry};
 use crate::tenant::PrefixRestriction;
 
 /// Maximum bytes of keys and values per message. A message is copied several times and should fit in the CPU cache.
@@ -80,21 +80,21 @@ fn read_range(
     let limit = if request.limit == 0 { u64::MAX } else { request.limit };
     let mut chunk: Vec<KeyValue> = Vec::new();
     let (mut bytes, mut count, mut total_bytes, mut disconnected) = (0, 0u64, 0u64, false);
-    let visit = |revision, kv: KeyValue| {
+    let visit = |revision, entry: RangeEntry<'_>| -> mvcc::Result<bool> {
         count += 1;
-        total_bytes += kv.data_bytes() as u64;
+        total_bytes += entry.data_bytes() as u64;
         let is_last = request.bytes_max > 0 && (total_bytes >= request.bytes_max || count == limit);
         if request.count_only || count > limit {
-            return !is_last;
+            return Ok(!is_last);
         }
-        bytes += kv.data_bytes();
-        chunk.push(kv);
+        bytes += entry.data_bytes();
+        chunk.push(entry.load()?);
         if bytes >= CHUNK_BYTES_MAX || chunk.len() >= CHUNK_KEYS_MAX {
             bytes = 0;
             let kvs = std::mem::take(&mut chunk);
             disconnected = blocking_send(sender, Ok(RangeResponse { revision, kvs, ..Default::default() })).is_err();
         }
-        !disconnected && !is_last
+        Ok(!disconnected && !is_last)
     };
     let bounds = Bounds::new(&request.start, &request.end);
     let revision = service.store.range(&bounds, request.revision, visit).map_err(from_mvcc)?;

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use super::*;
 use crate::engine::{self, Cursor};
+use crate::mvcc::range::WINDOW_KEYS_MAX;
 
 /// Records the key range of each read. RocksDB may step over every tombstone in it.
 struct RecordingView<'a> {
@@ -83,5 +84,71 @@ proptest! {
                 fixture.apply(time_ms, vec![command::Body::Expire(command::Expire { keys })]);
             }
         }
+    }
+}
+
+fn names_of_four_windows() -> Vec<String> {
+    (0..4 * WINDOW_KEYS_MAX).map(|number| format!("{number:05}")).collect()
+}
+
+fn write_all(fixture: &mut Fixture, ops: Vec<v1::Op>) {
+    for ops in ops.chunks(TXN_OPS_MAX) {
+        let seq = fixture.state.revision;
+        committed(fixture.txn(txn(seq, &[], ops.to_vec())));
+    }
+}
+
+#[test]
+fn a_page_scans_only_the_undo_rows_of_its_window() {
+    let mut fixture = Fixture::memory();
+    let names = names_of_four_windows();
+    for value in ["created", "updated"] {
+        write_all(&mut fixture, names.iter().map(|name| put(name, value, 0)).collect());
+    }
+    let revision = fixture.state.revision;
+    write_at(&mut fixture, 0, put("lease", "", 0));
+
+    let view = RecordingView::new(&fixture);
+    let mut reader = RangeReader::new(&view, &Bounds::everything(), revision, revision + 1, 0).unwrap();
+    assert_eq!(reader.next_key().unwrap().unwrap().value, "updated");
+
+    let scanned: usize = names.iter().map(|name| view.reads_of(key::undo(name.as_bytes(), revision))).sum();
+    assert_eq!(scanned, WINDOW_KEYS_MAX);
+}
+
+#[test]
+fn changes_are_undone_across_windows() {
+    let mut fixture = Fixture::memory();
+    let names = names_of_four_windows();
+    write_all(&mut fixture, names.iter().step_by(2).map(|name| put(name, "old", 0)).collect());
+    let revision = fixture.state.revision;
+    let expected = fixture.range(revision).unwrap();
+
+    write_all(&mut fixture, names.iter().map(|name| put(name, "new", 0)).collect());
+    for step in [7, 3, 2, 1] {
+        write_all(&mut fixture, names.iter().step_by(step).map(|name| delete(name)).collect());
+        assert_eq!(fixture.range(revision).unwrap(), expected);
+    }
+}
+
+#[test]
+fn counting_keys_reads_no_blob() {
+    let mut fixture = Fixture::memory();
+    fixture.raise_level(BLOB_LEVEL);
+    write_at(&mut fixture, 0, put("a", &large(1), 0));
+    write_at(&mut fixture, 0, put("a", &large(2), 0));
+
+    let view = RecordingView::new(&fixture);
+    let mut cursor = ObjectCursor::new(&view, &Bounds::everything()).unwrap();
+    assert_eq!(cursor.current_size().unwrap().unwrap().1, BLOB_BYTES_MIN);
+
+    for revision in [2, 3] {
+        let mut reader = RangeReader::new(&view, &Bounds::everything(), revision, 3, 0).unwrap();
+        let entry = reader.next_entry().unwrap().unwrap();
+        assert_eq!(entry.data_bytes(), 1 + BLOB_BYTES_MIN);
+        assert_eq!(view.reads_of(key::blob(b"a", revision)), 0);
+
+        entry.load().unwrap();
+        assert_eq!(view.reads_of(key::blob(b"a", revision)), 1);
     }
 }

@@ -29,11 +29,11 @@ impl Kv for EtcdService {
         // Every role may make this call, so a value that an import has brought along is only counted.
         let read = spawn_blocking(move || {
             let mut count = 0;
-            let count_key = |_, _| {
+            let count_key = |_: &[u8], _| {
                 count += 1;
                 true
             };
-            store.range(&Bounds::single(HEALTH_KEY), 0, count_key).map(|_| count)
+            store.scan_keys(&Bounds::single(HEALTH_KEY), count_key).map(|_| count)
         });
         let count = read.await.map_err(from_join)?.map_err(from_mvcc)?;
         Ok(Response::new(RangeResponse { header: self.header(), count, ..Default::default() }))

@@ -134,10 +134,10 @@ pub(super) fn store_is_full() -> Status {
 /// Returns as many of the cluster's keys from `start` on as one transaction may delete.
 fn next_keys(store: &Store, info: &PrefixInfo, start: &[u8]) -> mvcc::Result<Vec<Bytes>> {
     let (mut keys, mut bytes) = (Vec::new(), 0);
-    store.scan(&Bounds::new(start, &info.prefix.end()), |_, key, _, value| {
+    store.scan_keys(&Bounds::new(start, &info.prefix.end()), |key, value_bytes| {
         if info.owns(key) {
             keys.push(Bytes::copy_from_slice(key));
-            bytes += key.len() + value.len();
+            bytes += key.len() + value_bytes;
         }
         keys.len() < TXN_OPS_MAX && bytes < DELETE_BYTES_MAX
     })?;

@@ -50,7 +50,7 @@ impl PrefixInfo {
         let mut info = Self { prefix, content: Content::Nothing, nested, owns_nested, is_recursive: false };
         match own {
             Some(usage) => info.content = if usage.incomplete { Content::Incomplete } else { Content::Cluster },
-            None => drop(store.scan(&bounds, |_, key, _, _| {
+            None => drop(store.scan_keys(&bounds, |key, _| {
                 if info.owns(key) {
                     info.content = Content::OtherKeys;
                 }
@@ -74,7 +74,7 @@ pub fn is_owns_nested_key(prefix: &Prefix, key: &[u8]) -> bool {
 /// Returns the clusters within `bounds`, without their sizes.
 fn clusters(store: &Store, bounds: &Bounds) -> mvcc::Result<BTreeMap<Prefix, PrefixUsage>> {
     let mut clusters = BTreeMap::<Prefix, PrefixUsage>::new();
-    store.scan(bounds, |_, key, _, _| {
+    store.scan_keys(bounds, |key, _| {
         if let Some(prefix) = Prefix::identified_by(key) {
             let usage = clusters.entry(prefix.clone()).or_default();
             usage.incomplete |= key == prefix.key(INCOMPLETE_KEY);
@@ -92,11 +92,11 @@ pub(super) fn usage(store: &Store) -> mvcc::Result<Vec<PrefixUsage>> {
     let mut clusters = clusters(store, &Bounds::everything())?;
     omit_excess_nested(&mut clusters);
     let prefixes = clusters.keys().cloned().collect();
-    store.scan(&Bounds::everything(), |_, key, _, value| {
+    store.scan_keys(&Bounds::everything(), |key, value_bytes| {
         let owner = Prefix::owner(&prefixes, key).filter(|owner| !is_owns_nested_key(owner, key));
         if let Some(usage) = owner.and_then(|owner| clusters.get_mut(owner)) {
             usage.keys += 1;
-            usage.bytes += (key.len() + value.len()) as u64;
+            usage.bytes += (key.len() + value_bytes) as u64;
         }
         true
     })?;
