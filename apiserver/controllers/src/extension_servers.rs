@@ -71,7 +71,7 @@ fn leads_to(object: &Object, extension: &Extension) -> bool {
 impl Controller for AvailabilityController {
     async fn reconcile(&self, name: &str) -> Outcome {
         let Some(extension) = self.extension(name) else {
-            // No alert must outlive its APIService.
+            // No alert must outlive its APIService, although a proxied request may still keep the series.
             unavailable_gauge(name).set(0);
             self.available.lock().remove(name);
             return Ok(Action::Done);

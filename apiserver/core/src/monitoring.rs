@@ -3,6 +3,7 @@
 
 mod buckets;
 mod exporter;
+mod owners;
 mod recorders;
 pub mod result_metrics;
 
@@ -14,6 +15,7 @@ use metrics::Recorder;
 use metrics_exporter_prometheus::PrometheusHandle;
 
 use exporter::Exporter;
+pub use owners::{SeriesGuard, SeriesOwner};
 use recorders::Recorders;
 
 /// How often buffered observations are folded into their histograms, which bounds memory when nothing scrapes.
@@ -60,7 +62,7 @@ pub fn add_crd(name: String) {
     }
 }
 
-/// Drops the series of a custom resource.
+/// Drops the series of a custom resource. It must be called on a tokio runtime.
 pub fn remove_crd(name: &str) {
     if let Some(recorders) = RECORDERS.get() {
         recorders.remove(name);

@@ -424,19 +424,18 @@ impl Client {
         self.transport.reset_pools();
     }
 
-    /// Records metrics under the configured host rather than the dialed one, because pod and node addresses are
-    /// unbounded.
+    /// The `host` of the client's metrics. It is the configured host rather than the dialed one, because pod and node
+    /// addresses are unbounded.
+    pub fn host_label(&self) -> &str {
+        self.base.authority().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default()
+    }
+
     fn record_metrics(&self, method: &Method, code: Option<StatusCode>, elapsed: Duration) {
         let method = ["GET", "POST", "PUT", "PATCH", "DELETE"]
             .into_iter()
             .find(|standard| method == *standard)
             .unwrap_or("other");
-        let host = self
-            .base
-            .authority()
-            .and_then(|authority| authority.as_str().rsplit('@').next())
-            .unwrap_or_default()
-            .to_owned();
+        let host = self.host_label().to_owned();
         let code = code.map_or_else(|| "<error>".to_owned(), |code| code.as_str().to_owned());
         metrics::histogram!("rest_client_request_duration_seconds", "host" => host.clone(), "verb" => method)
             .record(elapsed);

@@ -171,6 +171,24 @@ async fn custom_resource_series_are_removed_with_the_crd() {
 }
 
 #[tokio::test]
+async fn webhook_series_are_removed_with_the_configuration() {
+    if rerun_in_subprocess() {
+        return;
+    }
+    monitoring::start();
+    let server = Server::start().await;
+    let scrape = async || String::from_utf8(server.get("/metrics").await.is(200).body).unwrap();
+
+    unreachable_webhook(&server, "validating", rule("CREATE", "configmaps"), "true").await;
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(500);
+    assert!(scrape().await.contains("down.example.com"));
+
+    server.delete("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/down").await.is(200);
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+    assert!(!scrape().await.contains("down.example.com"));
+}
+
+#[tokio::test]
 async fn fetches_of_an_oidc_issuers_keys_are_dated() {
     const PREFIX: &str = "apiserver_authentication_jwt_authenticator_jwks_fetch_last";
     let issuer = TestServer::start(MockResponses::default()).await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_cache::Resource;
 use kuorum_cel::Program;
 use kuorum_kinds::descriptor::Backend;
@@ -67,6 +68,7 @@ pub struct Binding {
 pub struct BoundPolicy<R> {
     pub policy: Arc<Policy<R>>,
     bindings: Vec<Arc<Binding>>,
+    _series: Vec<SeriesGuard>,
 }
 
 /// One evaluation of a policy, for one binding and one parameter object.
@@ -137,9 +139,10 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
 
 /// Returns the policies that have bindings, with those bindings.
 fn bind<R>(policies: Vec<Arc<Policy<R>>>, bindings: &[Arc<Binding>]) -> Vec<Arc<BoundPolicy<R>>> {
-    let bound = policies.into_iter().map(|policy| BoundPolicy {
-        bindings: bindings.iter().filter(|binding| binding.policy == policy.name).cloned().collect(),
-        policy,
+    let bound = policies.into_iter().map(|policy| {
+        let bindings: Vec<_> = bindings.iter().filter(|binding| binding.policy == policy.name).cloned().collect();
+        let series = bindings.iter().map(|binding| binding.series_guard()).collect();
+        BoundPolicy { policy, bindings, _series: series }
     });
     bound.filter(|bound| !bound.bindings.is_empty()).map(Arc::new).collect()
 }
@@ -165,6 +168,10 @@ impl<R: for<'a> From<&'a Value>> Policy<R> {
 }
 
 impl Binding {
+    fn series_guard(&self) -> SeriesGuard {
+        SeriesOwner::PolicyBinding { policy: self.policy.clone(), binding: self.name.clone() }.guard()
+    }
+
     fn compile(binding: &Value) -> Arc<Self> {
         let spec = ValidatingAdmissionPolicyBinding::of(binding).spec();
         Arc::new(Binding {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use http::StatusCode;
 use kuorum_apiserver_core::backends::webhook::{Webhook, WebhookCallError, review_version};
+use kuorum_apiserver_core::monitoring::{SeriesGuard, SeriesOwner};
 use kuorum_apiserver_core::objects::identity::new_uid;
 use kuorum_apiserver_core::status::{ApiError, StatusDetails};
 use kuorum_kinds::descriptor::Backend;
@@ -101,6 +102,7 @@ impl Webhooks {
             fails_open: hook.failure_policy() == Some("Ignore"),
             supports_dry_run: matches!(hook.side_effects().unwrap_or_default(), "None" | "NoneOnDryRun"),
             reinvoke_if_needed: hook.reinvocation_policy() == Some("IfNeeded"),
+            _series: SeriesOwner::AdmissionWebhook(hook.name().to_owned()).guard(),
         };
         MutatingWebhookConfiguration::of(configuration).webhooks().iter().map(hook).map(Arc::new).collect()
     }
@@ -118,6 +120,7 @@ pub struct Hook {
     fails_open: bool,
     supports_dry_run: bool,
     pub reinvoke_if_needed: bool,
+    _series: SeriesGuard,
 }
 
 impl AsRef<MatchCriteria> for Hook {

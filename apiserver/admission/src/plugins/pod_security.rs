@@ -311,14 +311,12 @@ fn metric_labels(review: &Review<'_>) -> Vec<metrics::Label> {
 
 /// Counts an evaluation. As upstream does, callers count audit and warn evaluations only when they find a violation.
 fn record_evaluation(review: &Review<'_>, mode: &'static str, policy: LevelVersion, allowed: bool) {
-    let policy = policy.to_string();
-    let (level, version) = policy.split_once(':').unwrap_or((&policy, ""));
     let mut labels = metric_labels(review);
     labels.extend([
         metrics::Label::new("decision", if allowed { "allow" } else { "deny" }),
         metrics::Label::new("mode", mode),
-        metrics::Label::new("policy_level", level.to_owned()),
-        metrics::Label::new("policy_version", version.to_owned()),
+        metrics::Label::new("policy_level", policy.level.to_string()),
+        metrics::Label::new("policy_version", policy.version.metric_label()),
     ]);
     metrics::counter!("pod_security_evaluations_total", labels).increment(1);
 }

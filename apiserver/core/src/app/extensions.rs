@@ -12,7 +12,9 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::ServedKinds;
+use crate::backends::service::ServiceRef;
 use crate::documents::merged::{ExtensionDocuments, MergedDocuments};
+use crate::monitoring::{SeriesGuard, SeriesOwner};
 
 /// Maximum number of requests waiting for response headers from one server. Further requests get 503.
 const WAITING_MAX: usize = 1024;
@@ -35,6 +37,8 @@ pub struct Extension {
     pub client: OnceLock<Result<kuorum_outbound::Client, String>>,
     /// The documents last fetched from the server.
     pub documents: ArcSwap<ExtensionDocuments>,
+    _series: SeriesGuard,
+    _client_series: SeriesGuard,
 }
 
 impl Extension {
@@ -105,6 +109,8 @@ impl Extensions {
                 waiting: Semaphore::new(WAITING_MAX),
                 client: OnceLock::new(),
                 documents: ArcSwap::from_pointee(ExtensionDocuments::empty(spec)),
+                _series: SeriesOwner::ApiService(name.to_owned()).guard(),
+                _client_series: SeriesOwner::Host(ServiceRef::from_value(spec.service()).host()).guard(),
             })
         });
         let available = APIService::of(&object)

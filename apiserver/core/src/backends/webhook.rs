@@ -17,6 +17,7 @@ use tokio::time::{Instant, timeout_at};
 use super::service::ServiceRef;
 use crate::app::App;
 use crate::context::Request;
+use crate::monitoring::{SeriesGuard, SeriesOwner};
 use crate::request::info::group_version;
 use crate::traces::Span;
 
@@ -28,6 +29,7 @@ const GROWTH_MAX: usize = 4;
 pub struct Webhook {
     client: Client,
     target: Arc<Target>,
+    _series: SeriesGuard,
 }
 
 struct Target {
@@ -71,10 +73,9 @@ impl Webhook {
         let protocols =
             if is_loopback_host(url.host().unwrap_or_default()) { Protocols::Any } else { Protocols::Http1 };
         let route = Route { protocols, ..if service.is_some() { Route::CLUSTER } else { Route::CONTROL_PLANE } };
-        Ok(Webhook {
-            client: Client::with_route(route, &settings).map_err(client_error)?,
-            target: Arc::new(Target { url, service }),
-        })
+        let client = Client::with_route(route, &settings).map_err(client_error)?;
+        let series = SeriesOwner::Host(client.host_label().to_owned()).guard();
+        Ok(Webhook { client, target: Arc::new(Target { url, service }), _series: series })
     }
 
     /// Posts a review. Only the webhook's own `timeout` is its failure; the client chooses `deadline`. The webhook is

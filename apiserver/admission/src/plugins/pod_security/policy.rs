@@ -56,6 +56,12 @@ pub struct Version(u32);
 impl Version {
     pub const LATEST: Version = Version(u32::MAX);
 
+    /// A namespace may name any version, so those after the latest release share one series.
+    pub fn metric_label(self) -> String {
+        let is_future = self != Version::LATEST && self.0 > u32::from(Release::LATEST.minor());
+        if is_future { "future".to_owned() } else { self.to_string() }
+    }
+
     /// Parses `latest` or `v1.<minor>`, without leading zeros.
     pub fn parse(text: &str) -> Option<Self> {
         if text == "latest" {

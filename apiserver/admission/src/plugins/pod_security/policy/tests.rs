@@ -374,3 +374,9 @@ fn no_version_is_later_than_the_served_release() {
         );
     }
 }
+
+#[test]
+fn future_versions_share_a_metric_label() {
+    let labels = ["v1.30", "latest", "v1.999"].map(|text| Version::parse(text).unwrap().metric_label());
+    assert_eq!(labels, ["v1.30", "latest", "future"]);
+}
