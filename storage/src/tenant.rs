@@ -75,7 +75,16 @@ pub struct Tenant {
 
 impl Tenants {
     fn get(&self, prefix: &Prefix) -> Arc<Tenant> {
-        self.0.lock().entry(prefix.clone()).or_insert_with(|| Arc::new(Tenant::new(prefix.clone()))).clone()
+        let mut tenants = self.0.lock();
+        if let Some(tenant) = tenants.get(prefix) {
+            return tenant.clone();
+        }
+
+        // Clusters come and go under new prefixes.
+        tenants.retain(|_, tenant| Arc::strong_count(tenant) > 1 || tenant.is_active());
+        let tenant = Arc::new(Tenant::new(prefix.clone()));
+        tenants.insert(prefix.clone(), tenant.clone());
+        tenant
     }
 
     /// Counts a connection against its tenant, if it has one. Returns `None` if that has too many.
@@ -105,6 +114,24 @@ impl Tenant {
             clients: Mutex::default(),
             refusal_log: Throttle::new(REFUSAL_LOG_INTERVAL),
         }
+    }
+
+    /// Whether anything still counts against the tenant's limits. Each permit holds a reference to its semaphore.
+    fn is_active(&self) -> bool {
+        let limits = [
+            &self.connections,
+            &self.streams,
+            &self.calls,
+            &self.buffer_bytes,
+            &self.write_bytes,
+            &self.unapplied_bytes,
+            &self.reads,
+            &self.catch_ups,
+            &self.lookups,
+        ];
+        limits.into_iter().any(|limit| Arc::strong_count(limit) > 1)
+            || Arc::strong_count(&self.submitting) > 1
+            || self.clients.lock().values().any(|wrote| wrote.elapsed() < CLIENT_IDLE)
     }
 
     fn log_refusal(&self, limit: &str) {
@@ -164,6 +191,20 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn only_tenants_in_use_are_kept() {
+        let tenants = Tenants::default();
+        let get = |name: &str| tenants.get(&name.parse::<Prefix>().unwrap());
+        let _held = get("held");
+        let _connection = get("connected").connections.clone().try_acquire_owned().unwrap();
+        get("writer").clients.lock().insert(Bytes::new(), Instant::now());
+
+        for number in 0..100 {
+            get(&format!("gone-{number}"));
+        }
+        assert_eq!(tenants.0.lock().len(), 4, "those in use, and the newest");
+    }
 
     #[tokio::test]
     async fn writes_are_measured_on_one_thread_that_no_read_can_take() {

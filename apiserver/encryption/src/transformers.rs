@@ -21,6 +21,8 @@ use crate::nonce::NonceKey;
 pub const ENCRYPTED_PREFIX: &[u8] = b"k8s:enc:";
 /// The name of the provider that stores plaintext.
 pub const IDENTITY: &str = "identity";
+/// The cache of providers is cleared at this size, which drops the prefixes of deleted CRDs.
+const RESOLVED_MAX: usize = 4096;
 
 /// All rules of a configuration.
 pub struct Transformers {
@@ -82,7 +84,12 @@ impl Transformers {
             return providers.clone();
         }
         let providers = self.find(prefix);
-        self.resolved.write().insert(prefix.to_owned(), providers.clone());
+
+        let mut resolved = self.resolved.write();
+        if resolved.len() >= RESOLVED_MAX {
+            resolved.clear();
+        }
+        resolved.insert(prefix.to_owned(), providers.clone());
         providers
     }
 

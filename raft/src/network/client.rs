@@ -93,6 +93,8 @@ impl Transport {
             return Ok(RaftClient::new(channel.clone()));
         }
         let channel = self.connector.channel(to, member)?;
+        // Otherwise each replaced member would leave a channel and its task behind.
+        control.retain(|id, _| !self.peers.removals.contains(*id));
         control.insert(to, (member.clone(), channel.clone()));
         Ok(RaftClient::new(channel))
     }

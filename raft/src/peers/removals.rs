@@ -22,9 +22,13 @@ impl Removals {
         removed.clone_into(&mut self.others.lock());
     }
 
+    pub(crate) fn contains(&self, id: NodeId) -> bool {
+        self.others.lock().contains(&id)
+    }
+
     /// Rejects a message from a removed member.
     pub(crate) fn admit(&self, from: NodeId) -> Result<(), Status> {
-        if !self.others.lock().contains(&from) {
+        if !self.contains(from) {
             return Ok(());
         }
         let mut status = Status::permission_denied("the sender was removed from the cluster");

@@ -15,6 +15,9 @@ use super::manifests::Manifests;
 use super::matching::MatchCriteria;
 use crate::Review;
 
+/// The index by resource is cleared at this size, which drops the entries of deleted CRDs.
+const INDEXED_RESOURCES_MAX: usize = 4096;
+
 /// The configuration objects of one kind, by name.
 pub struct ConfigurationCache<T> {
     entries: Mutex<BTreeMap<String, Arc<Entry<T>>>>,
@@ -170,7 +173,12 @@ impl<T: AsRef<MatchCriteria>> IndexSnapshot<T> {
         }
         let candidates: Candidates<T> =
             self.all.iter().filter(|hook| T::as_ref(hook).may_match_resource(review)).cloned().collect();
-        self.by_resource.write().insert(key, candidates.clone());
+
+        let mut by_resource = self.by_resource.write();
+        if by_resource.len() >= INDEXED_RESOURCES_MAX {
+            by_resource.clear();
+        }
+        by_resource.insert(key, candidates.clone());
         candidates
     }
 }

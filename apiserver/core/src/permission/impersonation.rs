@@ -4,17 +4,18 @@
 //! finally the legacy `impersonate` verb. A constrained mode needs two permissions: to perform the request while
 //! impersonating (`impersonate-on:<mode>:<verb>`), and to impersonate that identity (`impersonate:<mode>`).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kuorum_auth::authn::service_account::{group_names, split_username};
 use kuorum_auth::authz::message::forbidden;
 use kuorum_go_syntax::{quote, quote_list};
 use kuorum_kinds::field::name_is_dns_subdomain;
+use kuorum_platform::ttl_cache::TtlCache;
 use kuorum_schema::features::Gate;
 use kuorum_schema::messages::aggregate;
 use kuorum_schema::names::validate_domain_prefixed_path;
 use kuorum_schema::request::user::ANONYMOUS;
-use parking_lot::Mutex;
 
 use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
@@ -32,6 +33,7 @@ const ASSOCIATED_NODE_KEYS: &str = "authentication.kubernetes.io/associated-node
 const WILDCARD_THRESHOLD: usize = 4;
 /// Maximum number of callers whose last mode is cached.
 const CACHE_SIZE: usize = 10_000;
+const CACHE_TTL: Duration = Duration::from_secs(600);
 
 /// The impersonated user and, for the audit log, the mode that allowed it.
 pub struct Impersonated {
@@ -106,20 +108,21 @@ fn node_name(user: &User) -> Option<&str> {
 
 /// Caches each caller's last successful mode. Trying it first saves the other modes' checks, and makes a denial refer
 /// to the mode that the caller actually uses.
-#[derive(Default)]
-pub struct LastModes(Mutex<HashMap<String, Mode>>);
+pub struct LastModes(TtlCache<String, Mode>);
+
+impl Default for LastModes {
+    fn default() -> Self {
+        LastModes(TtlCache::new(CACHE_SIZE))
+    }
+}
 
 impl LastModes {
     fn get(&self, caller: &User) -> Option<Mode> {
-        self.0.lock().get(&caller.name).copied()
+        self.0.get(&caller.name)
     }
 
     fn set(&self, caller: &User, mode: Mode) {
-        let mut modes = self.0.lock();
-        if modes.len() >= CACHE_SIZE {
-            modes.clear();
-        }
-        modes.insert(caller.name.clone(), mode);
+        self.0.put(caller.name.clone(), mode, CACHE_TTL);
     }
 }
 

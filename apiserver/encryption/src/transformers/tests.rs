@@ -162,3 +162,13 @@ fn most_specific_rule_wins() {
         assert_eq!(name.as_deref(), want, "{prefix}");
     }
 }
+
+#[test]
+fn ever_new_resources_do_not_grow_the_cache_of_providers() {
+    let transformers = secrets(&Arc::default(), &keys("aesgcm", &[("one", A)]));
+    for number in 0..2 * RESOLVED_MAX {
+        assert!(transformers.providers(&format!("/registry/example.com/kind{number}/")).is_none());
+        assert!(transformers.providers(SECRETS).is_some());
+    }
+    assert!(transformers.resolved.read().len() <= RESOLVED_MAX);
+}
