@@ -38,6 +38,16 @@ pub async fn run(app: Arc<App>) {
     app.drain.run_until_cancelled(serve).await;
 }
 
+/// Frees the compiled validators of the custom kinds that were not written since the previous call. A kind's next write
+/// compiles them again. The kinds stay the same, so watches, discovery and requests in flight are not affected.
+pub fn release_schemas(app: &App) {
+    let served = app.kinds.load();
+    // Each CRD has one storage version. A second visit would free what the first one has spared.
+    for version in served.registry.stored().filter_map(|kind| kind.custom.as_ref()) {
+        version.crd.release_idle_validators();
+    }
+}
+
 /// Waits until this front-end serves every CRD change that has been acknowledged so far.
 pub async fn catch_up(app: &App, deadline: Instant) -> Result<(), ApiError> {
     fence(app, deadline).await?;
@@ -133,8 +143,8 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
             kind.clone().filter(|kind| kind.custom.as_ref().is_some_and(|version| !version.is_compiled()))
     {
         // Compiling the rules of a large schema takes milliseconds, so it runs off the worker threads.
-        let compiled = tokio::task::spawn_blocking(move || kind.schema.clone()).await;
-        compiled.map_err(ApiError::internal)?;
+        let compile = move || kind.custom.iter().for_each(|version| version.compile());
+        tokio::task::spawn_blocking(compile).await.map_err(ApiError::internal)?;
     }
     Ok(ResolvedKind { kind, fenced, crd_revision: crd_revision.filter(|_| writes) })
 }

@@ -1,12 +1,13 @@
 //! The state that all versions of a CRD share: its JSON and its compiled schemas.
 //!
 //! A cluster may have thousands of CRDs, few of them in use. Names are therefore read on every change, but a schema is
-//! compiled only when an object first needs it.
+//! compiled only when an object first needs it. Its validators, which are most of it, can be released again.
 
 pub mod columns;
 pub mod fields;
 pub mod interner;
 pub(crate) mod json_path;
+mod releasable;
 
 use std::ops::Deref;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -21,10 +22,15 @@ use kuorum_schema::{Map, Schema, Value, codec, custom};
 
 use self::columns::PrinterColumn;
 use self::interner::intern;
+use self::releasable::Releasable;
 use crate::crd_schema::cel::CelValidator;
 use crate::crd_schema::openapi::SchemaNode;
 use crate::crd_schema::structural;
+use crate::crd_schema::weak_interner::{Interned, WeakInterner};
 use crate::path::Path;
+
+/// By the digest of their schema, which the versions of a CRD often have in common.
+static VALIDATORS: WeakInterner<Vec<u8>, Validators> = WeakInterner::empty();
 
 /// A CRD, shared by the kinds of its versions.
 pub struct Crd {
@@ -43,16 +49,23 @@ struct VersionSchema {
     name: &'static str,
     /// SHA-256 of what [`Crd::open_api`] depends on.
     digest: Digest,
-    compiled: OnceLock<CompiledSchema>,
+    structure: OnceLock<Structure>,
+    validators: Releasable<InternedValidators>,
 }
 
-/// The compiled form of a version's schema.
-pub(crate) struct CompiledSchema {
+/// What reads need as well as writes. It is borrowed through the kind, and so stays as long as the CRD.
+pub(crate) struct Structure {
     pub schema: Arc<Schema>,
-    pub openapi: SchemaNode,
-    pub cel: Option<CelValidator>,
     pub columns: Vec<PrinterColumn>,
 }
+
+/// What only writes need.
+pub(crate) struct Validators {
+    pub openapi: SchemaNode,
+    pub cel: Option<CelValidator>,
+}
+
+pub(crate) type InternedValidators = Interned<Vec<u8>, Validators>;
 
 impl Crd {
     /// `crd` is the parsed form of `text`.
@@ -61,7 +74,8 @@ impl Crd {
         let version = |version: &Version| VersionSchema {
             name: intern(version.name()),
             digest: digest(&SHA256, format!("{preserves_unknown_fields}{}", **schema_of(version)).as_bytes()),
-            compiled: OnceLock::new(),
+            structure: OnceLock::new(),
+            validators: Releasable::empty(),
         };
         Arc::new(Crd {
             text: Mutex::new(text),
@@ -106,26 +120,51 @@ impl Crd {
     /// Returns the schema of the named version, if that version exists.
     pub(crate) fn schema(&self, version: &str) -> Option<&Arc<Schema>> {
         let index = self.versions.iter().position(|candidate| candidate.name == version)?;
-        Some(&self.compiled(index).schema)
+        Some(&self.structure(index).schema)
     }
 
+    /// Drops the validators of the versions that were not written since the previous call.
+    pub fn release_idle_validators(&self) {
+        for version in &self.versions {
+            version.validators.release_if_idle();
+        }
+    }
+
+    /// Counts as a use, so that the next release spares the validators for the write that asks.
     pub(crate) fn is_compiled(&self, index: usize) -> bool {
-        self.versions[index].compiled.get().is_some()
+        let version = &self.versions[index];
+        version.validators.get().is_some() && version.structure.get().is_some()
     }
 
-    pub(crate) fn compiled(&self, index: usize) -> &CompiledSchema {
-        self.versions[index].compiled.get_or_init(|| {
-            let version = self.version(index);
-            let schema = schema_of(Version::of(&version));
-            let unpruned = self.preserves_unknown_fields.then(|| without_pruning(schema));
-            let structure = unpruned.as_ref().unwrap_or(schema);
-            CompiledSchema {
-                schema: custom::compile(self.group, self.versions[index].name, self.kind, structure),
-                openapi: SchemaNode::compile(schema),
-                cel: CelValidator::compile(schema),
-                columns: columns::compile(Version::of(&version)),
-            }
+    pub(crate) fn structure(&self, index: usize) -> &Structure {
+        self.versions[index].structure.get_or_init(|| self.compile_structure(Version::of(&self.version(index))))
+    }
+
+    pub(crate) fn validators(&self, index: usize) -> Arc<InternedValidators> {
+        self.versions[index].validators.get_or_build(|| {
+            let key = self.digest(index).to_vec();
+            VALIDATORS.get(&key).unwrap_or_else(|| VALIDATORS.insert(key, self.compile_validators(index)))
         })
+    }
+
+    fn compile_structure(&self, version: &Version) -> Structure {
+        let schema = schema_of(version);
+        let unpruned = self.preserves_unknown_fields.then(|| without_pruning(schema));
+        let structure = unpruned.as_ref().unwrap_or(schema);
+        Structure {
+            schema: custom::compile(self.group, version.name(), self.kind, structure),
+            columns: columns::compile(version),
+        }
+    }
+
+    fn compile_validators(&self, index: usize) -> Validators {
+        let version = self.version(index);
+        let version = Version::of(&version);
+        // A write needs the structure too, for which the CRD would be parsed again.
+        self.versions[index].structure.get_or_init(|| self.compile_structure(version));
+
+        let schema = schema_of(version);
+        Validators { openapi: SchemaNode::compile(schema), cel: CelValidator::compile(schema) }
     }
 
     fn version(&self, index: usize) -> Value {
@@ -171,7 +210,7 @@ impl Deref for ObjectSchema {
     fn deref(&self) -> &Arc<Schema> {
         match self {
             ObjectSchema::BuiltIn(schema) => schema,
-            ObjectSchema::Custom(crd, index) => &crd.compiled(*index).schema,
+            ObjectSchema::Custom(crd, index) => &crd.structure(*index).schema,
         }
     }
 }
@@ -181,6 +220,21 @@ mod tests {
     use kuorum_schema::json;
 
     use super::*;
+
+    #[test]
+    fn equal_versions_share_validators_until_they_are_released() {
+        let version = |name: &str, field: &str| json!({"name": name, "schema": {"openAPIV3Schema": {"type": "object", "required": [field]}}});
+        let versions = vec![version("v1", "released"), version("v2", "released"), version("v3", "other")];
+        let crd = json!({"spec": {"versions": versions}});
+        let crd = Crd::new(CustomResourceDefinition::of(&crd), crd.to_string().into());
+        assert!(Arc::ptr_eq(&crd.validators(0), &crd.validators(1)));
+        assert!(!Arc::ptr_eq(&crd.validators(0), &crd.validators(2)));
+
+        let validators = Arc::downgrade(&crd.validators(0));
+        crd.release_idle_validators();
+        crd.release_idle_validators();
+        assert!(validators.upgrade().is_none());
+    }
 
     #[test]
     fn a_crd_that_preserves_unknown_fields_publishes_only_structural_schemas() {

@@ -6,4 +6,6 @@ pub mod cel;
 pub mod defaults;
 pub mod field_path;
 pub mod openapi;
+mod properties;
 pub mod structural;
+pub mod weak_interner;

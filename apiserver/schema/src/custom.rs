@@ -4,7 +4,7 @@
 //! are kept, `null` is kept only in nullable fields, and fields are encoded in name order.
 
 use std::collections::HashSet;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use crate::Value;
 use crate::catalog::catalog;
@@ -18,6 +18,9 @@ use crate::model::{
 use crate::value::Key;
 
 const PRESERVE_UNKNOWN_FIELDS: &str = "x-kubernetes-preserve-unknown-fields";
+
+/// The Go type of the values in a custom resource.
+const UNTYPED: &str = "interface {}";
 
 /// The Go type that marks a string with a format other than `byte`, for which server-side apply takes any scalar.
 pub(crate) const FORMATTED_STRING: &str = "strfmt.Format";
@@ -263,8 +266,20 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
     };
     let enum_values = strings(&json["enum"]).map(|value| (value.to_owned().into(), Releases::ALL)).collect();
     let is_formatted = json["type"] == "string" && json["format"].as_str().is_some_and(|format| format != "byte");
-    let go_type = Text::Borrowed(if is_formatted { FORMATTED_STRING } else { "interface {}" });
-    Arc::new(Schema { node, go_type, enum_values })
+    let go_type = Text::Borrowed(if is_formatted { FORMATTED_STRING } else { UNTYPED });
+    let schema = Schema { node, go_type, enum_values };
+    shared_scalar(&schema).unwrap_or_else(|| Arc::new(schema))
+}
+
+/// Returns the one copy of a plain scalar's schema. Most nodes of a CRD are such scalars.
+fn shared_scalar(schema: &Schema) -> Option<Arc<Schema>> {
+    const KINDS: [ScalarKind; 4] = [ScalarKind::String, ScalarKind::Bool, ScalarKind::Int64, ScalarKind::Float64];
+    static SCHEMAS: LazyLock<[Arc<Schema>; 4]> = LazyLock::new(|| KINDS.map(Node::Scalar).map(untyped));
+
+    let Node::Scalar(kind) = &schema.node else { return None };
+    let index = KINDS.iter().position(|candidate| candidate == kind)?;
+    let is_plain = schema.go_type() == UNTYPED && schema.enum_values.is_empty();
+    is_plain.then(|| Arc::clone(&SCHEMAS[index]))
 }
 
 /// A list that preserves unknown fields preserves those of its items.
@@ -295,8 +310,11 @@ fn scalar(kind: ScalarKind) -> Arc<Schema> {
 }
 
 fn any() -> Arc<Schema> {
-    let go_type = Text::Borrowed("interface {}");
-    Arc::new(Schema { node: Node::Any(AnyKind::Json), go_type, enum_values: Box::default() })
+    untyped(Node::Any(AnyKind::Json))
+}
+
+fn untyped(node: Node) -> Arc<Schema> {
+    Arc::new(Schema { node, go_type: Text::Borrowed(UNTYPED), enum_values: Box::default() })
 }
 
 fn map_type(json: &Value) -> MapType {

@@ -1,6 +1,7 @@
 //! CRDs: every front-end serves them as soon as they are established, and deleting one deletes its objects.
 
 mod edge_cases;
+mod released_schemas;
 mod type_meta;
 
 use std::time::Duration;

@@ -1,7 +1,8 @@
 //! Evaluation of a schema's CEL rules (`x-kubernetes-validations`). Upstream: `schema/cel/validation.go`.
 
+mod programs;
+
 use std::cell::LazyCell;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kuorum_cel::check::Type;
@@ -12,8 +13,10 @@ use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
 use kuorum_schema::patch::gofmt::quote;
 
+use self::programs::{SelfType, SharedProgram};
 use super::field_path::{self, Notation};
 use super::openapi::{NIL_PATH, SchemaNode, ValuePath, is_type_meta};
+use super::properties::Properties;
 use super::structural::subschema;
 use crate::field::{ErrorKind, Errors, FieldError};
 use crate::path::Path;
@@ -27,28 +30,28 @@ const MESSAGE_BYTES_MAX: usize = 5 * 1024;
 pub const NO_TYPE: &str = "failed to convert to declType for CEL validation rules";
 pub const NOT_A_CONDITION: &str = "cel expression must evaluate to a bool";
 
-type CompileRule = fn(&ValidationRule, &JSONSchemaProps, &Arc<Schema>) -> Result<Rule, String>;
+type CompileRule = fn(&ValidationRule, &JSONSchemaProps, &SelfType<'_>) -> Result<Rule, String>;
 
 /// The CEL rules of one schema node and of its descendants that have rules.
 pub struct CelValidator {
     /// An error is reported for every value that the rule applies to.
-    rules: Vec<Result<Rule, String>>,
+    rules: Box<[Result<Rule, String>]>,
     has_transition_rule: bool,
     /// The CEL type of values at this node.
     schema: Arc<Schema>,
     /// The schema's `type`, for error messages.
     kind: String,
-    properties: BTreeMap<String, CelValidator>,
+    properties: Properties<CelValidator>,
     /// The rules of `additionalProperties`.
     additional: Option<Box<CelValidator>>,
     items: Option<Box<CelValidator>>,
 }
 
 struct Rule {
-    program: Program,
+    program: SharedProgram,
     source: String,
     message: String,
-    message_program: Option<Program>,
+    message_program: Option<SharedProgram>,
     /// The path that errors are reported at, relative to the value, such as `limits[cpu]`.
     field_path: String,
     reason: ErrorKind,
@@ -88,11 +91,8 @@ impl CelValidator {
             let types = types.as_ref()?.field(name).cloned().or_else(|| Schema::from_openapi(child, false))?;
             Some((name.to_owned(), Self::compile_node(child, Some(types), compile)))
         };
-        let rules: Vec<_> = match &types {
-            Some(types) => own_rules(schema)
-                .filter(|rule| !rule.rule().trim().is_empty())
-                .map(|rule| compile(rule, schema, types).map_err(|error| format!("rule compile error: {error}")))
-                .collect(),
+        let rules: Box<[_]> = match &types {
+            Some(types) => compile_own_rules(schema, types, compile),
             None => own_rules(schema)
                 .take(1)
                 .map(|_| Err(format!("rule compiler initialization error: {NO_TYPE}")))
@@ -150,6 +150,23 @@ impl CelValidator {
     }
 }
 
+fn compile_own_rules(
+    schema: &JSONSchemaProps,
+    types: &Arc<Schema>,
+    compile: CompileRule,
+) -> Box<[Result<Rule, String>]> {
+    // Many nodes only lead to others with rules, and need no digest of their type.
+    if own_rules(schema).next().is_none() {
+        return Box::default();
+    }
+
+    let self_type = SelfType::new(types);
+    own_rules(schema)
+        .filter(|rule| !rule.rule().trim().is_empty())
+        .map(|rule| compile(rule, schema, &self_type).map_err(|error| format!("rule compile error: {error}")))
+        .collect()
+}
+
 /// Yields the rules of a schema and of its `allOf`.
 fn own_rules(schema: &JSONSchemaProps) -> impl Iterator<Item = &ValidationRule> {
     std::iter::once(schema).chain(schema.all_of()).flat_map(JSONSchemaProps::x_kubernetes_validations)
@@ -164,16 +181,20 @@ fn has_rules(schema: &JSONSchemaProps) -> bool {
 
 impl Rule {
     /// Compiles a rule that CRD validation has not checked yet.
-    fn check_and_compile(rule: &ValidationRule, schema: &JSONSchemaProps, types: &Arc<Schema>) -> Result<Rule, String> {
-        match kuorum_cel::Rule::check(rule.rule(), types, rule.optional_old_self().unwrap_or(false))?.returns {
+    fn check_and_compile(
+        rule: &ValidationRule,
+        schema: &JSONSchemaProps,
+        types: &SelfType<'_>,
+    ) -> Result<Rule, String> {
+        match kuorum_cel::Rule::check(rule.rule(), types.schema, rule.optional_old_self().unwrap_or(false))?.returns {
             Type::Bool => Self::compile(rule, schema, types),
             _ => Err(NOT_A_CONDITION.into()),
         }
     }
 
-    fn compile(rule: &ValidationRule, schema: &JSONSchemaProps, types: &Arc<Schema>) -> Result<Rule, String> {
+    fn compile(rule: &ValidationRule, schema: &JSONSchemaProps, types: &SelfType<'_>) -> Result<Rule, String> {
         let optional_old = rule.optional_old_self().unwrap_or(false);
-        let program = |source: &str| Program::parse_rule(source, types, optional_old);
+        let program = |source: &str| types.compile(source, optional_old);
         let message_expression = Some(rule.message_expression()).filter(|source| !source.is_empty());
         let message_program = message_expression.and_then(|source| program(source).ok());
         let program = program(rule.rule())?;

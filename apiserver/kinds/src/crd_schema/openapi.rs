@@ -1,4 +1,4 @@
-//! OpenAPI value validation of custom resources, compiled once per CRD version and run on every write.
+//! OpenAPI value validation of custom resources, compiled once per schema and run on every write.
 //!
 //! The checks, their order and their messages follow kube-openapi's validator, because clients match on them. Pruning
 //! and defaulting are in `kuorum_schema::custom`.
@@ -9,7 +9,7 @@ mod lists;
 mod numbers;
 mod ratcheting;
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use kuorum_schema::api::Items;
 use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
@@ -17,12 +17,17 @@ use kuorum_schema::features::Features;
 use kuorum_schema::{Map, Value};
 use kuorum_schema::{formats, pattern};
 
+use super::properties::Properties;
 use super::structural::subschema;
+use super::weak_interner::{Interned, WeakInterner};
 use crate::field::Errors;
 use crate::path::Path;
 pub use check::{NIL_PATH, SchemaValidator, ValuePath};
 use numbers::NumberConstraints;
 pub use ratcheting::is_type_meta;
+
+/// By source. A pattern takes tens of kilobytes, and CRDs repeat a few of them many times.
+static PATTERNS: WeakInterner<String, Pattern> = WeakInterner::empty();
 
 /// One node of a compiled schema.
 #[derive(Default)]
@@ -37,12 +42,12 @@ pub struct SchemaNode {
     has_known_format: bool,
     numbers: NumberConstraints,
     length: Bounds,
-    pattern: Option<Pattern>,
+    pattern: Option<Arc<Interned<String, Pattern>>>,
     items_count: Bounds,
     properties_count: Bounds,
     allowed: Vec<Value>,
     required: Vec<String>,
-    properties: BTreeMap<String, SchemaNode>,
+    properties: Properties<SchemaNode>,
     /// The schema of `additionalProperties`.
     additional: Option<Box<SchemaNode>>,
     /// Whether `additionalProperties` is `false`.
@@ -178,8 +183,13 @@ pub fn is_known_format(kind: &str, format: &str) -> bool {
 }
 
 impl Pattern {
-    fn compile(source: String) -> Pattern {
-        Pattern { regex: pattern::compile(&source), source }
+    fn compile(source: String) -> Arc<Interned<String, Pattern>> {
+        if let Some(existing) = PATTERNS.get(&source) {
+            return existing;
+        }
+
+        let regex = pattern::compile(&source);
+        PATTERNS.insert(source.clone(), Pattern { source, regex })
     }
 }
 

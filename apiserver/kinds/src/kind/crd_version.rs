@@ -10,9 +10,9 @@ use kuorum_schema::value::name;
 use kuorum_schema::{Value, Verb, custom};
 
 use super::Kind;
-use crate::crd::columns;
+use crate::crd::columns::{self, PrinterColumn};
 use crate::crd::fields::{ScalePaths, SelectableField};
-use crate::crd::{CompiledSchema, Crd};
+use crate::crd::{Crd, InternedValidators};
 use crate::descriptions;
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::Context;
@@ -70,6 +70,12 @@ impl CrdVersion {
         self.crd.is_compiled(self.index)
     }
 
+    /// Compiles all that a write needs, which would otherwise happen at its first use.
+    pub fn compile(&self) {
+        self.crd.validators(self.index);
+        self.crd.structure(self.index);
+    }
+
     /// Returns whether all versions have the same schema, so that an object written in one is complete in the others.
     pub fn has_one_schema(&self) -> bool {
         self.crd.has_one_schema()
@@ -80,20 +86,23 @@ impl CrdVersion {
         !self.revised && !self.status_by_default && self.has_one_schema()
     }
 
-    /// Returns the compiled schema, compiling it on first use.
-    fn compiled(&self) -> &CompiledSchema {
-        self.crd.compiled(self.index)
+    fn validators(&self) -> Arc<InternedValidators> {
+        self.crd.validators(self.index)
+    }
+
+    fn columns(&self) -> &[PrinterColumn] {
+        &self.crd.structure(self.index).columns
     }
 
     pub fn column_definitions(&self) -> Vec<ColumnDefinition<'_>> {
         let age = descriptions::of(&table::AGE, Release::BASELINE);
         std::iter::once(descriptions::definition(&table::NAME, Release::BASELINE))
-            .chain(self.compiled().columns.iter().map(|column| column.definition(age)))
+            .chain(self.columns().iter().map(|column| column.definition(age)))
             .collect()
     }
 
     pub fn cells(&self, object: &Value, now_unix: i64) -> Vec<Value> {
-        std::iter::once(table::name(object)).chain(columns::cells(&self.compiled().columns, object, now_unix)).collect()
+        std::iter::once(table::name(object)).chain(columns::cells(self.columns(), object, now_unix)).collect()
     }
 
     /// Prunes and defaults a stored object with the current schema of its stored version.

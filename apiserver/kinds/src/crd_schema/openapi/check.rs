@@ -295,7 +295,7 @@ impl<'a> SchemaValidator<'a> {
         if let Some(min) = node.length.min.filter(|min| length() < *min) {
             return Some(self.invalid(field_path, &text.into(), &format!("should be at least {min} chars long")));
         }
-        let Pattern { source, regex } = node.pattern.as_ref()?;
+        let Pattern { source, regex } = &**node.pattern.as_deref()?;
         let should = match regex {
             Ok(regex) if regex.is_match(text) => return None,
             Ok(_) => format!("should match '{source}'"),

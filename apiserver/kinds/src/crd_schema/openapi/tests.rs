@@ -1,5 +1,7 @@
 //! Tests of value validation against kube-openapi's messages.
 
+use std::sync::Arc;
+
 use kuorum_schema::api::apiextensions_v1::JSONSchemaProps;
 use kuorum_schema::features::Features;
 use kuorum_schema::{Value, json};
@@ -265,4 +267,11 @@ fn the_type_undeclared_members_and_combinators_are_not_ratcheted() {
             SchemaValidator::new("", Features::default()).validate(&compile(&schema), &object(2), Some(&object(1)));
         assert!(!errors.is_empty(), "{schema}");
     }
+}
+
+#[test]
+fn equal_patterns_are_compiled_once() {
+    let pattern = |source: &str| compile(&json!({"type": "string", "pattern": source})).pattern.unwrap();
+    assert!(Arc::ptr_eq(&pattern("^a+$"), &pattern("^a+$")));
+    assert!(!Arc::ptr_eq(&pattern("^a+$"), &pattern("^b+$")));
 }

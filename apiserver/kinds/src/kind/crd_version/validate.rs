@@ -31,8 +31,9 @@ impl CrdVersion {
             );
             self.validate_values(object, None, context, &mut errors);
         }
-        errors.append(&mut self.compiled().openapi.validate_embedded(object, None, context.features));
-        errors.append(&mut self.compiled().openapi.validate_lists(object));
+        let validators = self.validators();
+        errors.append(&mut validators.openapi.validate_embedded(object, None, context.features));
+        errors.append(&mut validators.openapi.validate_lists(object));
         self.evaluate_cel_rules(object, None, context, &mut errors);
         errors
     }
@@ -51,12 +52,13 @@ impl CrdVersion {
             self.validate_values(new, Some(old), context, &mut errors);
         }
         errors.append(&mut type_errors);
+        let validators = self.validators();
         if context.subresource != "status" {
-            errors.append(&mut self.compiled().openapi.validate_embedded(new, None, context.features));
+            errors.append(&mut validators.openapi.validate_embedded(new, None, context.features));
         }
         // Duplicates are tolerated if the old object already had some.
-        let mut lists = self.compiled().openapi.validate_lists(new);
-        if !lists.is_empty() && self.compiled().openapi.validate_lists(old).is_empty() {
+        let mut lists = validators.openapi.validate_lists(new);
+        if !lists.is_empty() && validators.openapi.validate_lists(old).is_empty() {
             errors.append(&mut lists);
         }
         self.evaluate_cel_rules(new, Some(old), context, &mut errors);
@@ -65,11 +67,12 @@ impl CrdVersion {
 
     /// Evaluates the CEL rules, unless a blocking error prevents it.
     fn evaluate_cel_rules(&self, new: &Value, old: Option<&Value>, context: &Context, errors: &mut Errors) {
-        let Some(expressions) = &self.compiled().cel else { return };
+        let validators = self.validators();
+        let Some(expressions) = &validators.cel else { return };
         if errors.iter().any(cel::is_blocking) {
             errors.push(cel::rules_skipped_error());
         } else {
-            expressions.validate(&self.compiled().openapi, new, old, context.features, errors);
+            expressions.validate(&validators.openapi, new, old, context.features, errors);
         }
     }
 
@@ -82,7 +85,8 @@ impl CrdVersion {
 
     /// Validates what the request may change against the OpenAPI schema and the needs of the scale subresource.
     fn validate_values(&self, new: &Value, old: Option<&Value>, context: &Context, errors: &mut Errors) {
-        let root = &self.compiled().openapi;
+        let validators = self.validators();
+        let root = &validators.openapi;
         if context.subresource != "status" {
             errors.append(&mut SchemaValidator::new("", context.features).validate(root, new, old));
             errors.extend(self.scale.as_ref().and_then(|scale| replicas_error(&scale.replicas, new)));
