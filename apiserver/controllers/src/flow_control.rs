@@ -152,6 +152,9 @@ impl FlowController {
         if let Some(delay) = self.condition_writes.lock().delay(name, Instant::now()) {
             return Ok(Action::RecheckAfter(delay));
         }
+
+        // As in kube-apiserver, a client that sees the condition can rely on the schema being in effect.
+        self.configure();
         conditions::write(&self.client, name, &condition).await?;
         self.condition_writes.lock().record(name, Instant::now());
         Ok(Action::Done)

@@ -24,7 +24,9 @@ pub async fn server(seats: usize) -> Arc<Server> {
     .await;
     tokio::spawn(flow_control::run(server.app.clone()));
     let server = Arc::new(server);
-    server.wait_until(&format!("{SCHEMAS}/catch-all"), |object| condition(object)["status"] == "False").await;
+    for schema in kuorum_fairness::bootstrap::flow_schemas() {
+        server.wait_until(&format!("{SCHEMAS}/{}", schema.name), |object| condition(object)["status"] == "False").await;
+    }
     server
 }
 
