@@ -13,13 +13,16 @@ pub fn cgroup_memory_limit() -> Option<u64> {
 fn lowest_limit(mount: &Path, membership: &str) -> Option<u64> {
     let of_line = |line: &str| {
         let (controllers, path) = line.split_once(':')?.1.split_once(':')?;
-        let (root, file) = match controllers {
-            "" => (mount.to_owned(), "memory.max"),
-            "memory" => (mount.join("memory"), "memory.limit_in_bytes"),
+        let (root, files): (_, &[&str]) = match controllers {
+            // Above `memory.high`, the kernel throttles the process.
+            "" => (mount.to_owned(), &["memory.max", "memory.high"]),
+            "memory" => (mount.join("memory"), &["memory.limit_in_bytes"]),
             _ => return None,
         };
-        let read = |cgroup: &Path| fs::read_to_string(root.join(cgroup).join(file)).ok()?.trim().parse::<u64>().ok();
-        Path::new(path.trim_start_matches('/')).ancestors().filter_map(read).min()
+
+        let cgroups = Path::new(path.trim_start_matches('/')).ancestors();
+        let paths = cgroups.flat_map(|cgroup| files.iter().map(move |file| cgroup.join(file)));
+        paths.filter_map(|path| fs::read_to_string(root.join(path)).ok()?.trim().parse::<u64>().ok()).min()
     };
     membership.lines().filter_map(of_line).min()
 }
@@ -35,6 +38,8 @@ mod tests {
             ("pods/memory.max", "2000\n"),
             ("pods/a/memory.max", "max\n"),
             ("pods/b/memory.max", "1000\n"),
+            ("pods/b/memory.high", "max\n"),
+            ("pods/c/memory.high", "500\n"),
             ("free/memory.max", "max\n"),
             ("memory/memory.limit_in_bytes", "3000\n"),
         ] {
@@ -45,6 +50,7 @@ mod tests {
         for (membership, expected) in [
             ("0::/pods/a\n", Some(2000)),
             ("0::/pods/b\n", Some(1000)),
+            ("0::/pods/c\n", Some(500)),
             ("0::/free\n", None),
             ("5:cpu:/pods/b\n4:memory:/docker/1234\n0::/\n", Some(3000)),
             ("", None),
