@@ -18,9 +18,21 @@ pub fn physical_memory() -> Option<u64> {
     None
 }
 
-/// Returns no metrics.
+/// Returns the names and values of the `process_*` metrics that the system has.
 pub fn process_metrics() -> Vec<(&'static str, f64)> {
-    Vec::new()
+    let process = metrics_process::collector::collect();
+    let integers = [
+        ("process_max_fds", process.max_fds),
+        ("process_open_fds", process.open_fds),
+        ("process_resident_memory_bytes", process.resident_memory_bytes),
+        ("process_start_time_seconds", process.start_time_seconds),
+        ("process_threads", process.threads),
+        ("process_virtual_memory_bytes", process.virtual_memory_bytes),
+        ("process_virtual_memory_max_bytes", process.virtual_memory_max_bytes),
+    ];
+
+    let cpu_time = process.cpu_seconds_total.map(|seconds| ("process_cpu_seconds_total", seconds));
+    integers.into_iter().filter_map(|(name, value)| Some((name, value? as f64))).chain(cpu_time).collect()
 }
 
 /// Fails as on a file system that cannot preallocate.
