@@ -138,10 +138,12 @@ async fn start_and_serve(
         .map_err(ServeError::Watchdog)?;
     let weak_app = Arc::downgrade(&app);
     monitoring::spawn_upkeep(move || Some(weak_app.upgrade()?.overload.recorders()));
-    memory::apply_limit(&app);
+    memory::configure(&app);
     app.store.start();
     let background = Background::new(app.clone());
     background.spawn_blocking("memory-limit", &app, memory::follow_limit);
+    background.spawn_blocking("memory-pressure", &app, memory::relieve_pressure);
+    background.spawn_supervised("cache-return", &app, memory::restore_evicted);
     reload::watch_files(&background, certificates);
     kuorum_apiserver_controllers::start(&background, address.port(), selection, authentication.legacy_uses);
     let serve = async {

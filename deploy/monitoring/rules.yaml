@@ -68,7 +68,7 @@ groups:
       summary: A resource does not fit into a front-end's memory.
       description: Front-end {{ $labels.instance }} serves {{ $labels.resource }} from the store. Delete some, or add memory.
   - alert: KuorumCacheOverBudget
-    expr: kuorum_cache_bytes{part="objects"} > 1.2 * kuorum_cache_budget_bytes{part="objects"}
+    expr: kuorum_heap_bytes > 0.92 * kuorum_heap_budget_bytes
     for: 10m
     labels: {severity: critical}
     annotations:

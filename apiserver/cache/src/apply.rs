@@ -23,21 +23,34 @@ impl StoreInner {
             }
         }
         for (_, events) in by_resource {
-            // Skip a resource that is not loaded yet. Its load will cover these events.
-            let resource = events.first().and_then(|event| self.resource_for_key(&event.key));
-            match resource {
-                Some(resource) if resource.is_cached() => resource.apply(&events),
-                Some(resource) if resource.is_uncached() => resource.announce(&events),
-                _ => {}
+            if let Some(resource) = events.first().and_then(|event| self.resource_for_key(&event.key)) {
+                resource.receive(&events);
             }
         }
         self.context.progress.advance(last.revision);
-        self.enforce_budget();
+        self.limit_history();
     }
 }
 
 impl Resource {
-    pub(crate) fn apply(&self, events: &[&v1::Event]) {
+    /// A resource that is not loaded yet skips the events, because its load covers them.
+    fn receive(&self, events: &[&v1::Event]) {
+        let _writer = self.shared.writer.lock();
+        if self.is_cached() {
+            self.apply(events);
+        } else if self.is_uncached() {
+            self.relay(events);
+        }
+    }
+
+    /// Applies the events that have arrived during a load, and lets readers see the resource.
+    pub(crate) fn finish_load(&self, backlog: &[v1::Event]) {
+        let _writer = self.shared.writer.lock();
+        self.apply(&backlog.iter().collect::<Vec<_>>());
+        self.set_cached();
+    }
+
+    fn apply(&self, events: &[&v1::Event]) {
         let current = self.shared.state.load_full();
         let mut state = ResourceState::clone(&current);
         let mut changes = Vec::with_capacity(events.len());
@@ -65,13 +78,15 @@ impl Resource {
             };
             let readable = after.is_some() || event.kind() == v1::event::Kind::Delete;
             name.filter(|_| readable).into_iter().for_each(|name| self.shared.unreadable.remove(name));
+            let whole = after.clone().filter(|_| self.drops_bodies());
+            let after = after.map(|object| self.kept_part(object));
             let before = match &after {
-                Some(object) => state.objects.insert(object.clone()),
-                None => name.and_then(|name| state.objects.remove(name)),
+                Some(object) => state.insert(object.clone()),
+                None => name.and_then(|name| state.remove(name)),
             };
             state.changed = event.revision;
             if before.is_some() || after.is_some() {
-                changes.push(Change { revision: event.revision, before, after });
+                changes.push(Change { revision: event.revision, before, after, whole });
             }
         }
         match gap {

@@ -12,7 +12,8 @@ use tokio::time::Instant;
 pub use crate::context::{PastEvents, PastKeys, PastRead, PastReader, RANGE_BYTES_MAX};
 use crate::error::StoreError;
 use crate::inner::StoreInner;
-use crate::resource::{CachePolicy, Resource};
+use crate::policy::{CachePolicy, Evictable};
+use crate::resource::Resource;
 use crate::txn::{CommitOutcome, Txn};
 
 /// A store that keeps the caches current. Methods without a comment do what those of [`Store`](crate::Store) promise.
@@ -77,8 +78,8 @@ impl Caches {
     pub fn load<'a>(resource: &Resource, kvs: impl Iterator<Item = &'a v1::KeyValue>, revision: u64) {
         match resource.policy() {
             _ if resource.is_loaded() => resource.retry_unreadable(),
-            CachePolicy::Never => resource.start_uncached(revision),
-            CachePolicy::Always | CachePolicy::IfRoom => Self::reload(resource, kvs, revision),
+            CachePolicy::Never(Evictable::Everything) => resource.start_uncached(revision),
+            _ => Self::reload(resource, kvs, revision),
         }
     }
 

@@ -20,6 +20,8 @@ use crate::txn::{CommitOutcome, Txn};
 
 /// A read of a range ends with the value at which it reaches this size.
 pub const RANGE_BYTES_MAX: usize = 1 << 20;
+/// The concurrent reads of evicted bodies. A large one counts several times.
+pub(crate) const BODY_READS_MAX: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Context {
@@ -39,6 +41,7 @@ pub(crate) struct ReadLimits {
     /// Reads for one watcher. Most are tiny, and spend their time on the round trip.
     pub for_watchers: Semaphore,
     pub for_lists: Semaphore,
+    pub for_bodies: Semaphore,
     /// Reads for an index, which thousands of watchers may be waiting for.
     pub for_indexes: Semaphore,
     /// The large batches that watchers may hold. Those without a permit read small ones.
@@ -50,6 +53,7 @@ impl Default for ReadLimits {
         ReadLimits {
             for_watchers: Semaphore::new(32),
             for_lists: Semaphore::new(4),
+            for_bodies: Semaphore::new(BODY_READS_MAX),
             for_indexes: Semaphore::new(4),
             read_ahead: Semaphore::new(32).into(),
         }

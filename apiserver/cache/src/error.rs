@@ -16,7 +16,7 @@ pub enum StoreError {
     /// The same for the quota of this cluster's prefix.
     #[error("{0}")]
     OverPrefixQuota(String),
-    /// The resource with this prefix must be cached, and there is no room for more of it. Deletes still work. 507.
+    /// There is no room for more objects with this prefix, and nothing left to evict. Deletes still work. 507.
     #[error("this front-end has no memory for more data in {0}: delete objects, or raise its memory limit")]
     NoMemory(String),
     /// The transaction exceeds the store's size limit. 413.

@@ -1,87 +1,119 @@
-//! Keeps the caches within the memory budget. History goes first, then the largest resources are served from the store,
-//! and finally those that must stay cached stop growing.
+//! Evicts the bodies of a resource's objects, and reads them back. Both happen in small steps between the events, and
+//! neither watchers nor observers notice them.
 
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use kuorum_proto::v1::op::Op;
+use tokio::time::Instant;
 
-use crate::error::StoreError;
-use crate::inner::StoreInner;
-use crate::resource::{CachePolicy, Resource};
-use crate::txn::Txn;
+use crate::context::RANGE_BYTES_MAX;
+use crate::object::Object;
+use crate::observer::Change;
+use crate::past_objects::BATCH_TIMEOUT;
+use crate::policy::{CachePolicy, Evictable};
+use crate::resource::Resource;
+use crate::snapshot::{ResourceState, Snapshot, SnapshotError};
 
-/// A write may add this much to an object that may not grow, so that statuses and deletion timestamps can be set.
-const GROWTH_BYTES_MAX: usize = 4 << 10;
-/// So much of a resource's history is kept at any age. It spares the watchers of a quiet resource a new list.
-const AGELESS_HISTORY_BYTES: usize = 256 << 10;
+impl Resource {
+    /// Whether a reader may have to wait for the store.
+    pub fn is_evicted(&self) -> bool {
+        self.is_uncached() || self.drops_bodies() || self.evicted_bytes() > 0
+    }
 
-impl StoreInner {
-    /// Only the task that applies events may call this.
-    pub fn enforce_budget(&self) {
-        let memory = &self.context.memory;
-        while memory.history.bytes() > memory.shares().history() {
-            let hubs = self.resources().into_iter().map(|resource| (resource.shared.hub.ring_bytes(), resource));
-            let Some((bytes, resource)) = hubs.filter(|(bytes, _)| *bytes > 0).max_by_key(|(bytes, _)| *bytes) else {
-                break;
-            };
-            resource.shared.hub.shrink_ring(bytes / 2, u64::MAX);
-        }
-        while memory.objects.bytes() > memory.shares().objects()
-            && let Some(largest) = self.evictable().into_iter().max_by_key(Resource::cached_bytes)
-        {
-            largest.evict();
+    /// Whether [`Resource::evict`] has something to do.
+    pub(crate) fn is_evictable(&self) -> bool {
+        self.policy().evictable().is_some() && !self.is_uncached() && !self.drops_bodies()
+    }
+
+    pub(crate) fn evicted_bytes(&self) -> usize {
+        self.shared.state.load().evicted_bytes
+    }
+
+    /// Drops what the resource's policy allows.
+    pub async fn evict(&self) {
+        match self.policy().evictable() {
+            // In a task of its own, it does not stop halfway if the caller is cancelled.
+            Some(Evictable::Bodies) => drop(tokio::spawn(self.clone().evict_bodies()).await),
+            Some(Evictable::Everything) => self.uncache(),
+            None => {}
         }
     }
 
-    /// Returns the cached resources that could be served from the store, and are large enough to matter.
-    pub fn evictable(&self) -> Vec<Resource> {
-        let (mut resources, bytes_min) = (self.resources(), self.context.memory.shares().significant_resource());
-        resources.retain(|resource| resource.policy() == CachePolicy::IfRoom && resource.is_cached());
-        resources.retain(|resource| resource.cached_bytes() > bytes_min);
-        resources
-    }
-
-    /// Returns whether a load that has read `bytes` of `resource` may go on. Larger resources are evicted to make room.
-    pub fn has_room_to_load(&self, resource: &Resource, bytes: usize) -> bool {
-        let (used, shares) = (self.context.memory.objects.bytes(), self.context.memory.shares());
-        if used <= shares.objects() {
-            return true;
+    async fn evict_bodies(self) {
+        if self.set_drops_bodies(true) {
+            self.log_eviction();
         }
-        let mut evictable = self.evictable().into_iter().map(|other| other.cached_bytes());
-        match resource.policy() {
-            CachePolicy::Always => used.saturating_sub(evictable.sum()) <= shares.loaded_objects(),
-            _ => bytes <= shares.significant_resource() || evictable.any(|other| other > bytes),
-        }
-    }
+        self.shared.hub.shrink_ring(0, u64::MAX);
+        self.drop_unreadable_values();
 
-    /// Releases the snapshots that have expired, and the history from before the previous call.
-    pub fn release_old_versions(&self) {
-        let aged = self.aged_revision.swap(self.context.progress.revision(), Ordering::Relaxed);
-        for resource in self.resources() {
-            resource.shared.pins.release_expired();
-            resource.shared.hub.shrink_ring(AGELESS_HISTORY_BYTES, aged);
+        let mut start = Some(String::new());
+        while let Some(from) = start.filter(|_| self.drops_bodies()) {
+            let step = self.next_step(&from, Object::has_body);
+            let evicted = step.objects.iter().map(|object| Arc::new(object.without_body())).collect();
+            self.exchange(step.objects, evicted);
+            // The snapshots of continue tokens would keep the bodies in memory.
+            self.shared.pins.release_all();
+
+            start = step.next_key;
+            tokio::task::yield_now().await;
         }
     }
 
-    /// Refuses a write that adds to caches which are nearly too large to load. All front-ends would fail at once.
-    pub fn check_growth(&self, txn: &Txn) -> Result<(), StoreError> {
-        let shares = self.context.memory.shares();
-        let is_full = |bytes: usize| bytes > shares.growing_objects();
-        // The total also counts a reload.
-        if !is_full(self.context.memory.objects.bytes())
-            || !is_full(self.resources().iter().map(Resource::cached_bytes).sum())
-        {
+    /// Reads the evicted bodies back, until they are evicted again.
+    pub async fn restore_bodies(&self) -> Result<(), SnapshotError> {
+        if self.policy() != CachePolicy::IfRoom(Evictable::Bodies) || !self.is_loaded() {
             return Ok(());
         }
-        for op in &txn.ops {
-            let Some(Op::Put(put)) = &op.op else { continue };
-            let Some(resource) = self.resource_for_key(&put.key) else { continue };
-            let current = resource.relative_key(&put.key).and_then(|key| resource.get_key(key));
-            let grows = current.is_none_or(|current| put.value.len() > current.json_len() + GROWTH_BYTES_MAX);
-            if grows && resource.cached_bytes() > shares.significant_resource() {
-                return Err(StoreError::NoMemory(resource.spec().prefix.clone()));
-            }
+        if self.set_drops_bodies(false) {
+            tracing::info!(prefix = self.spec().prefix, "a resource fits into memory again");
+        }
+
+        let mut start = Some(String::new());
+        while let Some(from) = start.filter(|_| !self.drops_bodies()) {
+            let step = self.next_step(&from, |object| !object.has_body());
+            let whole = self.load_bodies(&step.snapshot, step.objects.clone(), Instant::now() + BATCH_TIMEOUT).await?;
+            self.exchange(step.objects, whole);
+
+            start = step.next_key;
+            tokio::task::yield_now().await;
         }
         Ok(())
     }
+
+    /// Returns whether that is a change. No write is in progress afterwards that has seen the old setting.
+    fn set_drops_bodies(&self, drops_bodies: bool) -> bool {
+        let _writer = self.shared.writer.lock();
+        self.shared.drops_bodies.swap(drops_bodies, Ordering::Relaxed) != drops_bodies
+    }
+
+    /// Each step takes its own snapshot, so that the memory of the earlier ones is freed.
+    fn next_step(&self, start: &str, is_due: impl Fn(&Object) -> bool) -> Step {
+        let snapshot = self.snapshot();
+        let mut cursor = snapshot.cursor("", start);
+        let objects = cursor.next_batch(RANGE_BYTES_MAX, is_due);
+        let next_key = cursor.next_object().map(|object| object.key().to_owned());
+        Step { snapshot, objects, next_key }
+    }
+
+    /// Replaces each of `old` that is still current by the same version in `new`.
+    fn exchange(&self, old: Vec<Arc<Object>>, new: Vec<Arc<Object>>) {
+        let _writer = self.shared.writer.lock();
+        let mut state = ResourceState::clone(&self.shared.state.load());
+
+        let mut changes = Vec::new();
+        for (old, new) in old.into_iter().zip(new) {
+            let is_current = state.objects.get(old.key()).is_some_and(|current| Arc::ptr_eq(current, &old));
+            if is_current && new.has_body() != self.drops_bodies() {
+                state.insert(new.clone());
+                changes.push(Change::new(new.revision(), Some(old), Some(new)));
+            }
+        }
+        self.swap_unobserved(Arc::new(state), &changes);
+    }
+}
+
+struct Step {
+    snapshot: Snapshot,
+    objects: Vec<Arc<Object>>,
+    next_key: Option<String>,
 }

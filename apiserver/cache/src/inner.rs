@@ -25,6 +25,8 @@ pub(crate) struct StoreInner {
     pub handler_factories: Mutex<Vec<HandlerFactory>>,
     /// Signaled when a resource needs to be loaded separately.
     pub registered: Arc<Notify>,
+    /// Held while all resources are loaded again. The room that was made for that is not for evicted ones to return.
+    pub reloading: Arc<tokio::sync::Mutex<()>>,
     pub own_writes: OwnWrites,
     /// See [`crate::Store::defer`].
     pub deferred: OnceLock<&'static [&'static str]>,

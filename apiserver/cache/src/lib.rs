@@ -10,17 +10,19 @@
 //! A module imports only modules that come before it in this list:
 //!
 //! 1. Data: `error`, `key`, `value`, `resource_metrics`, `transform`, `object`, `memory`, `observer`, `txn`,
-//!    `object_tree`, `node_index`, `snapshot`, `pinned`, `negotiation`, `own_writes`, `repoll`.
-//! 2. One resource: `context`, `watch`, `resource`, `unreadable`, `uncached`, `past_objects`, `read_through`, `replay`,
-//!    `watch_start`, `stats`.
-//! 3. All resources: `inner`, `eviction`, `apply`, `backend`.
+//!    `object_tree`, `node_index`, `snapshot`, `pinned`, `policy`, `shared_reads`, `negotiation`, `own_writes`, `repoll`.
+//! 2. One resource: `context`, `watch`, `resource`, `uncached`, `past_objects`, `bodies`, `read_through`, `unreadable`,
+//!    `eviction`, `replay`, `initial_events`, `watch_start`, `stats`.
+//! 3. All resources: `inner`, `pressure`, `apply`, `backend`.
 //! 4. The gRPC backend, `remote`, and then `store` and `kubernetes_version`.
 
 mod apply;
 pub mod backend;
+mod bodies;
 mod context;
 mod error;
 mod eviction;
+mod initial_events;
 mod inner;
 mod key;
 pub mod kubernetes_version;
@@ -33,12 +35,15 @@ mod observer;
 mod own_writes;
 mod past_objects;
 mod pinned;
+mod policy;
+mod pressure;
 mod read_through;
 mod remote;
 mod replay;
 mod repoll;
 mod resource;
 mod resource_metrics;
+mod shared_reads;
 mod slow_path;
 mod snapshot;
 mod stats;
@@ -63,9 +68,10 @@ pub use object::{
 pub use observer::Observer;
 pub use past_objects::PastRange;
 pub use pinned::{Eviction, Pinned, PinnedStats, UNPINNED_BYTES_MAX};
+pub use policy::{CachePolicy, Evictable};
 pub use remote::connect::{Config, Connect, ConnectError, PlainText, TlsFiles, endpoint, until_silent};
 pub use repoll::repolled;
-pub use resource::{CachePolicy, Resource, ResourceSpec};
+pub use resource::{Resource, ResourceSpec};
 pub use slow_path::SlowPath;
 pub use snapshot::{Snapshot, SnapshotCursor, SnapshotError};
 pub use store::Store;

@@ -1,7 +1,11 @@
-//! A front-end's memory budget: how its limit is divided, and what the caches hold of it.
+//! A front-end's memory budget: how its limit is divided, and how much is in use.
+//!
+//! The size of the heap decides whether memory is short. Estimates only choose what to drop.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
+
+use parking_lot::RwLock;
 
 use crate::object::Object;
 
@@ -11,31 +15,58 @@ pub(crate) const OBJECT_OVERHEAD_BYTES: usize = 300;
 
 /// The parts of the memory that a front-end has for data. `docs/limits.md` lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MemoryShares(usize);
+pub struct MemoryShares {
+    /// The heap of a front-end without data.
+    base: usize,
+    data: usize,
+}
 
 impl MemoryShares {
-    pub const UNLIMITED: MemoryShares = MemoryShares(usize::MAX);
+    pub const UNLIMITED: MemoryShares = MemoryShares::of(usize::MAX);
 
-    pub fn of(bytes: usize) -> Self {
-        MemoryShares(bytes)
+    pub const fn of(data: usize) -> Self {
+        MemoryShares { base: 0, data }
     }
 
-    /// Beyond this, the largest resources are served from the store.
+    pub fn with_base(self, base: usize) -> Self {
+        MemoryShares { base, ..self }
+    }
+
+    /// Objects of this size normally stay in memory.
     pub fn objects(self) -> usize {
-        self.0 / 2
+        self.data / 2
     }
 
-    /// Beyond this, the resources that must stay cached may not grow.
-    pub fn growing_objects(self) -> usize {
-        self.0 / 4 * 3
+    /// An evicted resource returns if the heap then stays below this.
+    pub(crate) fn heap_for_return(self) -> usize {
+        self.heap_at(8)
     }
 
-    /// Beyond this, the objects cannot be loaded.
-    pub fn loaded_objects(self) -> usize {
-        self.0 / 8 * 7
+    /// With a larger heap, the largest resources are evicted.
+    pub fn heap_for_eviction(self) -> usize {
+        self.heap_at(10)
     }
 
-    /// A smaller resource is neither evicted nor kept from growing, because that would free too little.
+    /// With a larger heap and nothing to evict, large resources may not grow.
+    pub fn heap_for_growth(self) -> usize {
+        self.heap_at(12)
+    }
+
+    /// With a larger heap, no resource may grow.
+    pub(crate) fn heap_for_any_growth(self) -> usize {
+        self.heap_at(13)
+    }
+
+    /// With a larger heap, a load fails.
+    pub fn heap_for_loads(self) -> usize {
+        self.heap_at(14)
+    }
+
+    fn heap_at(self, sixteenths: usize) -> usize {
+        self.base + self.data / 16 * sixteenths
+    }
+
+    /// A smaller resource is evicted or kept from growing only as a last resort, because that frees little.
     pub(crate) fn significant_resource(self) -> usize {
         self.objects() / 256
     }
@@ -43,19 +74,21 @@ impl MemoryShares {
     /// The limit for each kind of memory that is only held for a while, or can be rebuilt. Each has a lower one of its
     /// own on a large machine.
     pub fn transient(self) -> usize {
-        self.0 / 8
+        self.data / 8
     }
 
     /// The old object versions in the rings of all resources.
     pub fn history(self) -> usize {
-        (self.0 / 32).min(48 * MIB)
+        (self.data / 32).min(48 * MIB)
     }
 }
 
 /// The usage of the caches, for metrics.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemoryUsage {
-    /// Includes the objects that are being loaded.
+    /// As last measured.
+    pub heap: usize,
+    /// An estimate, which includes the objects that are being loaded.
     pub objects: usize,
     pub history: usize,
 }
@@ -75,34 +108,61 @@ impl DataSize {
 }
 
 pub(crate) fn cached_bytes<'a>(objects: impl Iterator<Item = &'a Arc<Object>>) -> usize {
-    objects.map(|object| object.json_len() + OBJECT_OVERHEAD_BYTES).sum()
+    objects.map(|object| object.own_bytes() + OBJECT_OVERHEAD_BYTES).sum()
 }
+
+/// Returns the bytes that the allocator has handed out.
+pub(crate) type HeapMeter = Box<dyn Fn() -> usize + Send + Sync>;
 
 /// The budget of one store.
 pub(crate) struct MemoryBudget {
-    limit: AtomicUsize,
+    shares: RwLock<MemoryShares>,
+    /// Without one, the estimates stand for the heap.
+    pub meter: OnceLock<HeapMeter>,
+    measured: AtomicUsize,
     pub objects: Total,
     pub history: Total,
 }
 
 impl Default for MemoryBudget {
     fn default() -> Self {
-        let (objects, history) = Default::default();
-        MemoryBudget { limit: AtomicUsize::new(MemoryShares::UNLIMITED.0), objects, history }
+        MemoryBudget {
+            shares: RwLock::new(MemoryShares::UNLIMITED),
+            meter: OnceLock::new(),
+            measured: AtomicUsize::new(0),
+            objects: Total::default(),
+            history: Total::default(),
+        }
     }
 }
 
 impl MemoryBudget {
     pub fn shares(&self) -> MemoryShares {
-        MemoryShares(self.limit.load(Ordering::Relaxed))
+        *self.shares.read()
     }
 
     pub fn set_shares(&self, shares: MemoryShares) {
-        self.limit.store(shares.0, Ordering::Relaxed);
+        *self.shares.write() = shares;
+    }
+
+    /// Returns the size of the heap. That takes too long to do it for each request.
+    pub fn measure(&self) -> usize {
+        let bytes = self.meter.get().map_or_else(|| self.objects.bytes() + self.history.bytes(), |meter| meter());
+        self.measured.store(bytes, Ordering::Relaxed);
+        bytes
+    }
+
+    /// Returns the last result of [`MemoryBudget::measure`].
+    pub fn heap(&self) -> usize {
+        self.measured.load(Ordering::Relaxed)
+    }
+
+    pub fn is_exhausted(&self) -> bool {
+        self.measure() > self.shares().heap_for_loads()
     }
 
     pub fn usage(&self) -> MemoryUsage {
-        MemoryUsage { objects: self.objects.bytes(), history: self.history.bytes() }
+        MemoryUsage { heap: self.heap(), objects: self.objects.bytes(), history: self.history.bytes() }
     }
 }
 

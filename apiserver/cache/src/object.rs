@@ -2,6 +2,7 @@
 
 mod budget;
 mod delta;
+mod evicted;
 mod json;
 mod label_summary;
 mod message;
@@ -108,18 +109,6 @@ impl Object {
         })
     }
 
-    /// Stands for an object of a resource that is not cached. It has only a key and a revision.
-    pub(crate) fn placeholder(key: &str, revision: u64) -> Option<Self> {
-        const HEAD: &str = r#"{"metadata":{"#;
-        let stored = value::pack(format!(r#"{HEAD}"uid":""}}}}"#).as_bytes(), HEAD.len() as u32);
-        Object::decode(key, &stored, 0, revision, &[]).ok()
-    }
-
-    /// Whether this only tells an event handler which object has changed. See [`Observer`](crate::Observer).
-    pub fn is_placeholder(&self) -> bool {
-        self.create_revision == 0
-    }
-
     pub(crate) fn with_key_tag(self, key_tag: KeyTag) -> Self {
         Object { key_tag, ..self }
     }
@@ -135,18 +124,19 @@ impl Object {
         let (head, rest) = original.text()[..self.json_len()].split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
         let (document, json_len) = json_line(head, revision, tail);
-        let (message_lengths, message, variants, unchanged_in) = Default::default();
-        let (text, field_starts) = (self.text.clone(), self.field_starts.clone());
+        Object { json_len, revision, ..self.with_json(JsonLine::Whole(document)) }
+    }
+
+    /// Returns a copy with other JSON, and without the encodings of this one.
+    fn with_json(&self, json_line: JsonLine) -> Self {
         Object {
-            json_line: JsonLine::Whole(document),
-            json_len,
-            text,
-            field_starts,
-            revision,
-            message_lengths,
-            message,
-            variants,
-            unchanged_in,
+            json_line,
+            text: self.text.clone(),
+            field_starts: self.field_starts.clone(),
+            message_lengths: MessageLengths::default(),
+            message: OnceLock::new(),
+            variants: OnceLock::new(),
+            unchanged_in: AtomicU32::new(0),
             ..*self
         }
     }
@@ -273,6 +263,11 @@ impl Object {
     /// Whether other objects own this one: `metadata.ownerReferences`.
     pub fn owned(&self) -> bool {
         self.owned
+    }
+
+    /// Returns the size of the text that is in memory, without what a replica shares with its template.
+    pub(crate) fn own_bytes(&self) -> usize {
+        self.text.len() + self.json_line.own_bytes()
     }
 
     /// Returns the approximate memory size of this version, in bytes. Its protobuf message has a separate budget.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::context::PastKeys;
 use crate::error::StoreError;
@@ -16,6 +16,8 @@ use crate::watch::{Revisions, Scope};
 
 /// Maximum objects in a batch, enough for the default page of kubectl and client-go.
 const BATCH_OBJECTS_MAX: usize = 512;
+/// For one batch of a reader that has no deadline.
+pub(crate) const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl Resource {
     /// Returns all objects at `revision` if that needs no read of the store.
@@ -34,6 +36,10 @@ impl Resource {
         let (mut range, mut objects) = (self.range_at(revision, &Scope::default(), ""), Vec::new());
         while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
             objects.extend(batch.iter().cloned());
+            // The resource may have been much larger then.
+            if self.shared.store.upgrade().is_some_and(|store| store.memory.is_exhausted()) {
+                return Err(StoreError::Overloaded("the list does not fit into memory; use a limit".to_owned()).into());
+            }
         }
         let snapshot = Snapshot::from_sorted(objects, revision);
         self.retain(&snapshot);
@@ -71,18 +77,18 @@ impl Resource {
 
     /// Undoes the events after `revision` in a copy of the current state, if the ring has all of them.
     fn rewind(&self, revision: u64) -> Option<Snapshot> {
-        let (mut objects, events) = self.shared.hub.recent(|recent| {
+        let (mut state, events) = self.shared.hub.recent(|recent| {
             let is_complete = revision >= recent.horizon() && !self.shared.had_unreadable.load(Ordering::Relaxed);
             let events = recent.in_ring(Revisions { after: revision, up_to: u64::MAX });
-            is_complete.then(|| (self.shared.state.load().objects.clone(), events.cloned().collect::<Vec<_>>()))
+            is_complete.then(|| (ResourceState::clone(&self.shared.state.load()), events.cloned().collect::<Vec<_>>()))
         })?;
         for event in events.iter().rev() {
             match event.before() {
-                Some(before) => objects.insert(before.clone()),
-                None => objects.remove(event.after()?.key()),
+                Some(before) => state.insert(before.clone()),
+                None => state.remove(event.after()?.key()),
             };
         }
-        Some(Snapshot { state: Arc::new(ResourceState { objects, changed: revision }), revision })
+        Some(Snapshot { state: Arc::new(ResourceState { changed: revision, ..state }), revision })
     }
 }
 

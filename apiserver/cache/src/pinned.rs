@@ -177,6 +177,11 @@ impl Account {
         }
     }
 
+    /// Whether a response that is being sent holds a snapshot.
+    pub fn has_readers(&self) -> bool {
+        self.budget.0.lock().entries.range(account_keys(self.id)).any(|(_, entry)| entry.readers > 0)
+    }
+
     fn entry_count(&self) -> usize {
         Arc::strong_count(&self.entries) - 1
     }

@@ -4,18 +4,20 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tokio::time::{Duration, Instant};
+use kuorum_proto::v1;
+use tokio::time::Instant;
 
 use crate::error::StoreError;
 use crate::object::Object;
+use crate::past_objects::BATCH_TIMEOUT;
 use crate::resource::{DecodedValue, Resource};
 use crate::slow_path::SlowPath;
 use crate::snapshot::{Snapshot, SnapshotError};
 use crate::transform::Unreadable;
 use crate::watch::Scope;
 
-/// For one batch of a reader that has no deadline.
-pub(crate) const BATCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// A search in the store reads this many objects first, and then twice as many each time.
+const FIRST_BATCH_OBJECTS: usize = 16;
 
 impl Resource {
     /// Returns what `read` finds in the cache, unless the cache lacks the resource. It can be evicted at any moment.
@@ -23,12 +25,16 @@ impl Resource {
         self.is_cached().then(|| read(self)).filter(|_| self.is_cached())
     }
 
-    /// Returns what [`Resource::get`] finds, or `None` if only the store can tell whether the object exists.
+    /// Returns what [`Resource::read`] would, or `None` if that needs the store.
     pub fn look_up(&self, namespace: &str, name: &str) -> Option<Option<Arc<Object>>> {
-        let look_up = |resource: &Self| match resource.get(namespace, name) {
+        self.look_up_metadata(namespace, name).filter(|found| found.as_deref().is_none_or(Object::has_body))
+    }
+
+    fn look_up_metadata(&self, namespace: &str, name: &str) -> Option<Option<Arc<Object>>> {
+        let look_up = |resource: &Self| match resource.peek(namespace, name) {
             // Its key may be on its way from a KMS plugin, or have just arrived.
             None if resource.unreadable(namespace, name).is_some() => None,
-            None => Some(resource.get(namespace, name)),
+            None => Some(resource.peek(namespace, name)),
             found => Some(found),
         };
         self.if_cached(look_up).flatten()
@@ -41,7 +47,27 @@ impl Resource {
         name: &str,
         deadline: Instant,
     ) -> Result<Option<Arc<Object>>, StoreError> {
-        match self.look_up(namespace, name) {
+        match self.read_metadata(namespace, name, deadline).await? {
+            Some(evicted) if !evicted.has_body() => Box::pin(self.read_body(evicted.key(), deadline)).await,
+            found => Ok(found),
+        }
+    }
+
+    async fn read_body(&self, key: &str, deadline: Instant) -> Result<Option<Arc<Object>>, StoreError> {
+        // Only a snapshot tells a revision at which the store has the version.
+        let snapshot = self.snapshot();
+        let object = Vec::from_iter(snapshot.get(key).cloned());
+        Ok(self.load_bodies(&snapshot, object, deadline).await.map_err(transient)?.pop())
+    }
+
+    /// Like [`Resource::read`], but the object may lack its [body](Object::has_body).
+    pub async fn read_metadata(
+        &self,
+        namespace: &str,
+        name: &str,
+        deadline: Instant,
+    ) -> Result<Option<Arc<Object>>, StoreError> {
+        match self.look_up_metadata(namespace, name) {
             Some(object) => Ok(object),
             None => match Box::pin(self.read_from_store(namespace, name, deadline)).await? {
                 Some(DecodedValue::Object(object)) => Ok(Some(object)),
@@ -66,7 +92,7 @@ impl Resource {
     }
 
     /// Passes the objects of `namespace`, or of all if it is empty, from the key `start` on to `visit`, until it breaks.
-    /// They are those of one revision, which is current after a fence.
+    /// They are those of one revision, which is current after a fence, and may lack their [bodies](Object::has_body).
     pub async fn for_each(
         &self,
         namespace: &str,
@@ -84,11 +110,13 @@ impl Resource {
             let _ = visit_all(snapshot);
             return Ok(());
         }
-        let scope = Scope { namespace: (!namespace.is_empty()).then(|| namespace.to_owned()), ..Scope::default() };
-        let mut range = self.range_at(self.current_revision(), &scope, start);
-        while let Some(batch) = range.next_batch(usize::MAX, Instant::now() + BATCH_TIMEOUT).await.map_err(transient)?
+        let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), start);
+        let mut count = FIRST_BATCH_OBJECTS;
+        while let Some(batch) = range.next_batch(count, Instant::now() + BATCH_TIMEOUT).await.map_err(transient)?
             && visit_all(batch).is_continue()
-        {}
+        {
+            count = count.saturating_mul(2);
+        }
         Ok(())
     }
 
@@ -106,6 +134,51 @@ impl Resource {
         };
         self.for_each(namespace, start, collect).await?;
         Ok(found)
+    }
+
+    /// Returns the objects of `namespace` whose metadata `is_wanted` accepts, with their bodies.
+    pub async fn read_all(
+        &self,
+        namespace: &str,
+        is_wanted: impl Fn(&Object) -> bool,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<Object>>, StoreError> {
+        let Some(snapshot) = self.if_cached(Resource::snapshot) else {
+            return self.find_in_store(namespace, is_wanted, deadline).await.map_err(transient);
+        };
+
+        let mut cursor = snapshot.cursor(namespace, "");
+        let mut wanted = Vec::new();
+        while let Some(object) = cursor.next_object() {
+            wanted.extend(is_wanted(object).then(|| object.clone()));
+        }
+
+        self.check_room(wanted.iter().map(|object| object.evicted_bytes()).sum())?;
+        self.load_bodies(&snapshot, wanted, deadline).await.map_err(transient)
+    }
+
+    async fn find_in_store(
+        &self,
+        namespace: &str,
+        is_wanted: impl Fn(&Object) -> bool,
+        deadline: Instant,
+    ) -> Result<Vec<Arc<Object>>, SnapshotError> {
+        let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), "");
+        let mut wanted: Vec<Arc<Object>> = Vec::new();
+        while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
+            wanted.extend(batch.iter().filter(|object| is_wanted(object)).cloned());
+            self.check_room(wanted.iter().map(|object| object.json_len()).sum())?;
+        }
+        Ok(wanted)
+    }
+
+    fn check_room(&self, bytes: usize) -> Result<(), StoreError> {
+        match self.shared.store.upgrade() {
+            Some(store) if bytes > store.memory.shares().transient() => {
+                Err(StoreError::NoMemory(self.spec().prefix.clone()))
+            }
+            _ => Ok(()),
+        }
     }
 
     /// Counts the objects of `namespace`, or of all if it is empty.
@@ -133,12 +206,17 @@ impl Resource {
         name: &str,
         deadline: Instant,
     ) -> Result<Option<DecodedValue>, StoreError> {
+        let current = self.read_key(self.key(namespace, name), deadline).await?;
+        Ok(current.map(|kv| self.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)))
+    }
+
+    /// Reads the current value of a store key.
+    pub(crate) async fn read_key(&self, key: String, deadline: Instant) -> Result<Option<v1::KeyValue>, StoreError> {
         SlowPath::StoreRead.count();
         let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
-        let key = self.key(namespace, name);
         let end = Bytes::from(format!("{key}\0"));
-        let past = store.range_at(key.into()..end, store.progress.revision(), 1, deadline).await.map_err(transient)?;
-        Ok(past.kvs.first().map(|kv| self.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)))
+        let past = store.range_at(key.into()..end, self.snapshot().revision, 1, deadline).await.map_err(transient)?;
+        Ok(past.kvs.into_iter().next())
     }
 }
 

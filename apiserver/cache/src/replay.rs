@@ -27,17 +27,28 @@ impl Resource {
     /// Reads the first events of `bucket` in `range`. While the store is unavailable, the batch makes no progress.
     pub(crate) async fn replay(self, bucket: BucketKey, range: Revisions) -> Result<Batch, WatchError> {
         let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
-        let _turn = store.reads.for_watchers.acquire().await;
         let is_long = range.up_to - range.after > 1;
         let read_ahead = is_long.then(|| store.reads.read_ahead.clone().try_acquire_owned().ok()).flatten();
         let bytes = if read_ahead.is_some() { READ_AHEAD_BYTES } else { BATCH_BYTES };
+
+        let read = self.shared.event_reads.join((range, bytes), self.clone().read_batch(store, range, bytes));
+        let batch = read.await.ok_or(WatchError::Closed)??;
+
+        let events = batch.events.iter().filter(|event| bucket.matches(event)).cloned().collect();
+        Ok(Batch { events, reached: batch.reached, read_ahead })
+    }
+
+    /// Reads the first events of the whole resource in `range`.
+    async fn read_batch(self, store: Arc<Context>, range: Revisions, bytes: usize) -> Result<Arc<Batch>, WatchError> {
+        let _turn = store.reads.for_watchers.acquire().await;
         let past = self.read_events(&store, range, bytes).await?;
+
         let mut events = Vec::new();
         for event in &past.events {
-            events.extend(self.decode_event(event)?.filter(|event| bucket.matches(event)));
+            events.extend(self.decode_event(event)?);
             tokio::task::coop::consume_budget().await;
         }
-        Ok(Batch { events, reached: past.reached, read_ahead })
+        Ok(Arc::new(Batch { events, reached: past.reached, read_ahead: None }))
     }
 
     /// Extends the hub's index and ring back to `after`. Watchers that resume together share each pass.
@@ -103,6 +114,9 @@ impl Resource {
             }
             v1::event::Kind::Delete => None,
         };
-        Ok((before.is_some() || after.is_some()).then(|| Arc::new(Event::new(event.revision, before, after))))
+        if before.is_none() && after.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Arc::new(Event::new(event.revision, before, after).owning_after(self.is_evicted()))))
     }
 }

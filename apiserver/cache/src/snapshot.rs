@@ -25,6 +25,26 @@ pub enum SnapshotError {
 pub(crate) struct ResourceState {
     pub objects: ObjectTree,
     pub changed: u64,
+    /// The size of the bodies that the objects lack.
+    pub evicted_bytes: usize,
+}
+
+impl ResourceState {
+    /// `objects` must be in key order.
+    pub fn new(objects: Vec<Arc<Object>>, changed: u64) -> Self {
+        let evicted_bytes = objects.iter().map(|object| object.evicted_bytes()).sum();
+        ResourceState { objects: ObjectTree::from_sorted(objects), changed, evicted_bytes }
+    }
+
+    /// Returns the previous version.
+    pub fn insert(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
+        self.evicted_bytes += object.evicted_bytes();
+        self.objects.insert(object).inspect(|before| self.evicted_bytes -= before.evicted_bytes())
+    }
+
+    pub fn remove(&mut self, key: &str) -> Option<Arc<Object>> {
+        self.objects.remove(key).inspect(|before| self.evicted_bytes -= before.evicted_bytes())
+    }
 }
 
 /// All objects of a resource as they were at one revision. Cheap to clone; holds on to the objects.
@@ -38,8 +58,12 @@ impl Snapshot {
     /// Builds a snapshot of just these objects, which are in key order.
     pub(crate) fn from_sorted(objects: Vec<Arc<Object>>, revision: u64) -> Self {
         // The objects' revisions do not show since when this state holds, because the last change may be a deletion.
-        let state = ResourceState { objects: ObjectTree::from_sorted(objects), changed: revision };
-        Snapshot { state: Arc::new(state), revision }
+        Snapshot { state: Arc::new(ResourceState::new(objects, revision)), revision }
+    }
+
+    /// Whether [`Object::has_body`] holds for all objects.
+    pub fn has_bodies(&self) -> bool {
+        self.state.evicted_bytes == 0
     }
 
     /// Returns the snapshot's revision, which is the list's resourceVersion.
@@ -118,6 +142,26 @@ impl SnapshotCursor {
             (self.leaf, self.leaf_rank) = (leaf.clone(), rank - within);
         }
         self.leaf.at(rank - self.leaf_rank)
+    }
+
+    /// Passes the next objects, and returns the wanted ones. It stops after `bytes_max` of their JSON, and soon enough
+    /// that the caller can yield.
+    pub(crate) fn next_batch(&mut self, bytes_max: usize, is_wanted: impl Fn(&Object) -> bool) -> Vec<Arc<Object>> {
+        const EXAMINED_MAX: usize = 512;
+
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        for _ in 0..EXAMINED_MAX {
+            let Some(object) = self.next_object() else { break };
+            if is_wanted(object) {
+                bytes += object.json_len();
+                batch.push(object.clone());
+            }
+            if bytes >= bytes_max {
+                break;
+            }
+        }
+        batch
     }
 
     /// Returns the last object of the range.

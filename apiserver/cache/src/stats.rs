@@ -19,7 +19,7 @@ impl Resource {
     }
 
     /// Counts the watchers that a change to this object may reach: those of the resource, its namespace and its name.
-    /// Watchers indexed by a field are excluded, because the change is not known yet.
+    /// Watchers indexed by a field or a label are excluded, because the change is not known yet.
     pub fn watchers(&self, namespace: &str, name: &str) -> usize {
         self.shared.hub.watchers(namespace, name)
     }

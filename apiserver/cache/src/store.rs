@@ -15,9 +15,10 @@ use crate::inner::StoreInner;
 use crate::memory::{DataSize, MemoryShares, MemoryUsage};
 use crate::observer::Observer;
 use crate::pinned::{Pinned, PinnedStats};
+use crate::policy::CachePolicy;
 use crate::remote::Remote;
 use crate::remote::connect::Config;
-use crate::resource::{CachePolicy, Resource, ResourceSpec};
+use crate::resource::{Resource, ResourceSpec};
 use crate::transform::ValueTransformer;
 use crate::txn::{CommitOutcome, Expect, Txn};
 
@@ -48,7 +49,7 @@ impl Store {
         self.register_with(spec, CachePolicy::Always)
     }
 
-    /// Like [`Store::register`], for a resource whose readers can do without the cache.
+    /// Like [`Store::register`], for a resource whose readers can wait for the store.
     pub fn register_with(&self, spec: ResourceSpec, policy: CachePolicy) -> Resource {
         let factories = self.inner.handler_factories.lock();
         let existing = self.resource(&spec.prefix);
@@ -230,10 +231,36 @@ impl Store {
         let _ = self.inner.context.transformer.set(transformer);
     }
 
-    /// Sets the memory budget, which applies from the next event on. Without one, there is no limit.
+    /// Sets the memory budget. Without one, there is no limit.
     pub fn set_memory(&self, shares: MemoryShares) {
         self.inner.context.memory.set_shares(shares);
         self.inner.context.pins.cap(shares.transient());
+    }
+
+    /// Sets the function that returns the size of the heap, for which estimates stand until then. Later calls are
+    /// ignored.
+    pub fn set_heap_meter(&self, meter: impl Fn() -> usize + Send + Sync + 'static) {
+        let _ = self.inner.context.memory.meter.set(Box::new(meter));
+    }
+
+    /// Returns the size of the heap. Writes are admitted by that size until the next call.
+    pub fn measure_heap(&self) -> usize {
+        self.inner.context.memory.measure()
+    }
+
+    /// Evicts the largest resources while the heap is larger than [`MemoryShares::heap_for_eviction`].
+    pub async fn evict_until_there_is_room(&self) {
+        self.inner.evict_until_there_is_room().await;
+    }
+
+    /// Evicts every resource that has objects and whose policy allows it.
+    pub async fn evict_all(&self) {
+        self.inner.evict_all().await;
+    }
+
+    /// Reads evicted bodies back, as far as there is room for them.
+    pub async fn restore_what_fits(&self) {
+        self.inner.restore_what_fits().await;
     }
 
     pub fn memory_shares(&self) -> MemoryShares {

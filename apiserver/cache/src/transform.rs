@@ -50,7 +50,8 @@ pub struct Unreadable {
     pub revision: u64,
     pub reason: String,
     pub(crate) create_revision: u64,
-    pub(crate) stored: Bytes,
+    /// `None` if it is evicted.
+    pub(crate) stored: Option<Bytes>,
 }
 
 impl Unreadable {
@@ -65,6 +66,8 @@ pub(crate) struct UnreadableSet {
     pub current: RwLock<BTreeMap<Box<str>, Unreadable>>,
     /// Set if the keys have changed, so that the values are worth another attempt.
     pub needs_retry: AtomicBool,
+    /// Held while evicted values are read for another attempt.
+    pub retrying: tokio::sync::Mutex<()>,
 }
 
 impl UnreadableSet {

@@ -1,51 +1,65 @@
-//! A resource that is served from the store. Its hub knows which keys have changed at which revisions, and its readers
-//! fetch the objects.
+//! A resource of which no object is in memory, because of [`Evictable::Everything`](crate::Evictable). Its readers use
+//! the store, as they do for a past revision. Its events lack the previous version.
 
 use std::sync::Arc;
 
 use kuorum_proto::v1;
 
 use crate::object::Object;
-use crate::resource::{CachePolicy, Residence, Resource};
-use crate::watch::Event;
+use crate::observer::Change;
+use crate::policy::CachePolicy;
+use crate::resource::{Residence, Resource};
 
 impl Resource {
-    /// Drops the objects and their history. Watches go on. Only the task that applies events may call this.
-    pub(crate) fn evict(&self) {
-        self.log_uncached();
-        self.shared.residence.send_replace(Residence::Uncached);
-        self.clear();
-        self.shared.hub.shrink_ring(0, u64::MAX);
+    /// Drops the objects and their history. Watches go on.
+    pub(crate) fn uncache(&self) {
+        let _writer = self.shared.writer.lock();
+        if self.is_cached() {
+            self.log_eviction();
+            self.shared.residence.send_replace(Residence::Uncached);
+            self.clear();
+            self.shared.hub.shrink_ring(0, u64::MAX);
+        }
     }
 
     /// Takes the place of a load at `revision`. All watches end.
     pub(crate) fn start_uncached(&self, revision: u64) {
         if !self.is_loaded() {
-            self.log_uncached();
+            self.log_eviction();
         }
         self.install(Vec::new(), revision);
         self.shared.residence.send_replace(Residence::Uncached);
     }
 
-    fn log_uncached(&self) {
-        if self.policy() == CachePolicy::IfRoom {
+    pub(crate) fn log_eviction(&self) {
+        if let CachePolicy::IfRoom(_) = self.policy() {
             let prefix = &self.spec().prefix;
             tracing::warn!(prefix, "a resource does not fit into memory; serving it from the store until it does");
         }
     }
 
-    /// Wakes the watchers and the event handlers that `events` may concern.
-    pub(crate) fn announce(&self, events: &[&v1::Event]) {
-        let placeholder = |event: &&v1::Event| {
-            let object = Arc::new(Object::placeholder(self.relative_key(&event.key)?, event.revision)?);
-            let after = (event.kind() == v1::event::Kind::Put).then(|| object.clone());
-            Some(Event::new(event.revision, Some(object), after))
+    /// Passes `events` on to the watchers and the event handlers.
+    pub(crate) fn relay(&self, events: &[&v1::Event]) {
+        // Events are resent after a reconnect.
+        let newest = self.shared.hub.recent(|recent| recent.newest());
+        let new_events = events.iter().filter(|event| event.revision > newest);
+        let changes: Vec<Change> = new_events.filter_map(|event| self.change_of(event)).collect();
+
+        self.shared.hub.publish(&changes, || self.shared.event_handlers.changed(&changes));
+        self.shared.metrics.received(changes.len());
+    }
+
+    /// An unreadable value passes as a deletion, for which each watcher reads the store, and finds the error there.
+    fn change_of(&self, event: &v1::Event) -> Option<Change> {
+        let whole = match event.kind() {
+            v1::event::Kind::Put => {
+                self.decode_uncached(&event.key, &event.value, event.create_revision, event.revision).ok().flatten()
+            }
+            v1::event::Kind::Delete => None,
         };
-        let events: Vec<Event> = events.iter().filter_map(placeholder).collect();
-        self.shared.hub.announce(&events);
-        for handler in &*self.shared.event_handlers.read() {
-            events.iter().for_each(|event| handler.changed(event.before(), event.after()));
-        }
-        self.shared.metrics.received(events.len());
+
+        let is_creation = whole.is_some() && event.create_revision == event.revision;
+        let before = if is_creation { None } else { Some(Object::unknown(self.relative_key(&event.key)?)?) };
+        Some(Change { revision: event.revision, before: before.map(Arc::new), after: whole.clone(), whole })
     }
 }

@@ -1,12 +1,17 @@
 //! The values of a resource that cannot be decrypted or decoded. They are kept, and tried again when the keys change.
 
 use std::ops::Bound;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
+
+use bytes::Bytes;
+use tokio::time::Instant;
 
 use crate::error::StoreError;
 use crate::object::Object;
 use crate::observer::Change;
+use crate::past_objects::BATCH_TIMEOUT;
 use crate::resource::Resource;
 use crate::snapshot::ResourceState;
 use crate::transform::Unreadable;
@@ -63,31 +68,70 @@ impl Resource {
         self.shared.unreadable.needs_retry.store(true, Ordering::SeqCst);
     }
 
-    /// Adds the values that have become readable, if the resource is marked. Only the task that applies events may call
-    /// this.
+    /// Adds the values that have become readable, if the resource is marked.
     pub(crate) fn retry_unreadable(&self) {
         if !self.is_cached() || !self.shared.unreadable.needs_retry.swap(false, Ordering::SeqCst) {
             return;
         }
+
         let values: Vec<Unreadable> = self.shared.unreadable.current.read().values().cloned().collect();
+        if values.iter().any(|value| value.stored.is_none()) {
+            tokio::spawn(self.clone().retry_from_store(values));
+        } else {
+            self.repair(values.iter().filter_map(|value| self.decode_again(value, value.stored.as_ref()?)).collect());
+        }
+    }
+
+    /// A pass that cannot run or finish is left to the next call of [`Resource::retry_unreadable`].
+    async fn retry_from_store(self, values: Vec<Unreadable>) {
+        let Ok(_only_pass) = self.shared.unreadable.retrying.try_lock() else { return self.mark_for_retry() };
+
+        let mut repaired = Vec::new();
+        for value in values {
+            let key = [&self.spec().prefix, &*value.key].concat();
+            let Ok(current) = self.read_key(key, Instant::now() + BATCH_TIMEOUT).await else {
+                self.mark_for_retry();
+                break;
+            };
+            let unchanged = current.filter(|kv| kv.mod_revision == value.revision);
+            repaired.extend(unchanged.and_then(|kv| self.decode_again(&value, &kv.value)));
+        }
+        self.repair(repaired);
+    }
+
+    fn decode_again(&self, value: &Unreadable, stored: &Bytes) -> Option<Arc<Object>> {
+        self.begin_to_fetch_key(stored);
+        let key = [&self.spec().prefix, &*value.key].concat();
+        let object = self.decode(&value.key, key.as_bytes(), stored, (value.create_revision, value.revision)).ok()?;
+        Some(self.kept_part(object))
+    }
+
+    /// Adds those of `objects` whose values are still unreadable.
+    fn repair(&self, objects: Vec<Arc<Object>>) {
+        let _writer = self.shared.writer.lock();
         let current = self.snapshot();
         let mut state = ResourceState { changed: current.revision, ..ResourceState::clone(&current.state) };
+
         let mut changes = Vec::new();
-        for Unreadable { key: name, stored, create_revision, revision, .. } in values {
-            let key = [&self.spec().prefix, &*name].concat();
-            self.begin_to_fetch_key(&stored);
-            if let Ok(object) = self.decode(&name, key.as_bytes(), &stored, (create_revision, revision)) {
-                state.objects.insert(object.clone());
-                changes.push(Change { revision, before: None, after: Some(object) });
+        for object in objects {
+            let unreadable = self.unreadable(object.namespace(), object.name());
+            if unreadable.is_some_and(|value| value.revision == object.revision()) {
+                state.insert(object.clone());
+                changes.push(Change::new(object.revision(), None, Some(object)));
             }
         }
+
         if !changes.is_empty() {
             self.shared.pins.release_all();
             self.publish_gap(state, &changes);
         }
     }
 
-    fn begin_to_fetch_key(&self, stored: &bytes::Bytes) {
+    pub(crate) fn drop_unreadable_values(&self) {
+        self.shared.unreadable.current.write().values_mut().for_each(|value| value.stored = None);
+    }
+
+    fn begin_to_fetch_key(&self, stored: &Bytes) {
         let Some(store) = self.shared.store.upgrade() else { return };
         drop(store.transformer.get().map(|keys| keys.prepare(&self.spec().prefix, stored, Duration::ZERO)));
     }

@@ -1,18 +1,12 @@
 //! Starts watches, from the current state or after a revision. A start never waits for a read of the store.
 
-use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
 
-use crate::past_objects::PastRange;
-use crate::pinned::Pinned;
-use crate::read_through::BATCH_TIMEOUT;
 use crate::resource::Resource;
-use crate::snapshot::{Snapshot, SnapshotCursor, SnapshotError};
+use crate::snapshot::{Snapshot, SnapshotCursor};
 use crate::watch::{
-    Batch, Batches, BucketKey, Filter, Hub, Revisions, Scope, WatchError, WatchSource, WatchStart, Watcher,
-    watch_selection,
+    Batch, BucketKey, Filter, Hub, Initial, Revisions, Scope, Selection, WatchError, WatchSource, WatchStart, Watcher,
 };
 
 impl Resource {
@@ -26,28 +20,22 @@ impl Resource {
     ) -> Result<Watcher, WatchError> {
         self.wait_loaded(deadline).await?;
         self.check_start(start, &scope)?;
+
         let namespaced = self.spec().namespaced;
-        let (subscription, (current, cached)) = self.shared.hub.subscribe(&scope, namespaced, || {
-            let initial =
-                |snapshot: &Snapshot| (start == WatchStart::State).then(|| self.scope_cursor(snapshot, &scope));
-            match self.if_cached(Resource::snapshot) {
-                Some(snapshot) => (snapshot.revision, Some(initial(&snapshot))),
-                None => (self.current_revision(), None),
-            }
+        let mut selection = Selection::new(scope, filter, namespaced);
+        let (subscription, (current, cached)) = self.shared.hub.subscribe(selection.bucket_key(namespaced), || {
+            let snapshot = self.if_cached(Resource::snapshot);
+            let current = snapshot.as_ref().map_or_else(|| self.current_revision(), Snapshot::revision);
+            (current, snapshot.map(|snapshot| self.scope_cursor(&snapshot, &selection.scope)))
         });
+
         let is_cached = cached.is_some();
-        let initial = match cached {
-            None if start == WatchStart::State => {
-                let none_yet = Snapshot::from_sorted(Vec::new(), current).cursor("", "");
-                (Some(none_yet), Some(batches(self.range_at(current, &scope, ""))))
-            }
-            cached => (cached.flatten(), None),
+        let (after, initial) = match (start, cached) {
+            (WatchStart::After(revision), _) => (revision, Initial::default()),
+            (WatchStart::State, Some(objects)) => (current, self.initial_from_cache(objects, &selection)),
+            (WatchStart::State, None) => (current, self.initial_from_store(current, &selection.scope)),
         };
-        let after = match start {
-            WatchStart::State => current,
-            WatchStart::After(revision) => revision,
-        };
-        let mut selection = watch_selection(scope, filter, namespaced);
+
         // A watch from a future revision skips events that others get, and so may one that starts during a load.
         selection.shareable &= after <= current && is_cached;
         Ok(Watcher::new(Box::new(self.clone()), subscription, selection, initial, after))
@@ -78,20 +66,6 @@ impl Resource {
     }
 }
 
-/// Each read has its own task, so that a client that stops reading cannot keep its turn.
-fn batches(range: PastRange) -> Batches {
-    let read = async |mut range: PastRange| match range.next_batch(usize::MAX, Instant::now() + BATCH_TIMEOUT).await {
-        Ok(batch) => Ok(batch.map(|batch| (batch, range))),
-        Err(SnapshotError::Compacted { requested, oldest }) => Err(WatchError::Expired { requested, oldest }),
-        Err(SnapshotError::Future { .. }) => Err(WatchError::Closed),
-        Err(SnapshotError::Store(error)) => Err(error.into()),
-    };
-    let in_task = move |range| {
-        AbortOnDropHandle::new(tokio::spawn(read(range))).map(|read| read.unwrap_or(Err(WatchError::Closed)))
-    };
-    Box::pin(futures_util::stream::try_unfold(range, in_task))
-}
-
 impl WatchSource for Resource {
     fn hub(&self) -> &Hub {
         &self.shared.hub
@@ -103,10 +77,6 @@ impl WatchSource for Resource {
 
     fn compact_revision(&self) -> u64 {
         Resource::compact_revision(self)
-    }
-
-    fn pin(&self, cursor: &mut SnapshotCursor) -> Option<Pinned> {
-        self.pin_cursor(cursor)
     }
 
     fn read(&self, bucket: BucketKey, range: Revisions) -> BoxFuture<'static, Result<Batch, WatchError>> {

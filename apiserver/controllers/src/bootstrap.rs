@@ -80,7 +80,7 @@ async fn retry_until(app: &Arc<App>, port: u16, may_give_up: impl Fn() -> bool) 
 /// Whether an object exists that the first start creates after the namespaces and the RBAC policy.
 fn was_bootstrapped(app: &App) -> bool {
     let exists = |plural, namespace, name| {
-        app.resource_named("", "v1", plural).is_ok_and(|(_, objects)| objects.get(namespace, name).is_some())
+        app.resource_named("", "v1", plural).is_ok_and(|(_, objects)| objects.peek(namespace, name).is_some())
     };
     exists("services", "default", "kubernetes") || exists("configmaps", "kube-system", TOKEN_TRACKING)
 }

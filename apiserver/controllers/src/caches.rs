@@ -12,7 +12,7 @@ use tokio::time::{Duration, Instant};
 use crate::error::ControllerError;
 
 const STORE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The objects that a controller reads from the store or deletes at a time.
+/// The objects that a controller deletes at a time.
 pub const PAGE_OBJECTS: usize = 500;
 
 /// Returns the deadline for one call to the store.

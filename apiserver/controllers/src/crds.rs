@@ -183,5 +183,5 @@ impl CrdController {
 }
 
 fn waits_for_finalizers(object: &Object) -> bool {
-    object.deleting() && !object_meta(&object.value()).finalizers().is_empty()
+    object.deleting() && !object_meta(&object.partial()).finalizers().is_empty()
 }

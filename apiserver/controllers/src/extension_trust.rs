@@ -59,9 +59,7 @@ impl Controller for TrustPublisher {
 /// Returns the revision of the ConfigMap and the generations of the two CAs, or `None` if the ConfigMap is missing.
 fn versions(app: &App) -> Option<(u64, [Option<u64>; 2])> {
     let (_, config_maps) = app.resource_named("", "v1", "configmaps").ok()?;
-    // If it is not cached, only the resync notices a change.
-    let revision =
-        config_maps.if_cached(|cache| Some(cache.get("kube-system", NAME)?.revision())).unwrap_or(Some(0))?;
+    let revision = config_maps.peek("kube-system", NAME)?.revision();
     Some((revision, cas(app).map(|ca| ca.map(ClientCa::generation))))
 }
 

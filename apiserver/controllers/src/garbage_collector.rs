@@ -12,7 +12,6 @@ mod graph;
 mod item;
 mod observer;
 mod owners;
-mod uncached;
 
 use std::sync::Arc;
 
@@ -86,7 +85,7 @@ impl Controller for GarbageCollector {
     }
 
     async fn follow(&self, _: &Queue) {
-        tokio::join!(self.extensions.run(), self.follow_uncached());
+        self.extensions.run().await;
     }
 }
 
@@ -101,7 +100,8 @@ impl GarbageCollector {
             self.report_cross_namespace_owner(item).await;
         }
 
-        let dependents = if owners.contains(&OwnerState::Waiting) { self.dependents(item).await? } else { Vec::new() };
+        let dependents =
+            if owners.contains(&OwnerState::Waiting) { self.graph.dependents(&item.meta.uid) } else { Vec::new() };
         match choose_action(&owners, !dependents.is_empty()) {
             GcAction::Keep => return Ok(self.recheck_for_extensions(item)),
             GcAction::Undecided { owner } => {

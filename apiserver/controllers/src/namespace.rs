@@ -166,7 +166,7 @@ impl NamespaceController {
         self.confirm(namespace).await?;
         for (kind, resource) in occupied {
             let record = |object: &Arc<Object>| {
-                remaining.add(kind.descriptor.plural, kind.descriptor.group, &object.value());
+                remaining.add(kind.descriptor.plural, kind.descriptor.group, &object.partial());
                 ControlFlow::Continue(())
             };
             resource.for_each(name, "", record).await?;
@@ -202,7 +202,7 @@ async fn delete_all(
         return Ok(false);
     }
 
-    if !resource.find((namespace, ""), 1, |object| needs_delete(&object.value())).await?.is_empty() {
+    if !resource.find((namespace, ""), 1, |object| needs_delete(&object.partial())).await?.is_empty() {
         // Some kinds default to orphaning their dependents, which would have to wait for the garbage collector.
         let path = requests::collection_path(kind, namespace);
         requests::delete_collection(client, &path, "propagationPolicy=Background").await?;

@@ -197,12 +197,15 @@ impl ResourceQuotaController {
             }
             let resource = self.app.resource(kind)?;
             let only_objects = tracked.iter().all(|name| **name == count_name(descriptor));
-            // Only such kinds can be served from the store, and no scope matches them.
             if scopes.is_empty() && (evaluator == Evaluator::Objects || only_objects) {
                 let count = i64::try_from(resource.count(namespace).await?).unwrap_or(i64::MAX);
                 for name in tracked {
                     used.insert(name.clone(), Quantity::from_i64(count, Format::DecimalSi));
                 }
+                continue;
+            }
+            // No scope matches an object that is only counted.
+            if evaluator == Evaluator::Objects {
                 continue;
             }
             let calculate = |object: &Object| {

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::app::caching::{ACCOUNT_NAME, ACCOUNT_UID};
 use kuorum_apiserver_core::auth::User;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
@@ -24,8 +25,6 @@ use crate::runtime::{Action, Change, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches, requests};
 
 const SECRET_TYPE: &str = "kubernetes.io/service-account-token";
-const ACCOUNT_NAME: &str = "kubernetes.io/service-account.name";
-const ACCOUNT_UID: &str = "kubernetes.io/service-account.uid";
 
 struct TokenController {
     app: Arc<App>,
@@ -46,10 +45,9 @@ pub fn build(context: &Context) -> Built {
     let accounts = context.resource("", "serviceaccounts")?;
 
     let queue = Queue::new("serviceaccount_tokens_secret");
-    queue.watch(&secrets, secret_key);
+    let watched = secrets.clone();
+    queue.watch(&secrets, move |change| secret_key(&watched, change));
     queue.watch(&accounts, |change| Some(change.deleted()?.namespace().to_owned()));
-    // A resync of the Secrets finds none if they are not cached.
-    queue.watch(&context.resource("", "namespaces")?, |change| Some(change.created()?.name().to_owned()));
 
     // Upstream's token controller has no service account: it uses kube-controller-manager's own credentials.
     let client = context.client_as(User { name: "system:kube-controller-manager".to_owned(), ..User::loopback() });
@@ -58,18 +56,16 @@ pub fn build(context: &Context) -> Built {
 }
 
 /// The key of a deleted Secret includes its account, because the Secret can no longer be read.
-fn secret_key(change: Change<'_>) -> Option<String> {
-    let secret = change.object()?;
-    if secret.is_placeholder() {
-        return change.key();
-    }
-
-    let value = Some(secret.value()).filter(is_token_secret)?;
+fn secret_key(secrets: &Resource, change: Change<'_>) -> Option<String> {
+    let secret = change.object().filter(|secret| field(secrets, secret, "type") == SECRET_TYPE)?;
     if change.after.is_some() {
         return change.key();
     }
-    let account = account_of(&value);
-    Some(format!("{}/{}/{}", secret.key(), account.name, account.uid))
+    Some([secret.key(), field(secrets, secret, ACCOUNT_NAME), field(secrets, secret, ACCOUNT_UID)].join("/"))
+}
+
+fn field<'a>(secrets: &Resource, secret: &'a Object, name: &str) -> &'a str {
+    secrets.field_index(name).map_or("", |index| secret.field(index))
 }
 
 impl Controller for TokenController {
@@ -103,7 +99,7 @@ impl Controller for TokenController {
 impl TokenController {
     async fn add_secrets_of(&self, namespace: &str) -> Result<(), ControllerError> {
         let add = |secret: &Arc<Object>| {
-            if is_token_secret(&secret.value()) {
+            if field(&self.secrets, secret, "type") == SECRET_TYPE {
                 self.queue.add(secret.key());
             }
             ControlFlow::Continue(())

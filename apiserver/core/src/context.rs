@@ -183,7 +183,8 @@ impl Request {
         Ok(body)
     }
 
-    async fn reserve_memory(&self, queue: &FairQueue, bytes: usize) -> Result<Permit, ApiError> {
+    /// Waits for `bytes` of a memory budget, or fails with 429.
+    pub async fn reserve_memory(&self, queue: &FairQueue, bytes: usize) -> Result<Permit, ApiError> {
         let (owner, rejection) = (self.owner(), Overloaded::from(Cause::Memory));
         let turn = async {
             let mut permit = queue.enqueue(&owner, bytes, false).ok_or(rejection)?;

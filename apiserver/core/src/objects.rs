@@ -95,7 +95,7 @@ impl<'a> ObjectStorage<'a> {
     }
 
     /// Returns the cached version of an object. It may be stale, or missing although the object exists.
-    pub fn peek(&self, name: &str) -> Option<Arc<Object>> {
+    pub fn cached(&self, name: &str) -> Option<Arc<Object>> {
         self.resource.get(self.namespace(), name)
     }
 

@@ -51,7 +51,9 @@ fn prepare_batch(kind: &Arc<Kind>, resource: &Resource, start: &str) -> Option<S
         if bytes >= BATCH_BYTES {
             return Some(object.key().to_owned());
         }
-        prepare(kind, object);
+        if object.has_body() {
+            prepare(kind, object);
+        }
         bytes += object.json_len();
     }
 }

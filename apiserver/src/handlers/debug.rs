@@ -36,6 +36,20 @@ pub async fn set_verbosity(request: Request, payload: Payload) -> Result<Handler
     reply(StatusCode::OK, format!("successfully set klog.logging.verbosity to {verbosity}"))
 }
 
+/// `POST /debug/cache/evict`: rehearses a shortage of memory. The resources return by themselves.
+pub async fn evict_caches(request: Request) -> HandlerResponse {
+    if !request.app.config.observability.profiling {
+        return HandlerResponse(respond::page_not_found());
+    }
+    if request.parts().method != Method::POST {
+        return HandlerResponse(respond::text(StatusCode::METHOD_NOT_ALLOWED, "only POST is allowed\n"));
+    }
+
+    tracing::warn!(user = ?request.user.name, "evicting the caches on request");
+    request.app.store.evict_all().await;
+    HandlerResponse(respond::text(StatusCode::OK, "evicted\n"))
+}
+
 /// Responds with 404, because Go's pprof profiles do not exist here.
 pub async fn profile() -> HandlerResponse {
     HandlerResponse(respond::text(StatusCode::NOT_FOUND, "Unknown profile\n"))

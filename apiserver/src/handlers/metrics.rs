@@ -77,6 +77,9 @@ fn record_memory(app: &App) {
         gauge!("kuorum_cache_bytes", "part" => part).set(bytes as f64);
         gauge!("kuorum_cache_budget_bytes", "part" => part).set(budget as f64);
     }
+    gauge!("kuorum_heap_bytes").set(usage.heap as f64);
+    gauge!("kuorum_heap_budget_bytes").set(shares.heap_for_growth() as f64);
+
     let pinned = app.store.pinned();
     gauge!("kuorum_pinned_bytes").set(pinned.bytes as f64);
     gauge!("kuorum_pinned_budget_bytes").set(pinned.budget_bytes as f64);
@@ -91,11 +94,14 @@ fn resources(app: &App) -> Vec<(Arc<Kind>, Resource)> {
 
 fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
     let (group, plural) = (kind.descriptor.group.to_owned(), kind.descriptor.plural.to_owned());
-    if resource.is_uncached() {
-        let reason = if resource.policy() == CachePolicy::Never { "flag" } else { "memory" };
-        return gauge!("kuorum_uncached_resource", "resource" => kind.qualified_resource(), "reason" => reason)
-            .set(1.0);
+    if resource.is_evicted() {
+        let reason = if matches!(resource.policy(), CachePolicy::Never(_)) { "flag" } else { "memory" };
+        gauge!("kuorum_uncached_resource", "resource" => kind.qualified_resource(), "reason" => reason).set(1.0);
     }
+    if resource.is_uncached() {
+        return;
+    }
+
     let count = resource.snapshot().len() as f64;
     gauge!("apiserver_storage_objects", "resource" => kind.qualified_resource()).set(count);
     gauge!("apiserver_resource_objects", "group" => group, "resource" => plural).set(count);

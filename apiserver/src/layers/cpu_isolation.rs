@@ -44,5 +44,5 @@ fn written_object_bytes(request: &Request) -> Option<usize> {
     }
     let resource = super::overload::work::resource(request)?;
     let namespace = if resource.spec().namespaced { info.namespace } else { "" };
-    Some(resource.get(namespace, info.name())?.json_len())
+    Some(resource.peek(namespace, info.name())?.json_len())
 }

@@ -2,6 +2,7 @@
 //! killer sends SIGKILL, and neither tells the operator how much is needed.
 
 mod limit;
+mod pressure;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +12,13 @@ use kuorum_apiserver_options::Config;
 use kuorum_cache::{DataSize, MemoryShares};
 
 use limit::Limit;
+pub use pressure::{relieve_pressure, restore_evicted};
 
 const MIB: u64 = 1 << 20;
 /// The memory of a front-end without objects (`docs/performance.md`).
 const BASE_BYTES: u64 = 32 * MIB;
+/// The part of that which is code and stacks.
+const OUTSIDE_HEAP_BYTES: u64 = 16 * MIB;
 /// A container can be resized.
 const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 
@@ -34,8 +38,15 @@ pub struct Shortage {
     limit: Limit,
 }
 
-/// Sets the budget from the current limit.
-pub fn apply_limit(app: &App) {
+/// Sets the budget, before anything is loaded.
+pub fn configure(app: &App) {
+    if let Some(heap_bytes) = app.config.observability.process.heap_bytes {
+        app.store.set_heap_meter(heap_bytes);
+    }
+    apply_limit(app);
+}
+
+fn apply_limit(app: &App) {
     let shares = shares(Limit::lowest(app.config.memory.memory_limit), &app.config);
     app.set_memory(shares);
     kuorum_cache::limit_encodings(shares.transient());
@@ -56,7 +67,10 @@ pub async fn shortage(app: &App) -> Shortage {
 fn shares(limit: Limit, config: &Config) -> MemoryShares {
     // A member's caches and write buffers take about twice as much.
     let base = if config.observability.process.has_member { 3 * BASE_BYTES } else { BASE_BYTES };
-    MemoryShares::of(usize::try_from(limit.bytes - base.min(limit.bytes / 2)).unwrap_or(usize::MAX))
+    let base = base.min(limit.bytes / 2);
+
+    let data = usize::try_from(limit.bytes - base).unwrap_or(usize::MAX);
+    MemoryShares::of(data).with_base(base.saturating_sub(OUTSIDE_HEAP_BYTES) as usize)
 }
 
 #[cfg(test)]

@@ -40,11 +40,11 @@ pub async fn delete_collection(
     let first = list::read_page(request, &resource, &selection, &list_options).await?;
     delete_page(&objects, admission, &first, &options).await?;
     if !first.is_cut(&list_options) {
-        return list::respond_with(request, first.items().collect(), first.meta());
+        return list::respond_with_deleted(request, first);
     }
     let mut next = first.next.clone();
     while let Some(token) = next {
-        let page = list::read_page(request, &resource, &selection, &list::continuing(&token)).await?;
+        let page = list::read_next_page(request, &selection, &token).await?;
         delete_page(&objects, admission, &page, &options).await?;
         next = page.next;
     }

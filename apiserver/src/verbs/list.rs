@@ -4,6 +4,7 @@ pub mod body;
 mod items;
 mod parts;
 pub mod protobuf_body;
+mod reservation;
 mod scan;
 mod streamed;
 pub mod token;
@@ -26,7 +27,8 @@ use kuorum_cache::{Object, Pinned, Resource, Variant};
 
 use self::body::ListEncoder;
 use self::items::{Items, ListMeta};
-use self::scan::{PAGE_BYTES, Scan, Scanned};
+use self::reservation::Reservation;
+use self::scan::{Scan, Scanned};
 use self::token::ContinueToken;
 use super::selection::Selection;
 
@@ -50,7 +52,8 @@ pub async fn list(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     {
         cpu_isolation::offload().await;
     }
-    Ok(with_pinned(request, page.pinned, list_response(request, ListEncoder::new(renderer, page.items, meta))))
+    let response = list_response(request, ListEncoder::new(renderer, page.items, meta));
+    Ok(with_memory(request, page.pinned, page.reservation, response))
 }
 
 /// Responds with all pages from `first` on, as one list. Only one is in memory at a time.
@@ -66,7 +69,7 @@ pub fn respond_in_pages(
     let later = Arc::new((OwnedRequest::from(request), selection));
     let pages = futures_util::stream::try_unfold(first.next, move |token| read_later_page(later.clone(), token));
     let response = respond::with_body(StatusCode::OK, streamed::body(list, pages), accept.format.content_type());
-    Ok(with_pinned(request, Some(request.app.store.pin_bytes(PAGE_BYTES)), response))
+    Ok(with_memory(request, None, first.reservation, response))
 }
 
 /// Returns the objects from `token` on, their conversions, and the next token.
@@ -75,13 +78,18 @@ async fn read_later_page(
     token: Option<ContinueToken>,
 ) -> Result<Option<((Items, Vec<Variant>), Option<ContinueToken>)>, ApiError> {
     let (Some(token), request) = (token, &list.0.as_request()) else { return Ok(None) };
-    let page = read_page(request, &request.app.resource(request.kind)?, &list.1, &continuing(&token)).await?;
+    let page = read_next_page(request, &list.1, &token).await?;
     Ok(Some(((page.items, conversion::take_held(request)), page.next)))
 }
 
-/// Returns the options that read the page after one that [`Page::is_cut`].
-pub fn continuing(token: &ContinueToken) -> ListOptions {
-    ListOptions { continue_token: token.encode(), ..ListOptions::default() }
+/// Reads the page after one that [`Page::is_cut`]. The caller keeps the reservation of the first page.
+pub async fn read_next_page(
+    request: &ResourceRequest<'_>,
+    selection: &Selection,
+    token: &ContinueToken,
+) -> Result<Page, ApiError> {
+    let options = ListOptions { continue_token: token.encode(), ..ListOptions::default() };
+    read_page_into(Reservation::Inherited, request, &request.app.resource(request.kind)?, selection, &options).await
 }
 
 /// Returns the format of a list whose length is unknown, if the client accepts one. Protobuf and CBOR begin with it.
@@ -89,32 +97,33 @@ fn streamed_format(request: &ResourceRequest<'_>) -> Option<Accept> {
     request.accept.as_compact_json(request.headers, request.offer)
 }
 
-/// Responds with a list of the given objects, as deletecollection does.
-pub fn respond_with(
-    request: &ResourceRequest<'_>,
-    objects: Vec<Arc<Object>>,
-    meta: ListMeta,
-) -> Result<Response, ApiError> {
-    check_list_view(request)?;
+/// Responds with a page whose objects have been deleted.
+pub fn respond_with_deleted(request: &ResourceRequest<'_>, page: Page) -> Result<Response, ApiError> {
     let renderer = Renderer::for_request(request)?;
-    let pinned = request.app.store.pin_bytes(objects.iter().map(|object| object.memory_bytes()).sum());
-    Ok(with_pinned(
-        request,
-        Some(pinned),
-        list_response(request, ListEncoder::new(renderer, Items::Selected(objects.into_iter()), meta)),
-    ))
+    let items = Items::Selected(page.items().collect::<Vec<_>>().into_iter());
+
+    let is_reserved = matches!(page.reservation, Reservation::Held(_));
+    let pinned = (!is_reserved).then(|| request.app.store.pin_bytes(items.total(Object::memory_bytes)));
+
+    let response = list_response(request, ListEncoder::new(renderer, items, page.meta()));
+    Ok(with_memory(request, pinned, page.reservation, response))
 }
 
-/// Keeps the objects of a list charged to the pinned memory budget until its body is encoded. Eviction from that budget
-/// aborts the response. Their conversions are held for as long.
-fn with_pinned(request: &ResourceRequest<'_>, pinned: Option<Pinned>, mut response: Response) -> Response {
+/// Keeps the objects of a list and their conversions charged until its body is encoded. Eviction from the pinned memory
+/// budget aborts the response.
+fn with_memory(
+    request: &ResourceRequest<'_>,
+    pinned: Option<Pinned>,
+    reservation: Reservation,
+    mut response: Response,
+) -> Response {
     let converted = conversion::take_held(request);
     let limits = response.extensions_mut().get_or_insert_default::<SendLimits>();
     limits.eviction = pinned.as_ref().map(Pinned::eviction).unwrap_or_default();
     // Only the cache and other requests can have further references. What they share is not this client's cost.
     let unshared = converted.iter().filter(|json| Arc::strong_count(json) == 1);
     limits.held_bytes += unshared.map(|json| json.len()).sum::<usize>();
-    response.body_mut().on_complete(move |_| drop((pinned, converted)));
+    response.body_mut().on_complete(move |_| drop((pinned, reservation, converted)));
     response
 }
 
@@ -161,6 +170,7 @@ fn list_response(request: &ResourceRequest<'_>, list: ListEncoder) -> Response {
 pub struct Page {
     revision: u64,
     pinned: Option<Pinned>,
+    reservation: Reservation,
     items: Items,
     pub next: Option<ContinueToken>,
     /// The number of remaining objects; only set without a selector.
@@ -172,7 +182,7 @@ impl Page {
         self.items.clone()
     }
 
-    /// Whether the client has asked for all objects, but the resource is not cached and more of them follow.
+    /// Whether the client has asked for all objects, but the resource is evicted and more of them follow.
     pub fn is_cut(&self, options: &ListOptions) -> bool {
         self.next.is_some() && options.limit <= 0
     }
@@ -209,6 +219,16 @@ pub async fn read_page(
     selection: &Selection,
     options: &ListOptions,
 ) -> Result<Page, ApiError> {
+    read_page_into(Reservation::Empty, request, resource, selection, options).await
+}
+
+async fn read_page_into(
+    mut reservation: Reservation,
+    request: &ResourceRequest<'_>,
+    resource: &Resource,
+    selection: &Selection,
+    options: &ListOptions,
+) -> Result<Page, ApiError> {
     // The key prefix that continue tokens omit.
     let prefix = if resource.spec().namespaced && !request.info.namespace.is_empty() {
         format!("{}/", request.info.namespace)
@@ -234,8 +254,9 @@ pub async fn read_page(
         || options.resource_version_match == "Exact"
         || (options.resource_version_match.is_empty() && paginates && options.limit > 0);
     let start = token.as_ref().map(|token| format!("{prefix}{}", token.start)).unwrap_or_default();
-    let may_cut = options.limit > 0 || (!resource.is_cached() && streamed_format(request).is_some());
-    let scan = Scan { request, resource, selection, start, limit: page_limit(resource, options), may_cut };
+    let may_cut = options.limit > 0 || streamed_format(request).is_some();
+    let limit = page_limit(resource, options);
+    let scan = Scan { request, resource, selection, start, limit, may_cut, reservation: &mut reservation };
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
     let Scanned { revision, items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
     let remaining = rest.as_ref().and_then(|(_, unscanned)| *unscanned).filter(|_| selection.everything);
@@ -244,14 +265,14 @@ pub async fn read_page(
     if selection.needs_conversion(request) {
         conversion::ensure_converted(request, &items.clone().collect::<Vec<_>>()).await?;
     }
-    Ok(Page { revision, pinned, items, next, remaining })
+    Ok(Page { revision, pinned, reservation, items, next, remaining })
 }
 
 /// kube-apiserver's watch cache ignores the limit if `resourceVersion` is the text `0`, but it does not hold Events.
 /// Upstream: `computeListLimit`.
 fn page_limit(resource: &Resource, options: &ListOptions) -> usize {
     let is_ignored =
-        options.resource_version == "0" && resource.is_cached() && resource.spec().prefix != "/registry/core/events/";
+        options.resource_version == "0" && !resource.is_evicted() && resource.spec().prefix != "/registry/core/events/";
     usize::try_from(options.limit).ok().filter(|limit| *limit > 0 && !is_ignored).unwrap_or(usize::MAX)
 }
 

@@ -73,15 +73,20 @@ impl Selection {
         let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldSource::Served(_)));
         let keys = labels.requirements().iter().map(|requirement| requirement.key());
         let exact = keys.take(SUMMARIZED_LABELS_MAX).filter_map(|key| Some((key, labels.requires_exact_match(key)?)));
-        let required_labels = exact.collect();
-        let filter = (!labels.is_everything() || !rest.is_empty()).then(|| -> Filter {
+        let exact: Vec<(&str, &str)> = exact.collect();
+        let required_labels = exact.iter().copied().collect();
+        // A long value, such as the name of a node or an instance, tends to select the fewest objects.
+        let rarest = exact.into_iter().max_by_key(|(_, value)| value.len());
+        let required_label = rarest.map(|(key, value)| Box::new((key.to_owned(), value.to_owned())));
+        let filter = (!labels.is_everything() || !rest.is_empty()).then(|| {
             let labels = (!labels.is_everything()).then_some(labels);
             let kind = request.kind.clone();
-            Arc::new(move |object: &Object| {
+            let accepts = Arc::new(move |object: &Object| {
                 let served = LazyCell::new(|| conversion::in_served_version(&kind, object).unwrap_or_default());
                 labels.as_ref().is_none_or(|labels| labels.matches(&LabelView(object.labels())))
                     && rest.iter().all(|condition| condition.matches(object, &served))
-            })
+            });
+            Filter { accepts, reads_bodies: reads_served_fields, required_label }
         });
         Ok(Selection { scope, filter, everything, reads_served_fields, required_labels })
     }
@@ -101,7 +106,7 @@ impl Selection {
     pub fn matches(&self, object: &Object) -> bool {
         object.label_summary().may_contain(self.required_labels)
             && self.scope.matches(object)
-            && self.filter.as_ref().is_none_or(|filter| filter(object))
+            && self.filter.as_ref().is_none_or(|filter| (filter.accepts)(object))
     }
 }
 

@@ -34,7 +34,7 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
 
 /// Returns the object that the request probably replaces, or `Null`. It only saves decoding, so it may be stale.
 fn cached_object(request: &ResourceRequest<'_>) -> Value {
-    let read = |objects: ObjectStorage<'_>| objects.decode(objects.peek(request.info.name())?).ok();
+    let read = |objects: ObjectStorage<'_>| objects.decode(objects.cached(request.info.name())?).ok();
     let current = ObjectStorage::new(request).ok().filter(ObjectStorage::reads_as_stored).and_then(read);
     current.map(|current| current.value).unwrap_or_default()
 }

@@ -103,7 +103,8 @@ async fn watcher_yields_while_its_filter_matches_nothing() {
     let server = Server::start().await;
     let (resource, before) = (populate(&server, 0).await, server.store.revision());
     let watch = async |start| {
-        let last: Filter = Arc::new(|object| object.name() == "c0999");
+        let last =
+            Filter { accepts: Arc::new(|object| object.name() == "c0999"), reads_bodies: false, required_label: None };
         resource.watch(start, Scope::default(), Some(last), Instant::now() + Duration::from_secs(30)).await.unwrap()
     };
     let live = watch(WatchStart::After(before)).await;

@@ -6,8 +6,8 @@ use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
+use crate::eviction::without_caches;
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
-use crate::uncached::without_caches;
 
 const NODES: &str = "/api/v1/nodes";
 

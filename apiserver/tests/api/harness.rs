@@ -17,6 +17,8 @@ use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
 use kuorum_schema::Value;
 use kuorum_schema::features::Release;
+use rand::rngs::StdRng;
+use rand::{RngExt, SeedableRng};
 
 /// A front-end on an in-memory store.
 pub struct Server {
@@ -178,7 +180,12 @@ impl Server {
     pub fn run_controllers(&self, selection: &str) -> Controllers {
         let app = self.app.clone();
         let selection = Selection::parse(&Vec::from_iter(selection.split(',').map(str::to_owned))).unwrap();
-        let task = tokio::spawn(async move { kuorum_apiserver_controllers::run(app, &selection, "test").await });
+        let task = tokio::spawn(async move {
+            tokio::select! {
+                () = evict_and_restore(app.store.clone()) => {}
+                () = kuorum_apiserver_controllers::run(app, &selection, "test") => {}
+            }
+        });
         Controllers { app: self.app.clone(), task }
     }
 
@@ -223,4 +230,19 @@ pub const MERGE: &str = "application/merge-patch+json";
 
 pub fn config_map(name: &str) -> Value {
     kuorum_schema::json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}, "data": {"k": "v"}})
+}
+
+/// Evicts the caches and lets them return, every few writes. No controller may notice that.
+async fn evict_and_restore(store: Store) {
+    let mut random = StdRng::seed_from_u64(store.revision());
+    loop {
+        let due = store.revision() + random.random_range(1..6);
+        store.wait_for_revision(due, tokio::time::Instant::now() + Duration::from_secs(3600)).await;
+
+        if random.random_bool(0.6) {
+            store.evict_all().await;
+        } else {
+            store.restore_what_fits().await;
+        }
+    }
 }

@@ -116,7 +116,13 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
     }
     let flags = flag_values(&command, &matches).unwrap_or_default();
     let given_flags = given_flags(&command, &matches).unwrap_or_default();
-    let process = Process { flags, given_flags, set_verbosity: Some(logging::set_verbosity), ..Process::default() };
+    let process = Process {
+        flags,
+        given_flags,
+        set_verbosity: Some(logging::set_verbosity),
+        heap_bytes: Some(crate::heap::heap_bytes),
+        ..Process::default()
+    };
     let mut command = Cli::from_arg_matches(&matches).map_err(ParseError::Usage)?.command;
     match &mut command {
         Command::Dev(args) => args.config.observability.process = Process { has_member: true, ..process },

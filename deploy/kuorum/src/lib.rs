@@ -8,6 +8,7 @@ mod completion;
 mod dev;
 mod drop_in;
 mod files;
+mod heap;
 mod kubeconfig;
 mod logging;
 mod manual;

@@ -9,7 +9,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kuorum_cache::{Config, Resource, ResourceSpec, Store};
+use kuorum_cache::{CachePolicy, Config, Evictable, Resource, ResourceSpec, Snapshot, Store};
 use tokio::time::Instant;
 use turmoil::Sim;
 
@@ -19,9 +19,11 @@ use crate::history::REGISTERS;
 use crate::process::Process;
 use crate::scenario::Plan;
 use crate::world::World;
-use crate::{defects, network};
+use crate::{defects, network, report};
 
 const CLIENTS: usize = 2;
+/// The number of the front-end that evicts the bodies of the registers.
+const EVICTING: usize = 2;
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -58,6 +60,9 @@ async fn run(world: Arc<World>, number: usize, position: Arc<AtomicU64>) {
     }
     let watcher = Watcher { front_end: front_end.clone(), position };
     tokio::spawn(watcher.clone().run());
+    if number == EVICTING {
+        tokio::spawn(front_end.clone().evict_and_restore());
+    }
 
     reach("finishing requests");
     join_all((0..CLIENTS).map(|_| Client::new(front_end.clone()).run())).await;
@@ -82,11 +87,31 @@ impl FrontEnd {
         };
         let store = Store::connect(Config::new(members, connect));
         let [registers, _] = [REGISTERS, LEASES].map(|prefix| {
-            store.register(ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() })
+            let spec = ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() };
+            let evicts = prefix == REGISTERS && number == EVICTING;
+            store.register_with(spec, if evicts { CachePolicy::IfRoom(Evictable::Bodies) } else { CachePolicy::Always })
         });
         store.start();
         store.wait_ready().await;
+        registers.loaded().await;
         Self { world, name: name(number), store, registers }
+    }
+
+    async fn evict_and_restore(self) {
+        loop {
+            tokio::time::sleep_until(self.deadline()).await;
+            self.registers.evict().await;
+            report::event("cache, eviction", self.store.revision());
+
+            tokio::time::sleep_until(self.deadline()).await;
+            self.store.restore_what_fits().await;
+        }
+    }
+
+    /// Adds a snapshot to the history, and returns whether its bodies could be read.
+    async fn observe_list(&self, snapshot: &Snapshot) -> bool {
+        let objects = self.registers.load_bodies(snapshot, snapshot.iter().cloned().collect(), self.deadline()).await;
+        objects.map(|objects| self.world.history.lock().observe_list(&self.name, snapshot.revision(), &objects)).is_ok()
     }
 
     /// Returns a deadline that may or may not outlast an election.

@@ -1,9 +1,10 @@
 //! Everything that clients observed and members applied, and the checks of it with the torture suite's checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use kuorum_cache::{Object, Snapshot, value};
+use kuorum_cache::{Object, value};
 use kuorum_checker::linearizability::{self, CheckResult, Span};
 use kuorum_checker::register::{self, Call, Op, Outcome, Register, Value};
 use kuorum_checker::timeline::{Change, ListResult, Timeline, WatchLog};
@@ -132,14 +133,10 @@ impl History {
         value
     }
 
-    pub fn observe_list(&mut self, source: &str, snapshot: &Snapshot) {
-        let items = snapshot.iter().map(|object| (object.name().to_owned(), object.revision(), decode(&object.json())));
-        self.lists.push(ListResult {
-            source: source.to_owned(),
-            revision: snapshot.revision(),
-            items: items.collect(),
-        });
-        report::event("operation, list", snapshot.revision());
+    pub fn observe_list(&mut self, source: &str, revision: u64, objects: &[Arc<Object>]) {
+        let items = objects.iter().map(|object| (object.name().to_owned(), object.revision(), decode(&object.json())));
+        self.lists.push(ListResult { source: source.to_owned(), revision, items: items.collect() });
+        report::event("operation, list", revision);
     }
 
     /// Records what a member has just applied after revision `after`. Watches can miss revisions that were compacted,

@@ -1,6 +1,7 @@
 //! The workload: all clients that use the cluster during faults and record its responses.
 
 mod checker;
+mod evictions;
 mod expiry;
 mod leases;
 mod lists;
@@ -116,6 +117,7 @@ impl Load {
         for _ in 0..SERVICE_WORKERS {
             workers.push(tokio::spawn(services::run(api.clone(), services.clone(), seed(), stopped.clone())));
         }
+        workers.push(tokio::spawn(evictions::run(api.clone(), seed(), stopped.clone())));
         let leadership = Arc::new(leases::Leadership::default());
         for id in 0..CANDIDATES {
             let candidate = leases::run(api.clone(), recorder.clone(), leadership.clone(), id, stopped.clone());

@@ -12,3 +12,8 @@ fn the_manual_shows_the_recorded_results() -> Result<()> {
 fn the_fault_benchmark_measures_and_compares_correctly() -> Result<()> {
     script::run("faults", &mut script::python("figures/test_faults.py")).map(drop)
 }
+
+#[test]
+fn the_soak_benchmark_tells_growth_from_noise() -> Result<()> {
+    script::run("soak", &mut script::python("figures/test_soak.py")).map(drop)
+}

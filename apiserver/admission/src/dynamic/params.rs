@@ -102,6 +102,6 @@ impl ParamRef {
         resource.check_all_readable(namespace).map_err(unreadable)?;
         let selector = self.selector.as_ref().map_err(String::clone)?;
         let is_selected = |object: &Object| selector.matches(&LabelView(object.labels()));
-        Ok(resource.find((namespace, ""), usize::MAX, is_selected).await.map_err(unreadable)?)
+        Ok(resource.read_all(namespace, is_selected, review.request.deadline).await.map_err(unreadable)?)
     }
 }

@@ -1,4 +1,4 @@
-//! The JSON of a cached object, which is either whole or the difference from a template.
+//! The JSON of a cached object, which is whole, the difference from a template, or only in the store.
 
 use std::borrow::Cow;
 use std::ops::Range;
@@ -7,6 +7,7 @@ use std::sync::Arc;
 use kuorum_schema::codec::stored::{Document, Index};
 
 use super::delta::Delta;
+use super::evicted::Remainder;
 use super::piece::Piece;
 use super::template::Template;
 
@@ -15,6 +16,7 @@ pub(super) enum JsonLine {
     Whole(Arc<Document>),
     Template(Arc<Template>),
     Replica(Box<Replica>),
+    Evicted(Box<Remainder>),
 }
 
 pub(super) struct Replica {
@@ -44,6 +46,8 @@ impl JsonLine {
             JsonLine::Whole(document) => document,
             JsonLine::Template(template) => &template.document,
             JsonLine::Replica(replica) => &replica.template.document,
+            // Any stand-in could reach a client or the store as if it were the object.
+            JsonLine::Evicted(_) => unreachable!("a reader of an evicted object has not loaded its body"),
         }
     }
 
@@ -82,10 +86,20 @@ impl JsonLine {
         Cow::Owned(Document::with_index(text.into(), replica.index.clone()))
     }
 
+    /// Returns the bytes that no other object shares.
+    pub fn own_bytes(&self) -> usize {
+        match self {
+            JsonLine::Whole(_) | JsonLine::Template(_) => self.base().text().len(),
+            JsonLine::Replica(replica) => replica.delta.memory_bytes() + replica.index.memory_bytes(),
+            JsonLine::Evicted(remainder) => remainder.memory_bytes(),
+        }
+    }
+
     /// Counts a template in full, since no other object may use it.
     pub fn memory_bytes(&self) -> usize {
         let own = match self {
-            JsonLine::Replica(replica) => replica.delta.memory_bytes() + replica.index.memory_bytes(),
+            JsonLine::Evicted(_) => return self.own_bytes(),
+            JsonLine::Replica(_) => self.own_bytes(),
             _ => 0,
         };
         own + size_of::<Document>() + self.base().text().len() + self.base().index().memory_bytes()

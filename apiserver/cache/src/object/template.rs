@@ -56,7 +56,7 @@ impl Template {
         let bytes_max = text.len() / DELTA_PART_MAX;
         // An object without siblings would only keep its old version in memory.
         let is_shared = create_revision != self.create_revision || self.has_replicas.load(Ordering::Relaxed);
-        // A replica can outlive all others, and memory limits count only its own size.
+        // A replica can outlive all others, and should then not keep a much larger template in memory.
         (is_shared && base.len() <= text.len() + bytes_max).then(|| Delta::new(base, text, bytes_max))?
     }
 }

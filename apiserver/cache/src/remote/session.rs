@@ -211,8 +211,8 @@ impl Session {
                 message = responses.message(), if has_room || member.id == 0 => message?.ok_or(SessionEnd::Closed)?,
                 _ = checks.tick() => {
                     self.check_member(&member)?;
-                    // A background load takes memory without any event.
-                    self.store.upgrade().ok_or(SessionEnd::Dropped)?.enforce_budget();
+                    // Late watchers add history without any event.
+                    self.store.upgrade().ok_or(SessionEnd::Dropped)?.limit_history();
                     continue;
                 }
                 () = registered.notified(), if member.id != 0 => {

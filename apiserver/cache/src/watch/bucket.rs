@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use super::WatchError;
 use super::event::{ChunkLimits, Event, whole_revisions};
@@ -21,6 +22,22 @@ pub(crate) enum BucketKey {
     /// `<namespace>/<name>` or `<name>`.
     Object(Box<str>),
     Field(usize, Box<str>),
+    /// The objects with one label in a namespace, or in all if it is empty.
+    Label {
+        namespace: Box<str>,
+        hash: u64,
+    },
+}
+
+/// A collision only gives a watcher an event that its filter rejects.
+pub(super) fn label_hash(namespace: &str, key: &str, value: &str) -> u64 {
+    [namespace, key, value].into_iter().fold(0, |seed, text| xxh3_64_with_seed(text.as_bytes(), seed))
+}
+
+/// Returns the hashes of all label buckets that an object belongs to.
+pub(super) fn label_hashes(object: &Object) -> impl Iterator<Item = u64> {
+    let namespaces = ["", object.namespace()];
+    object.labels().iter().flat_map(move |(key, value)| namespaces.map(|namespace| label_hash(namespace, key, value)))
 }
 
 impl BucketKey {
@@ -32,6 +49,8 @@ impl BucketKey {
             BucketKey::All => true,
             BucketKey::Namespace(namespace) => either(&|object| object.namespace() == &**namespace),
             BucketKey::Object(key) => either(&|object| object.key() == &**key),
+            BucketKey::Field(..) | BucketKey::Label { .. } if event.has_unknown_past() => true,
+            BucketKey::Label { hash, .. } => either(&|object| label_hashes(object).any(|other| other == *hash)),
             BucketKey::Field(index, value) => either(&|object| object.field(*index) == &**value),
         }
     }
@@ -73,6 +92,8 @@ struct BucketState {
     first: u64,
     /// How many of the last events watchers cannot see yet, because their revision may be incomplete.
     unpublished: usize,
+    /// All watchers have had the events up to this revision. Their own last event may be older than the compaction.
+    caught_up: u64,
     /// Boxed, because most buckets have a single watcher and should stay small.
     ended: Option<Box<WatchError>>,
     /// The waker of each watcher that waits. A slot belongs to one watcher.
@@ -102,8 +123,10 @@ pub(crate) struct SharedChunk {
 pub(crate) enum BucketPoll {
     /// No events yet. The waker is registered.
     Empty,
-    /// The events at the position were evicted from the ring.
-    Evicted,
+    /// The events at the position were evicted from the ring. The watcher has missed none up to this revision.
+    Evicted {
+        caught_up: u64,
+    },
     Ended(WatchError),
     Events(Vec<Arc<Event>>),
     Shared(SharedChunk),
@@ -137,6 +160,9 @@ impl Bucket {
     /// Appends an event. Returns true if it is the first since [`Bucket::publish`].
     pub fn push(&self, event: Arc<Event>) -> bool {
         let mut state = self.state.lock();
+        if state.waiting == state.watchers() && state.unpublished == 0 && !state.scheduled {
+            state.caught_up = event.revision() - 1;
+        }
         state.events.push_back(event);
         state.unpublished += 1;
         state.unpublished == 1
@@ -179,14 +205,10 @@ impl Bucket {
             state.events.pop_front();
             state.first += 1;
         }
-    }
-
-    /// Counts an event that only the store has, which every watcher then takes for evicted.
-    pub fn skip(&self) {
-        let mut state = self.state.lock();
-        state.first = state.end() + 1;
-        state.events.clear();
-        state.shared.clear();
+        let remaining = state.events.len();
+        if state.events.capacity() > 4 * (remaining + 1) {
+            state.events.shrink_to(2 * remaining);
+        }
     }
 
     /// Drops all events and ends every watch.
@@ -216,7 +238,7 @@ impl Bucket {
             return BucketPoll::Ended(reason.clone());
         }
         if position < state.first {
-            return BucketPoll::Evicted;
+            return BucketPoll::Evicted { caught_up: state.caught_up };
         }
         if position == state.end() {
             match &mut state.slots[slot] {
@@ -265,6 +287,7 @@ impl BucketState {
             events: VecDeque::new(),
             first: 0,
             unpublished: 0,
+            caught_up: 0,
             ended: None,
             slots: Vec::new(),
             free: Vec::new(),

@@ -1,6 +1,8 @@
-//! A watcher's position in the events of its bucket. Behind the bucket, it catches up from the ring or the store.
+//! A watcher's position in the events of its bucket. Behind the bucket, it catches up from the ring or the store. It also
+//! reads those events from the store whose previous version it needs, if that was evicted.
 
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
@@ -9,12 +11,10 @@ use futures_util::future::BoxFuture;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::WatchError;
-use super::bucket::{BucketKey, BucketPoll, SharedChunk};
-use super::event::{Batch, ChunkLimits, Revisions};
+use super::bucket::{Bucket, BucketKey, BucketPoll, SharedChunk};
+use super::event::{Batch, ChunkLimits, Event, Inspects, Revisions};
 use super::hub::{Hub, Subscription};
 use super::recent::Missed;
-use crate::pinned::Pinned;
-use crate::snapshot::SnapshotCursor;
 
 /// From this many watchers in a bucket on, a pass that fills the ring for all of them is worth its cost.
 const SHARED_PASS_WATCHERS_MIN: usize = 8;
@@ -24,7 +24,6 @@ pub(crate) trait WatchSource: Send + Sync {
     fn hub(&self) -> &Hub;
     fn current_revision(&self) -> u64;
     fn compact_revision(&self) -> u64;
-    fn pin(&self, cursor: &mut SnapshotCursor) -> Option<Pinned>;
     /// Reads the first events of `bucket` in `range` from the store.
     fn read(&self, bucket: BucketKey, range: Revisions) -> BoxFuture<'static, Result<Batch, WatchError>>;
     /// Tries to extend the hub's index back to `after`.
@@ -36,6 +35,7 @@ pub(crate) trait WatchSource: Send + Sync {
 pub(super) struct EventCursor {
     source: Box<dyn WatchSource>,
     subscription: Subscription,
+    inspects: Inspects,
     /// All events up to this revision have been returned, or are not for this watcher.
     revision: u64,
     /// A read has its own task, so that a client that stops reading cannot keep its turn.
@@ -50,8 +50,8 @@ pub(super) enum Next {
 }
 
 impl EventCursor {
-    pub fn new(source: Box<dyn WatchSource>, subscription: Subscription, after: u64) -> Self {
-        EventCursor { source, subscription, revision: after, read: None }
+    pub fn new(source: Box<dyn WatchSource>, subscription: Subscription, inspects: Inspects, after: u64) -> Self {
+        EventCursor { source, subscription, inspects, revision: after, read: None }
     }
 
     /// Polls for the next whole revisions. With a `format`, they may already be encoded in it.
@@ -78,12 +78,16 @@ impl EventCursor {
             match bucket.poll(cx, *slot, *position, format, limits) {
                 BucketPoll::Empty => return Poll::Pending,
                 BucketPoll::Ended(reason) => return Poll::Ready(Err(self.explain(reason))),
-                BucketPoll::Evicted => self.source.hub().rejoin(&mut self.subscription),
+                BucketPoll::Evicted { caught_up } => self.fall_behind(caught_up),
                 BucketPoll::Shared(shared) => {
                     (*position, self.revision) = (shared.to, shared.revision);
                     return Poll::Ready(Ok(Next::Encoded(shared)));
                 }
                 BucketPoll::Events(events) => {
+                    if let Some(incomplete) = incomplete_range(&events, self.inspects) {
+                        self.fall_behind(incomplete.after);
+                        continue;
+                    }
                     *position += events.len() as u64;
                     let reached = events.last().map_or(0, |event| event.revision());
                     self.revision = self.revision.max(reached);
@@ -91,6 +95,12 @@ impl EventCursor {
                 }
             }
         }
+    }
+
+    /// Takes the bucket's present events after the revision `caught_up` as missed.
+    fn fall_behind(&mut self, caught_up: u64) {
+        self.revision = self.revision.max(caught_up);
+        self.source.hub().rejoin(&mut self.subscription);
     }
 
     /// Offers the encoding of the last [`Next::Live`] to the bucket's other watchers.
@@ -119,9 +129,12 @@ impl EventCursor {
                 let Subscription { key, bucket, joined, .. } = &self.subscription;
                 let (hub, after) = (self.source.hub(), self.revision);
                 let read = match hub.recent(|recent| recent.missed(key, Revisions { after, up_to: *joined })) {
-                    Missed::InRing(batch) => return Poll::Ready(Ok(batch)),
+                    Missed::InRing(batch) => match incomplete_range(&batch.events, self.inspects) {
+                        Some(range) => tokio::spawn(self.source.read(key.clone(), range)),
+                        None => return Poll::Ready(Ok(batch)),
+                    },
                     // A watcher that needs every event would gain nothing from the index.
-                    Missed::Unindexed(_) if hub.is_indexed(key) || bucket.watchers() >= SHARED_PASS_WATCHERS_MIN => {
+                    Missed::Unindexed(_) if hub.is_indexed(key) || is_one_of_many(key, bucket) => {
                         let try_again = move |()| Batch { events: Vec::new(), reached: after, read_ahead: None };
                         tokio::spawn(self.source.extend_index(after).map_ok(try_again))
                     }
@@ -149,6 +162,17 @@ impl EventCursor {
             reason
         }
     }
+}
+
+/// The agents of all nodes may each watch a label of their own.
+fn is_one_of_many(key: &BucketKey, bucket: &Bucket) -> bool {
+    matches!(key, BucketKey::Label { .. }) || bucket.watchers() >= SHARED_PASS_WATCHERS_MIN
+}
+
+/// Returns the revisions of `events` if they must be read from the store.
+fn incomplete_range(events: &[Arc<Event>], inspects: Inspects) -> Option<Revisions> {
+    let range = Revisions { after: events.first()?.revision() - 1, up_to: events.last()?.revision() };
+    events.iter().any(|event| event.is_incomplete_for(inspects)).then_some(range)
 }
 
 impl Drop for EventCursor {

@@ -25,19 +25,51 @@ impl EventType {
     }
 }
 
-/// The previous and new state of an object. At least one is set.
+/// The previous and new state of an object. At least one is set, and only the previous one may lack its body.
 #[derive(Debug)]
 pub struct Event {
     revision: u64,
     before: Option<Arc<Object>>,
     after: Option<Arc<Object>>,
+    /// Whether the cache does not hold `after`.
+    owns_after: bool,
     /// `before` at this event's revision, built for the first watcher that needs it.
     deleted: OnceLock<Arc<Object>>,
 }
 
+/// How much of an object a watcher needs to know to select it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Inspects {
+    Key,
+    /// Also its labels and selectable fields.
+    Metadata,
+    Body,
+}
+
 impl Event {
     pub(crate) fn new(revision: u64, before: Option<Arc<Object>>, after: Option<Arc<Object>>) -> Self {
-        Event { revision, before, after, deleted: OnceLock::new() }
+        Event { revision, before, after, owns_after: false, deleted: OnceLock::new() }
+    }
+
+    /// Sets whether the new version counts towards this event's memory.
+    pub(crate) fn owning_after(self, owns_after: bool) -> Self {
+        Event { owns_after, ..self }
+    }
+
+    /// Whether a watcher must read this event from the store, because it may need the evicted previous version.
+    pub(super) fn is_incomplete_for(&self, inspects: Inspects) -> bool {
+        let Some(before) = self.before().filter(|before| !before.has_body()) else { return false };
+        match (self.after(), inspects) {
+            (None, _) | (_, Inspects::Body) => true,
+            // An object that is no longer selected is sent in its previous version.
+            (Some(after), Inspects::Metadata) => !after.is_selected_like(before),
+            (Some(_), Inspects::Key) => false,
+        }
+    }
+
+    /// Whether the previous version could have had any labels and fields.
+    pub(super) fn has_unknown_past(&self) -> bool {
+        self.before().is_some_and(|before| before.is_unknown())
     }
 
     /// The store's revision that made the change.
@@ -69,7 +101,7 @@ impl Event {
     /// Returns every object that [`Event::for_watcher`] may inspect or return. With `filtered`, a modified object can
     /// stop matching.
     pub(crate) fn objects(&self, filtered: bool) -> impl Iterator<Item = &Arc<Object>> {
-        let leaving = self.before.as_ref().filter(|_| filtered || self.after.is_none());
+        let leaving = self.before.as_ref().filter(|before| before.has_body() && (filtered || self.after.is_none()));
         self.after.iter().chain(leaving.filter(|_| filtered)).chain(leaving.map(|before| self.last_state(before)))
     }
 
@@ -83,17 +115,18 @@ impl Event {
         self.after().or(self.before()).map_or(0, |object| object.json_len())
     }
 
-    /// Returns the approximate bytes that only this event keeps alive. The new version is excluded, because the cache
-    /// usually holds it.
+    /// Returns the approximate bytes that only this event keeps alive.
     pub(super) fn memory_bytes(&self) -> usize {
         // A deletion makes a second copy of the object under the new revision.
         let copies = if self.after.is_none() { 2 } else { 1 };
-        size_of::<Self>() + self.before.as_ref().map_or(0, |object| object.memory_bytes() * copies)
+        let before = self.before().map_or(0, |object| object.memory_bytes() * copies);
+        let after = self.after().filter(|_| self.owns_after).map_or(0, |object| object.memory_bytes());
+        size_of::<Self>() + before + after
     }
 }
 
 /// The revisions in `(after, up_to]`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct Revisions {
     pub after: u64,
     pub up_to: u64,

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::task::Waker;
 
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 use tokio::time::Instant;
 
-use super::bucket::{Bucket, BucketKey, Delivery};
+use super::WatchError;
+use super::bucket::{Bucket, BucketKey, Delivery, label_hashes};
 use super::event::Event;
 use super::index::indexed_text;
 use super::recent::RecentEvents;
-use super::{Scope, WatchError};
 use crate::memory::Charge;
 use crate::node_index::node_field;
 use crate::object::Field;
@@ -39,6 +40,7 @@ struct Buckets {
     all: Option<Arc<Bucket>>,
     by_namespace: HashMap<Box<str>, Arc<Bucket>>,
     by_object: HashMap<Box<str>, Arc<Bucket>>,
+    by_label: HashMap<u64, Arc<Bucket>>,
     /// One map per selectable field.
     by_field: Vec<HashMap<Box<str>, Arc<Bucket>>>,
 }
@@ -69,7 +71,9 @@ impl Hub {
             publish();
             let mut touched: Vec<Arc<Bucket>> = Vec::new();
             for change in changes {
-                let event = Arc::new(Event::new(change.revision, change.before.clone(), change.after.clone()));
+                let after = change.whole.as_ref().or(change.after.as_ref());
+                let event = Event::new(change.revision, change.before.clone(), after.cloned());
+                let event = Arc::new(event.owning_after(change.whole.is_some()));
                 buckets.for_each_matching(&event, |bucket| {
                     if bucket.push(event.clone()) {
                         touched.push(bucket.clone());
@@ -91,28 +95,6 @@ impl Hub {
         wake(woken);
     }
 
-    /// Sends the watchers that `events` may concern to the store. Only the keys and revisions of the events are known.
-    pub fn announce(&self, events: &[Event]) {
-        let mut woken = Vec::new();
-        {
-            let HubState { recent, buckets } = &mut *self.state.lock();
-            recent.shrink(0, u64::MAX, |event| buckets.evict(event));
-            self.charge.set(0);
-            let (newest, now) = (recent.newest(), Instant::now());
-            let mut send_to_store = |bucket: &Arc<Bucket>| {
-                bucket.skip();
-                bucket.take_waiting(now, &mut woken);
-            };
-            // Events are resent after a reconnect.
-            for event in events.iter().filter(|event| event.revision() > newest) {
-                recent.push_key(event);
-                buckets.for_each_matching(event, &mut send_to_store);
-            }
-            buckets.by_field.iter().flat_map(HashMap::values).for_each(send_to_store);
-        }
-        wake(woken);
-    }
-
     pub fn ring_bytes(&self) -> usize {
         self.charge.bytes()
     }
@@ -122,6 +104,11 @@ impl Hub {
         let HubState { recent, buckets } = &mut *self.state.lock();
         recent.shrink(bytes, up_to, |event| buckets.evict(event));
         self.charge.set(recent.ring_bytes());
+    }
+
+    /// Frees the index of the events up to `compacted`, which the store no longer has.
+    pub fn release_compacted(&self, compacted: u64) {
+        self.state.lock().recent.release_compacted(compacted);
     }
 
     /// Restarts at `revision`, discarding all events. Every watch ends with `reason`.
@@ -141,8 +128,7 @@ impl Hub {
     }
 
     /// Adds a watcher. `read_state` runs under the lock and sees the resource's state as of the subscription.
-    pub fn subscribe<T>(&self, scope: &Scope, namespaced: bool, read_state: impl FnOnce() -> T) -> (Subscription, T) {
-        let key = bucket_key(scope, namespaced);
+    pub fn subscribe<T>(&self, key: BucketKey, read_state: impl FnOnce() -> T) -> (Subscription, T) {
         let mut state = self.state.lock();
         let bucket = state.buckets.entry(&key).clone();
         let (slot, position) = bucket.join();
@@ -215,16 +201,6 @@ fn schedule_wakeup(bucket: Arc<Bucket>, due: Instant) {
     });
 }
 
-/// The most selective index for a scope.
-fn bucket_key(scope: &Scope, namespaced: bool) -> BucketKey {
-    match (scope.key(namespaced), &scope.field, &scope.namespace) {
-        (Some(key), _, _) => BucketKey::Object(key.into()),
-        (_, Some((index, value)), _) => BucketKey::Field(*index, value.as_str().into()),
-        (_, _, Some(namespace)) => BucketKey::Namespace(namespace.as_str().into()),
-        _ => BucketKey::All,
-    }
-}
-
 impl Buckets {
     /// Calls `visit` once for each bucket that the event may match.
     fn for_each_matching(&self, event: &Event, mut visit: impl FnMut(&Arc<Bucket>)) {
@@ -239,12 +215,29 @@ impl Buckets {
         if !self.by_object.is_empty() {
             self.by_object.get(object.key()).into_iter().for_each(&mut visit);
         }
+        if event.has_unknown_past() {
+            return self.by_field.iter().flat_map(HashMap::values).chain(self.by_label.values()).for_each(visit);
+        }
+        if !self.by_label.is_empty() {
+            self.with_labels_of(event).for_each(&mut visit);
+        }
         for (index, buckets) in self.by_field.iter().enumerate().filter(|(_, buckets)| !buckets.is_empty()) {
             let value = object.field(index);
             buckets.get(value).into_iter().for_each(&mut visit);
             let earlier = event.before().map(|before| before.field(index)).filter(|earlier| *earlier != value);
             earlier.and_then(|earlier| buckets.get(earlier)).into_iter().for_each(&mut visit);
         }
+    }
+
+    /// Returns the label buckets of both versions, each once.
+    fn with_labels_of(&self, event: &Event) -> impl Iterator<Item = &Arc<Bucket>> {
+        let relabeled = event.before().filter(|before| Some(before.labels()) != event.after().map(|new| new.labels()));
+        let versions = event.after().into_iter().chain(relabeled);
+
+        let mut hashes: SmallVec<[u64; 32]> = versions.flat_map(|object| label_hashes(object)).collect();
+        hashes.sort_unstable();
+        hashes.dedup();
+        hashes.into_iter().filter_map(|hash| self.by_label.get(&hash))
     }
 
     /// Drops an event that has left the ring.
@@ -256,6 +249,7 @@ impl Buckets {
         self.all.iter().for_each(&mut visit);
         self.by_namespace.values().for_each(&mut visit);
         self.by_object.values().for_each(&mut visit);
+        self.by_label.values().for_each(&mut visit);
         self.by_field.iter().flat_map(HashMap::values).for_each(&mut visit);
     }
 
@@ -264,6 +258,7 @@ impl Buckets {
             BucketKey::All => self.all.get_or_insert_default(),
             BucketKey::Namespace(namespace) => self.by_namespace.entry(namespace.clone()).or_default(),
             BucketKey::Object(object) => self.by_object.entry(object.clone()).or_default(),
+            BucketKey::Label { hash, .. } => self.by_label.entry(*hash).or_default(),
             BucketKey::Field(index, value) => {
                 if self.by_field.len() <= *index {
                     self.by_field.resize_with(index + 1, HashMap::new);
@@ -278,6 +273,7 @@ impl Buckets {
             BucketKey::All => self.all = None,
             BucketKey::Namespace(namespace) => drop(self.by_namespace.remove(namespace)),
             BucketKey::Object(object) => drop(self.by_object.remove(object)),
+            BucketKey::Label { hash, .. } => drop(self.by_label.remove(hash)),
             BucketKey::Field(index, value) => drop(self.by_field[*index].remove(value)),
         }
     }

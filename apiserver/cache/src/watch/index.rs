@@ -48,6 +48,10 @@ impl EventIndex {
 
     /// Adds the entry of the newest event, or two if the object has moved to another node.
     pub fn push(&mut self, event: &Event) {
+        if self.node_field.is_some() && event.has_unknown_past() {
+            return self.push_unreadable(event.revision());
+        }
+
         let [before, after] = [event.before(), event.after()].map(|object| {
             let object = object?;
             Some([object.key(), object.namespace(), self.node_field.map_or("", |field| object.field(field))])
@@ -68,6 +72,15 @@ impl EventIndex {
             self.horizon = oldest.revision;
         }
         self.entries.push_back(entry);
+    }
+
+    /// Forgets the events up to `revision`.
+    pub fn release(&mut self, revision: u64) {
+        let released = self.entries.partition_point(|entry| entry.revision <= revision);
+        if let Some(last) = self.entries.drain(..released).next_back() {
+            self.horizon = last.revision;
+        }
+        self.entries.shrink_to(2 * self.entries.len());
     }
 
     /// Adds `older`, which ends at `up_to`, as far as there is room, unless this index no longer begins there.
@@ -105,7 +118,8 @@ pub(super) fn indexed_text(bucket: &BucketKey, node_field: Option<usize>) -> Opt
         BucketKey::Object(key) => Some((0, key)),
         BucketKey::Namespace(namespace) => Some((1, namespace)),
         BucketKey::Field(field, node) if Some(*field) == node_field => Some((2, node)),
-        BucketKey::Field(..) | BucketKey::All => None,
+        BucketKey::Label { namespace, .. } if !namespace.is_empty() => Some((1, namespace)),
+        BucketKey::Field(..) | BucketKey::Label { .. } | BucketKey::All => None,
     }
 }
 
@@ -159,6 +173,15 @@ mod tests {
         index.push_unreadable(1000);
         assert_eq!(run(&index, &node("y"), 0, 1000), (1, 4));
         assert_eq!(run(&index, &node("z"), 0, 1000), (999, 1000));
+    }
+
+    #[test]
+    fn compacted_entries_are_freed() {
+        let mut index = EventIndex::new(None, 0);
+        (1..=1000).for_each(|revision| index.push_unreadable(revision));
+        index.release(990);
+        assert_eq!(index.horizon(), 990);
+        assert!(index.entries.capacity() <= 20);
     }
 
     #[test]

@@ -54,10 +54,9 @@ impl RecentEvents {
         }
     }
 
-    /// Records an event of which only the key is known. The ring must be empty.
-    pub fn push_key(&mut self, event: &Event) {
-        self.index.push(event);
-        self.horizon = event.revision();
+    /// Frees the index of the events up to `compacted`, as far as they have left the ring.
+    pub fn release_compacted(&mut self, compacted: u64) {
+        self.index.release(compacted.min(self.horizon));
     }
 
     pub fn ring_bytes(&self) -> usize {

@@ -13,7 +13,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use super::cursor::{EventCursor, Next, WatchSource};
 use super::event::{Batch, ChunkLimits, Event, EventType, whole_revisions};
 use super::hub::Subscription;
-use super::{Filter, Scope, WatchError};
+use super::{Selection, WatchError};
 use crate::object::Object;
 use crate::pinned::{Eviction, Pinned};
 use crate::snapshot::{Snapshot, SnapshotCursor};
@@ -69,7 +69,7 @@ pub struct Watcher {
     staging: bool,
     selection: Selection,
     initial: Option<SnapshotCursor>,
-    /// The batches that follow `initial`, if the resource is not cached.
+    /// The batches that follow `initial`, if the resource is evicted.
     later_batches: Option<Batches>,
     /// Charges `initial` until it has been delivered.
     pinned: Option<Pinned>,
@@ -84,29 +84,12 @@ pub struct Watcher {
 /// The objects of one revision, in parts.
 pub(crate) type Batches = BoxStream<'static, Result<Snapshot, WatchError>>;
 
-pub(crate) struct Selection {
-    scope: Scope,
-    filter: Option<Filter>,
-    /// Whether the watcher selects exactly its bucket's events, so that encoded chunks can be shared.
-    pub(crate) shareable: bool,
-}
-
-/// Builds a watcher's selection. It is shareable if there is no filter and the bucket key expresses the whole scope.
-pub(crate) fn watch_selection(scope: Scope, filter: Option<Filter>, namespaced: bool) -> Selection {
-    let indexed = match (&scope.namespace, &scope.name, &scope.field) {
-        (_, None, None) => true,
-        (None, None, Some(_)) => true,
-        (namespace, Some(_), None) => namespace.is_some() == namespaced,
-        _ => false,
-    };
-    let shareable = indexed && filter.is_none();
-    Selection { scope, filter, shareable }
-}
-
-impl Selection {
-    fn selects(&self, object: &Object) -> bool {
-        self.scope.matches(object) && self.filter.as_ref().is_none_or(|filter| filter(object))
-    }
+/// The objects that a watcher sends as initial events.
+#[derive(Default)]
+pub(crate) struct Initial {
+    pub objects: Option<SnapshotCursor>,
+    pub later_batches: Option<Batches>,
+    pub pinned: Option<Pinned>,
 }
 
 impl Watcher {
@@ -114,17 +97,16 @@ impl Watcher {
         resource: Box<dyn WatchSource>,
         subscription: Subscription,
         selection: Selection,
-        (mut initial, later_batches): (Option<SnapshotCursor>, Option<Batches>),
+        initial: Initial,
         after: u64,
     ) -> Self {
-        let pinned = initial.as_mut().and_then(|cursor| resource.pin(cursor));
-        let cursor = EventCursor::new(resource, subscription, after);
+        let cursor = EventCursor::new(resource, subscription, selection.inspects(), after);
         Watcher {
             staging: false,
             selection,
-            initial,
-            later_batches,
-            pinned,
+            initial: initial.objects,
+            later_batches: initial.later_batches,
+            pinned: initial.pinned,
             backlog: VecDeque::new(),
             read_ahead: None,
             cursor,

@@ -8,8 +8,8 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use kuorum_cache::watch::{Scope, WatchError, WatchStart};
 use kuorum_cache::{
-    CommitOutcome, Expect, KeyTag, Resource, ResourceSpec, SnapshotError, Store, StoreError, TransformerError, Txn,
-    ValueTransformer, value,
+    CachePolicy, CommitOutcome, Evictable, Expect, KeyTag, Resource, ResourceSpec, SnapshotError, Store, StoreError,
+    TransformerError, Txn, ValueTransformer, value,
 };
 use kuorum_cache_testing::InMemory;
 use tokio::time::Instant;
@@ -211,4 +211,25 @@ async fn nothing_is_written_when_encryption_fails() {
     let rejected = f.store.commit(Txn::create(f.secrets.key("default", "a"), packed("a")), deadline()).await;
     assert!(matches!(rejected, Err(StoreError::EncryptionFailed(_))), "{rejected:?}");
     assert!(f.store.memory_backend().unwrap().keys(SECRETS).is_empty());
+}
+
+#[tokio::test]
+async fn an_unreadable_value_among_evicted_bodies_fails_alone_until_its_key_returns() {
+    let f = fixture(0);
+    for (name, key) in [("0", 0), ("a", 7), ("b", 0), ("c", 0)] {
+        f.cipher.key.store(key, Ordering::SeqCst);
+        f.create(name).await;
+    }
+    f.store.unregister(SECRETS);
+    let secrets = f.store.register_with(f.secrets.spec().clone(), CachePolicy::Never(Evictable::Bodies));
+
+    assert_eq!(unreadable(secrets.check_readable("default", "a")), DECRYPT_ERROR);
+    assert_eq!(secrets.read_all("", |_| true, deadline()).await.unwrap().len(), 3);
+
+    f.cipher.key.store(7, Ordering::SeqCst);
+    f.store.retry_unreadable();
+    while secrets.check_all_readable("").is_err() {
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(secrets.read_all("", |_| true, deadline()).await.unwrap().len(), 4);
 }

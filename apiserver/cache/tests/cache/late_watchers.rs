@@ -124,7 +124,8 @@ async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
     let cache = Fixture::new();
     cache.pods();
     cache.churn(100, 1, LARGE).await;
-    let mut stalled = join_all((0..100).map(|_| cache.watch(0, None))).await;
+    // Watchers at the same revision would share their read.
+    let mut stalled = join_all((0..50).map(|after| cache.watch(after, None))).await;
     for watcher in &mut stalled {
         assert!(
             watcher.poll_chunk(&mut Context::from_waker(Waker::noop()), &Revision, ChunkLimits::default()).is_pending()

@@ -1,6 +1,7 @@
 //! Tests of the cache through its public interface.
 
 mod encrypted;
+mod eviction;
 mod failover;
 mod fake;
 mod histories;

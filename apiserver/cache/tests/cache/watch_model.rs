@@ -1,5 +1,6 @@
 //! Model-based tests with random transactions, and watchers with random selectors and start revisions. Each watcher's
-//! stream must be complete, ordered and free of duplicates, and each snapshot must match the model.
+//! stream must be complete, ordered and free of duplicates, and each snapshot must match the model, whenever the
+//! resource is evicted and returns.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,7 +8,9 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart, Watcher};
-use kuorum_cache::{CommitOutcome, Field, Object, Resource, ResourceSpec, Store, Txn, value};
+use kuorum_cache::{
+    CachePolicy, CommitOutcome, Evictable, Field, Object, Resource, ResourceSpec, Snapshot, Store, Txn, value,
+};
 use kuorum_cache_testing::InMemory;
 use proptest::prelude::*;
 use tokio::time::Instant;
@@ -31,6 +34,9 @@ enum ModelStep {
     List,
     /// The cache is loaded again, and then knows no earlier event.
     Restart,
+    Evict,
+    /// The bodies begin to return, while further steps follow.
+    Restore,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -39,9 +45,30 @@ struct Selection {
     name: Option<String>,
     field: Option<char>,
     label: Option<char>,
+    label_source: LabelSource,
+}
+
+/// How a watcher's filter finds the label.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+enum LabelSource {
+    #[default]
+    Labels,
+    Index,
+    Body,
 }
 
 impl Selection {
+    fn filter(&self) -> Option<Filter> {
+        let label = self.label?.to_string();
+        let reads_bodies = self.label_source == LabelSource::Body;
+        let required_label = (self.label_source == LabelSource::Index).then(|| Box::new(("l".into(), label.clone())));
+        let accepts = Arc::new(move |object: &Object| match reads_bodies {
+            true => object.value()["metadata"]["labels"]["l"] == label.as_str(),
+            false => object.labels().get("l") == Some(&label),
+        });
+        Some(Filter { accepts, reads_bodies, required_label })
+    }
+
     fn matches(&self, key: &str, thing: &Thing) -> bool {
         let (namespace, name) = key.split_once('/').unwrap();
         self.namespace.as_deref().is_none_or(|n| n == namespace)
@@ -64,16 +91,23 @@ fn step() -> impl Strategy<Value = ModelStep> {
         prop::option::of((0..3u8).prop_map(|n| format!("ns{n}"))),
         prop::option::weighted(0.3, (0..4u8).prop_map(|n| format!("o{n}"))),
         prop::option::weighted(0.3, letter()),
-        prop::option::weighted(0.3, letter()),
+        prop::option::weighted(0.5, letter()),
+        prop::sample::select(vec![LabelSource::Labels, LabelSource::Index, LabelSource::Body]),
     )
-        .prop_map(|(namespace, name, field, label)| Selection { namespace, name, field, label });
+        .prop_map(|(namespace, name, field, label, label_source)| Selection {
+            namespace,
+            name,
+            field,
+            label,
+            label_source,
+        });
     let steps = prop_oneof![
         8 => writes,
         2 => (selection, prop::option::of(0..40u64)).prop_map(|(s, back)| ModelStep::Watch(s, back)),
         4 => any::<prop::sample::Index>().prop_map(ModelStep::Read),
         1 => Just(ModelStep::List),
     ];
-    prop_oneof![60 => steps, 1 => Just(ModelStep::Restart)]
+    prop_oneof![60 => steps, 1 => Just(ModelStep::Restart), 2 => Just(ModelStep::Evict), 2 => Just(ModelStep::Restore)]
 }
 
 /// `(type, key, revision)`
@@ -164,10 +198,14 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
+        Self::with_policy(CachePolicy::Always)
+    }
+
+    fn with_policy(policy: CachePolicy) -> Self {
         let store = Store::memory();
         let field = Field::new("spec.nodeName", |object| object["spec"]["f"].as_str().unwrap_or("").to_owned());
         let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: true, fields: vec![field] };
-        let resource = store.register(spec);
+        let resource = store.register_with(spec, policy);
         store.start();
         Fixture { store, resource, model: Model::default(), watchers: Vec::new() }
     }
@@ -186,7 +224,13 @@ impl Fixture {
                 self.finish().await;
                 self.watchers.clear();
                 self.store.unregister(&self.resource.spec().prefix);
-                self.resource = self.store.register(self.resource.spec().clone());
+                self.resource = self.store.register_with(self.resource.spec().clone(), self.resource.policy());
+            }
+            ModelStep::Evict => self.resource.evict().await,
+            ModelStep::Restore => {
+                let resource = self.resource.clone();
+                tokio::spawn(async move { resource.restore_bodies().await });
+                tokio::task::yield_now().await;
             }
             ModelStep::List => {
                 let snapshot = self.resource.snapshot();
@@ -233,9 +277,6 @@ impl Fixture {
             name: selection.name.clone(),
             field: selection.field.map(|field| (0, field.to_string())),
         };
-        let filter = selection.label.map(|label| -> Filter {
-            Arc::new(move |object: &Object| object.labels().get("l") == Some(label.to_string().as_str()))
-        });
         let expected = match start {
             None => {
                 let selected = self.model.current.iter().filter(|(key, (thing, _))| selection.matches(key, thing));
@@ -247,22 +288,30 @@ impl Fixture {
             }
         };
         let start = start.map_or(WatchStart::State, WatchStart::After);
-        let watcher = self.resource.watch(start, scope, filter, deadline()).await.unwrap();
+        let watcher = self.resource.watch(start, scope, selection.filter(), deadline()).await.unwrap();
         self.watchers.push(ModelWatcher { selection, watcher, seen: Vec::new(), expected });
     }
 
+    /// Returns the revision in the body of each object.
+    async fn versions(&self, snapshot: &Snapshot) -> BTreeMap<String, u64> {
+        let objects = self.resource.load_bodies(snapshot, snapshot.iter().cloned().collect(), deadline()).await;
+        let revision = |object: &Object| object.value()["metadata"]["resourceVersion"].as_str()?.parse().ok();
+        objects.unwrap().iter().map(|object| (object.key().to_owned(), revision(object).unwrap())).collect()
+    }
+
     async fn finish(&mut self) {
-        let snapshot = self.resource.snapshot();
-        let listed: BTreeMap<_, _> = snapshot.iter().map(|o| (o.key().to_owned(), o.revision())).collect();
-        assert_eq!(listed, self.model.versions());
-        for (key, revision) in &listed {
-            assert_eq!(self.resource.get_key(key).map(|o| o.revision()), Some(*revision));
+        for (key, revision) in self.model.versions() {
+            let (namespace, name) = key.split_once('/').unwrap();
+            let object = self.resource.read(namespace, name, deadline()).await.unwrap().unwrap();
+            assert!(object.has_body() && object.revision() == revision, "{object:?}");
         }
+
+        self.model.lists.push((self.model.revision, self.model.versions()));
         for (revision, expected) in &self.model.lists {
             let snapshot = self.resource.snapshot_at(*revision, deadline()).await.unwrap();
-            let listed: BTreeMap<_, _> = snapshot.iter().map(|o| (o.key().to_owned(), o.revision())).collect();
-            assert_eq!(&listed, expected);
+            assert_eq!(&self.versions(&snapshot).await, expected);
         }
+
         for watcher in &mut self.watchers {
             watcher.catch_up(3).await;
             assert_eq!(watcher.seen, watcher.expected, "{:?}", watcher.selection);
@@ -278,10 +327,14 @@ fn deadline() -> Instant {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
-    fn every_stream_is_complete_and_ordered(steps in prop::collection::vec(step(), 1..120), shares_revisions: bool) {
+    fn every_stream_is_complete_and_ordered(
+        steps in prop::collection::vec(step(), 1..120),
+        evictable in prop_oneof![3 => Just(Evictable::Bodies), 1 => Just(Evictable::Everything)],
+        shares_revisions: bool,
+    ) {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
         runtime.block_on(async {
-            let mut fixture = Fixture::new();
+            let mut fixture = Fixture::with_policy(CachePolicy::IfRoom(evictable));
             if shares_revisions {
                 fixture.model.shares_revisions = true;
                 fixture.store.memory_backend().unwrap().share_revisions();

@@ -34,7 +34,7 @@ impl GarbageCollector {
 
         let namespaces = namespaces.snapshot();
         let others = namespaces.iter().filter(|other| other.name() != namespace);
-        let mut namesakes = others.filter_map(|other| resource.get(other.name(), &owner.name));
+        let mut namesakes = others.filter_map(|other| resource.peek(other.name(), &owner.name));
         namesakes.any(|object| GcMetadata::from_object(&object).uid == owner.uid)
     }
 }

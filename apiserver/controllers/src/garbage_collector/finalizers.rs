@@ -22,10 +22,10 @@ impl GarbageCollector {
         }
 
         caches::catch_up(&self.app).await?;
-        let dependents = self.dependents(owner).await?;
+        let dependents = self.graph.dependents(&owner.meta.uid);
         for dependent in &dependents {
             if self.is_pending(dependent).await? {
-                // The graph has not queued those that are not cached.
+                // The graph has not queued those that came late.
                 dependents.iter().for_each(|dependent| self.queue.add_unless_stuck(&dependent.key));
                 return Ok(Action::Poll(cause(dependent)));
             }
@@ -59,7 +59,7 @@ impl GarbageCollector {
 
         // That can take long, and a resource that is being reloaded by now has no links.
         caches::catch_up(&self.app).await?;
-        let dependents = stream::iter(self.dependents(owner).await?);
+        let dependents = stream::iter(self.graph.dependents(&owner.meta.uid));
         let mut writes = dependents
             .map(|dependent| self.orphan_stored(dependent, owner).boxed())
             .buffer_unordered(CONCURRENT_WRITES);

@@ -7,7 +7,6 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 
 use super::item::OwnerReference;
 use crate::runtime::Queue;
@@ -16,8 +15,6 @@ use crate::runtime::Queue;
 pub struct OwnerGraph {
     links: Mutex<Links>,
     pub queue: Queue,
-    /// Notified when an object may have disappeared.
-    pub deletions: Notify,
 }
 
 /// An object that references an owner. Those that block the owner's deletion sort last.
@@ -80,7 +77,7 @@ impl Owner {
 
 impl OwnerGraph {
     pub fn new(queue: Queue) -> Self {
-        OwnerGraph { links: Mutex::default(), queue, deletions: Notify::new() }
+        OwnerGraph { links: Mutex::default(), queue }
     }
 
     /// Records the references of the object at `key`, and queues the objects that a change affects.
@@ -101,7 +98,6 @@ impl OwnerGraph {
 
     /// Queues the dependents of an object that is gone.
     pub fn owner_deleted(&self, uid: &str) {
-        self.deletions.notify_one();
         self.unregister_waiting(uid);
         self.dependents(uid).iter().for_each(|dependent| self.queue.add(&dependent.key));
     }

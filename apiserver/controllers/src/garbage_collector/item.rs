@@ -25,6 +25,7 @@ const FIELD_MANAGER: &str = "kube-controller-manager";
 /// An object being processed.
 pub struct GcItem {
     pub source: Source,
+    /// Its type and a part of its metadata.
     pub object: Value,
     pub meta: GcMetadata,
     /// The object's queue key.
@@ -90,6 +91,18 @@ impl OwnerReference {
     }
 }
 
+impl From<&meta_v1::OwnerReference> for OwnerReference {
+    fn from(reference: &meta_v1::OwnerReference) -> Self {
+        OwnerReference {
+            api_version: reference.api_version().to_owned(),
+            kind: reference.kind().to_owned(),
+            name: reference.name().to_owned(),
+            uid: reference.uid().to_owned(),
+            block_owner_deletion: reference.block_owner_deletion(),
+        }
+    }
+}
+
 impl fmt::Display for OwnerReference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {:?}", self.api_version, self.kind, self.name)
@@ -101,9 +114,14 @@ impl GcMetadata {
         self.finalizers.iter().any(|name| name == finalizer)
     }
 
-    /// Decodes an object's metadata. Absent fields are empty.
     pub fn from_object(object: &Object) -> Self {
-        serde_json::from_str(object.document().member("metadata").unwrap_or_default()).unwrap_or_default()
+        let partial = object.partial();
+        let meta = object_meta(&partial);
+        GcMetadata {
+            uid: meta.uid().to_owned(),
+            owner_references: meta.owner_references().iter().map(OwnerReference::from).collect(),
+            finalizers: meta.finalizers().iter().map(str::to_owned).collect(),
+        }
     }
 
     pub fn from_json(json: &[u8]) -> Self {
@@ -125,12 +143,17 @@ impl GarbageCollector {
         let spec = resource.spec();
         let relative = key.strip_prefix(&spec.prefix).unwrap_or_default();
         let (namespace, name) = relative.split_once('/').filter(|_| spec.namespaced).unwrap_or(("", relative));
-        let Some(object) = resource.read(namespace, name, caches::deadline()).await? else { return Ok(None) };
+        let Some(object) = resource.read_metadata(namespace, name, caches::deadline()).await? else { return Ok(None) };
+
+        let kind = self.kind_at(&spec.prefix).await?;
+        let mut partial = object.partial();
+        partial["apiVersion"] = kind.api_version.to_string().into();
+        partial["kind"] = kind.descriptor.kind.into();
 
         Ok(Some(GcItem {
-            source: Source::Store(self.kind_at(&spec.prefix).await?),
+            source: Source::Store(kind),
             meta: GcMetadata::from_object(&object),
-            object: object.value(),
+            object: partial,
             key: key.to_owned(),
         }))
     }

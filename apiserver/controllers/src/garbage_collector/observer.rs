@@ -11,10 +11,13 @@ use super::graph::{DeletedOwner, OwnerGraph};
 use super::item::{GcMetadata, OwnerReference};
 use super::{EVENTS, FOREGROUND, ORPHAN};
 
-/// Subscribes the graph to every resource, including those that are registered later.
+/// Subscribes the graph to every resource but Events, including those that are registered later.
 pub fn observe_all(app: &Arc<App>, graph: Arc<OwnerGraph>) {
     let weak_app = Arc::downgrade(app);
     app.store.add_event_handlers(move |resource| {
+        if resource.spec().prefix == EVENTS {
+            return None;
+        }
         Some(Arc::new(GraphObserver {
             app: weak_app.clone(),
             graph: graph.clone(),
@@ -44,7 +47,6 @@ impl Observer for GraphObserver {
         let had_objects = self.objects.swap(objects.len(), Ordering::Relaxed) > 0;
         if !had_objects && objects.is_empty() {
             // A CRD has come or gone, which concerns only the dependents whose owners could not be resolved.
-            self.graph.deletions.notify_one();
             return self.graph.queue.add_waiting();
         }
 
@@ -60,7 +62,6 @@ impl Observer for GraphObserver {
 
         // Deletions of owners may have been missed.
         self.graph.queue.request_resync();
-        self.graph.deletions.notify_one();
     }
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
@@ -70,11 +71,10 @@ impl Observer for GraphObserver {
             (None, Some(_)) => {
                 self.objects.fetch_add(1, Ordering::Relaxed);
             }
-            (Some(gone), None) if !gone.is_placeholder() => {
+            (Some(gone), None) => {
                 self.objects.fetch_sub(1, Ordering::Relaxed);
                 self.deleted(gone);
             }
-            (_, None) if self.prefix != EVENTS => self.graph.deletions.notify_one(),
             _ => {}
         }
     }
@@ -83,14 +83,14 @@ impl Observer for GraphObserver {
 impl GraphObserver {
     /// Handles a change of an object as a dependent, and of its finalizers.
     fn update(&self, before: Option<&Object>, after: Option<&Object>) {
-        let Some(object) = after.or(before).filter(|_| self.prefix != EVENTS) else { return };
+        let Some(object) = after.or(before) else { return };
         let key = || Arc::<str>::from([&self.prefix, object.key()].concat());
 
         if before.is_some_and(Object::owned) || after.is_some_and(Object::owned) {
             self.graph.link(&key(), references(after));
         }
 
-        if object.is_placeholder() || after.is_some_and(is_finalizing) || before.is_some_and(is_finalizing) {
+        if after.is_some_and(is_finalizing) || before.is_some_and(is_finalizing) {
             self.graph.queue.add(&key());
         }
     }
@@ -106,7 +106,7 @@ impl GraphObserver {
 
     fn deleted(&self, object: &Object) {
         if self.graph.is_empty() {
-            return self.graph.deletions.notify_one();
+            return;
         }
         let uid = GcMetadata::from_object(object).uid;
         self.graph.record_deletion(&uid, || self.describe(object));

@@ -86,8 +86,8 @@ impl GarbageCollector {
 
         let resource = self.app.resource(&kind)?;
         resource.wait_loaded(caches::deadline()).await?;
-        if let Some(object) = resource.read(namespace, &owner.name, caches::deadline()).await? {
-            return Ok(OwnerState::of(&object.value(), owner));
+        if let Some(object) = resource.read_metadata(namespace, &owner.name, caches::deadline()).await? {
+            return Ok(OwnerState::of(&object.partial(), owner));
         }
 
         resource.check_readable(namespace, &owner.name)?;

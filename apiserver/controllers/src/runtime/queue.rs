@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
+use super::metrics::Metrics;
 use super::schedule::{Outcome, Schedule};
 
 /// Adds the keys of all objects of one watch.
@@ -39,6 +40,9 @@ impl Drop for OpenGuard<'_> {
 impl Queue {
     /// `name` identifies the controller in metrics, in logs and on the status page.
     pub fn new(name: &str) -> Self {
+        // A front-end that has never led has the series too, so that alerts need not allow for their absence.
+        drop(Metrics::new(name));
+
         Queue(Arc::new(Shared {
             name: name.into(),
             schedule: Mutex::default(),
@@ -65,11 +69,6 @@ impl Queue {
     pub fn add_waiting(&self) {
         self.with_schedule(Schedule::add_waiting);
         self.0.changed.notify_one();
-    }
-
-    /// Returns the number of keys that have been added and have not started.
-    pub fn depth(&self) -> usize {
-        self.with_schedule(|schedule, _| schedule.depth()).unwrap_or(0)
     }
 
     /// Whether no key is about to run, runs, waits or has failed.

@@ -125,7 +125,7 @@ async fn rewrite(client: &Client, kind: &Kind, resource: &Resource, object: &Obj
     let message = format!("{}: {}", object.key(), error.message);
     match error.code {
         // A 404 can also mean that the version is no longer served.
-        404 if resource.read(object.namespace(), object.name(), caches::deadline()).await?.is_none() => Ok(()),
+        404 if resource.read_metadata(object.namespace(), object.name(), caches::deadline()).await?.is_none() => Ok(()),
         // Retrying would not bring back a namespace whose finalizer was removed by force.
         404 if error.message == format!("namespaces {:?} not found", object.namespace()) => {
             Err(RewriteError::Permanent(format!("{message}; create that namespace again, or delete the object")))

@@ -119,7 +119,7 @@ pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
     compares.iter().any(|compare| {
         let Some(resource) = store.resource_for_key(&compare.key) else { return false };
         let key = str::from_utf8(&compare.key).ok().and_then(|key| key.strip_prefix(&resource.spec().prefix));
-        match resource.if_cached(|resource| resource.get_key(key?)) {
+        match resource.if_cached(|resource| resource.peek_key(key?)) {
             Some(Some(object)) => object.revision() > compare.mod_revision,
             Some(None) => (1..=reached).contains(&compare.mod_revision),
             None => false,

@@ -14,7 +14,7 @@ impl Observer for EagerEncoder {
 
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         if let Some(object) = after.filter(|object| is_encoded_eagerly(object)) {
-            object.message_after(before.map(Arc::as_ref), &self.0);
+            object.message_after(before.map(Arc::as_ref).filter(|before| before.has_body()), &self.0);
         }
     }
 }
@@ -23,5 +23,5 @@ pub fn is_encoded_eagerly(object: &Object) -> bool {
     /// Smaller objects are quick to encode on request. Larger ones are mostly strings, and are not cached.
     const SIZES: std::ops::Range<usize> = 2 << 10..64 << 10;
     // The version with a deletion timestamp is often the last one, and then no list will read it.
-    SIZES.contains(&object.json_len()) && !object.deleting()
+    SIZES.contains(&object.json_len()) && !object.deleting() && object.has_body()
 }

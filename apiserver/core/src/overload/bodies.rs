@@ -1,10 +1,11 @@
-//! The memory of large request bodies. They are charged twice, so that a slow upload holds only what it can fill.
+//! The memory of large request bodies, and of lists that are read from the store. A request body is charged twice, so
+//! that a slow upload holds only what it can fill.
 
 use kuorum_cache::MemoryShares;
 
 use super::fair_queue::{FairQueue, Limits};
 
-/// Both queues have this limit on a large machine.
+/// Both queues of request bodies have this limit on a large machine.
 const BYTES_MAX: usize = 512 << 20;
 
 pub struct BodyMemory {
@@ -12,12 +13,14 @@ pub struct BodyMemory {
     pub uploads: FairQueue,
     /// The [`decoded_bytes`] of those that are being handled.
     pub decoded: FairQueue,
+    /// The objects that lists have read from the store, until they are sent.
+    pub lists: FairQueue,
 }
 
 impl Default for BodyMemory {
     fn default() -> Self {
         let [uploads, decoded] = [(); 2].map(|()| FairQueue::new(limits(BYTES_MAX)));
-        BodyMemory { uploads, decoded }
+        BodyMemory { uploads, decoded, lists: FairQueue::new(limits(usize::MAX)) }
     }
 }
 
@@ -29,6 +32,7 @@ impl BodyMemory {
     pub fn set_memory(&self, shares: MemoryShares) {
         self.uploads.set_limits(limits(BYTES_MAX.min(shares.transient() / 2)));
         self.decoded.set_limits(limits(BYTES_MAX.min(shares.transient())));
+        self.lists.set_limits(Limits { total: shares.transient(), per_owner: shares.transient() / 2 });
     }
 
     /// Sets the gauges in the current recorder.
@@ -36,6 +40,7 @@ impl BodyMemory {
         for (state, queue) in [("uploading", &self.uploads), ("decoded", &self.decoded)] {
             metrics::gauge!("kuorum_request_body_bytes", "state" => state).set(queue.held() as f64);
         }
+        metrics::gauge!("kuorum_list_bytes").set(self.lists.held() as f64);
     }
 }
 

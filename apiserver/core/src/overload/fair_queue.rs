@@ -139,6 +139,23 @@ impl<K: Key> Permit<K> {
     pub async fn granted(&mut self) {
         let _ = (&mut self.granted).await;
     }
+
+    /// Changes the granted amount to at least 1, unless that exceeds the total limit. It never waits, because two
+    /// holders could wait for each other.
+    pub fn resize(&mut self, amount: usize) -> bool {
+        let state = &mut *self.queue.0.lock();
+        let Some(account) = state.accounts.get_mut(&self.owner) else { return false };
+        let held = state.held - self.amount + amount;
+        if amount > self.amount && held > state.limits.total {
+            return false;
+        }
+
+        account.held = account.held - self.amount + amount;
+        state.held = held;
+        self.amount = amount;
+        state.reconsider(&self.owner);
+        true
+    }
 }
 
 impl<K: Key> Drop for Permit<K> {

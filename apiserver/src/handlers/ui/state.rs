@@ -170,7 +170,7 @@ fn largest_kinds(app: &App) -> Value {
 fn uncached_kinds(app: &App) -> Value {
     let served = app.kinds.load();
     let uncached =
-        served.registry.stored().filter(|kind| app.resource(kind).is_ok_and(|resource| resource.is_uncached()));
+        served.registry.stored().filter(|kind| app.resource(kind).is_ok_and(|resource| resource.is_evicted()));
     uncached.map(|kind| Value::from(kind.qualified_resource())).collect()
 }
 

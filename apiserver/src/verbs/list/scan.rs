@@ -10,6 +10,7 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::{Object, Pinned, Resource, Snapshot, SnapshotCursor, UNPINNED_BYTES_MAX};
 
 use super::items::Items;
+use super::reservation::{PAGE_BYTES, Reservation};
 use crate::verbs::selection::Selection;
 
 /// A selector that needs the conversion webhook sends it this many objects at a time, and stops when the page is full.
@@ -17,8 +18,6 @@ const CONVERTED_OBJECTS_PER_BATCH: usize = 500;
 /// Matching a typical object costs less than reading the clock. It takes longer only if the object has many labels,
 /// so objects with this much JSON are matched between checkpoints.
 const MATCHED_BYTES_PER_CHECKPOINT: usize = 256 << 10;
-/// A page of a resource that is not cached ends after this much, whatever its limit.
-pub(super) const PAGE_BYTES: usize = 4 << 20;
 
 /// A search for the first `limit` selected objects from the key `start` on.
 pub(super) struct Scan<'a> {
@@ -29,6 +28,7 @@ pub(super) struct Scan<'a> {
     pub limit: usize,
     /// Whether the page may end after [`PAGE_BYTES`].
     pub may_cut: bool,
+    pub reservation: &'a mut Reservation,
 }
 
 pub(super) struct Scanned {
@@ -41,8 +41,8 @@ pub(super) struct Scanned {
 
 impl Scan<'_> {
     /// Scans the objects at `revision`, or the current ones.
-    pub async fn run(&self, revision: Option<u64>) -> Result<Scanned, ApiError> {
-        let Scan { request, resource, selection, .. } = *self;
+    pub async fn run(mut self, revision: Option<u64>) -> Result<Scanned, ApiError> {
+        let Scan { request, resource, selection, .. } = self;
         let is_everything =
             self.limit == usize::MAX && selection.scope.namespace.is_none() && selection.scope.name.is_none();
         let snapshot = match revision {
@@ -50,16 +50,26 @@ impl Scan<'_> {
             _ if self.has_unreadable() => None,
             None => resource.if_cached(Resource::snapshot),
             Some(revision) => match resource.snapshot_in_memory(revision).map_err(snapshot_error)? {
-                None if is_everything && resource.is_cached() => {
+                None if is_everything && !self.reads_in_pages() => {
                     Some(resource.snapshot_at(revision, request.deadline).await.map_err(snapshot_error)?)
                 }
                 snapshot => snapshot,
             },
         };
         match snapshot {
-            Some(snapshot) => self.in_snapshot(snapshot).await,
-            None => Box::pin(self.in_store(revision.unwrap_or_else(|| resource.current_revision()))).await,
+            Some(snapshot) if snapshot.has_bodies() && !self.is_later_page() => self.in_snapshot(snapshot).await,
+            Some(snapshot) if !selection.reads_served_fields => Box::pin(self.in_metadata(snapshot)).await,
+            _ => Box::pin(self.in_store(revision.unwrap_or_else(|| resource.current_revision()))).await,
         }
+    }
+
+    /// Whether the objects may be too large to hold all at once.
+    fn reads_in_pages(&self) -> bool {
+        self.resource.is_evicted() || self.is_later_page()
+    }
+
+    fn is_later_page(&self) -> bool {
+        matches!(self.reservation, Reservation::Inherited)
     }
 
     /// Whether the cache omits an object that may be selected, which would suggest that it does not exist.
@@ -76,92 +86,143 @@ impl Scan<'_> {
     }
 
     async fn in_snapshot(&self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
-        let Scan { request, resource, selection, ref start, limit, .. } = *self;
-        let scope = &selection.scope;
-        let (mut cursor, scoped) = match scope.key(resource.spec().namespaced).filter(|_| start.is_empty()) {
-            Some(key) => (snapshot.cursor_for_key(&key), true),
-            None => {
-                // A page that may be full is scanned, because its continue token depends on all remaining objects.
-                let on_node = resource.node_cursor(&snapshot, scope, start).filter(|cursor| cursor.remaining() < limit);
-                let namespace = scope.namespace.as_deref().unwrap_or("");
-                (on_node.unwrap_or_else(|| snapshot.cursor(namespace, start)), scope.name.is_none())
-            }
-        };
-        let (selected, scanned) = if scoped && selection.is_key_range() {
-            (None, limit)
-        } else {
-            let (selected, scanned) = select(request, selection, cursor.clone(), limit).await?;
-            (Some(selected), scanned)
-        };
-        let remaining = cursor.truncate(scanned);
-        let rest = cursor.last().filter(|_| remaining > 0).map(|last| (last.clone(), Some(remaining)));
-        if rest.is_some() {
-            // Later pages read the same snapshot.
-            resource.retain(&snapshot);
+        let Scan { request, resource, selection, limit, .. } = *self;
+        let mut cursor = self.candidates(&snapshot);
+
+        let is_exact = selection.scope.name.is_none() || self.single_key().is_some();
+        if is_exact && selection.is_key_range() {
+            let rest = self.end_page(&mut cursor, limit);
+            let pinned = resource.pin_cursor(&mut cursor);
+            return Ok(Scanned { revision: snapshot.revision(), items: Items::Range(cursor), rest, pinned });
         }
-        let (pinned, items) = match selected {
-            None => (resource.pin_cursor(&mut cursor), Items::Range(cursor)),
-            Some(objects) => {
-                let is_large = objects.iter().map(|object| object.json_len()).sum::<usize>() > UNPINNED_BYTES_MAX;
-                (is_large.then(|| resource.pin(&snapshot)), Items::Selected(objects.into_iter()))
-            }
-        };
-        Ok(Scanned { revision: snapshot.revision(), items, rest, pinned })
+
+        let selected = select(request, selection, cursor.clone(), limit, usize::MAX).await?;
+        let rest = self.end_page(&mut cursor, selected.scanned);
+        let pinned = (selected.bytes > UNPINNED_BYTES_MAX).then(|| resource.pin(&snapshot));
+        Ok(Scanned {
+            revision: snapshot.revision(),
+            items: Items::Selected(selected.objects.into_iter()),
+            rest,
+            pinned,
+        })
+    }
+
+    /// Selects the objects in memory, and reads only their bodies from the store.
+    async fn in_metadata(&mut self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
+        let Scan { request, resource, selection, limit, .. } = *self;
+        let bytes_max = if self.may_cut { PAGE_BYTES } else { usize::MAX };
+
+        let mut cursor = self.candidates(&snapshot);
+        let selected = select(request, selection, cursor.clone(), limit, bytes_max).await?;
+        let rest = self.end_page(&mut cursor, selected.scanned);
+
+        self.reservation.resize(request, selected.bytes.min(bytes_max)).await?;
+        let objects = resource.load_bodies(&snapshot, selected.objects, request.deadline).await;
+        let items = Items::Selected(objects.map_err(snapshot_error)?.into_iter());
+        Ok(Scanned { revision: snapshot.revision(), items, rest, pinned: None })
+    }
+
+    fn single_key(&self) -> Option<String> {
+        self.selection.scope.key(self.resource.spec().namespaced).filter(|_| self.start.is_empty())
+    }
+
+    /// Returns the objects that the best index leaves.
+    fn candidates(&self, snapshot: &Snapshot) -> SnapshotCursor {
+        if let Some(key) = self.single_key() {
+            return snapshot.cursor_for_key(&key);
+        }
+
+        // A page that may be full is scanned, because its continue token depends on all remaining objects.
+        let scope = &self.selection.scope;
+        let on_node = self.resource.node_cursor(snapshot, scope, &self.start);
+        let in_namespace = || snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), &self.start);
+        on_node.filter(|cursor| cursor.remaining() < self.limit).unwrap_or_else(in_namespace)
+    }
+
+    /// Limits `cursor` to its first `count` objects, and returns [`Scanned::rest`].
+    fn end_page(&self, cursor: &mut SnapshotCursor, count: usize) -> Option<(Arc<Object>, Option<usize>)> {
+        let remaining = cursor.truncate(count);
+        let last = cursor.last().filter(|_| remaining > 0)?;
+        // Later pages read the same snapshot.
+        self.resource.retain(cursor.snapshot());
+        Some((last.clone(), Some(remaining)))
     }
 
     /// Reads until the page is full and one more object shows that it is not the last.
-    async fn in_store(&self, revision: u64) -> Result<Scanned, ApiError> {
-        let Scan { request, resource, selection, ref start, limit, may_cut } = *self;
-        let mut range = resource.range_at(revision, &selection.scope, start);
-        let (mut objects, mut rejected, mut bytes) = (Vec::new(), 0, 0);
-        let (mut rest, mut pinned) = (None, None::<Pinned>);
+    async fn in_store(&mut self, revision: u64) -> Result<Scanned, ApiError> {
+        let Scan { request, resource, selection, limit, .. } = *self;
+        let bytes_max = if self.may_cut && self.reads_in_pages() { PAGE_BYTES } else { usize::MAX };
+        self.reservation.resize(request, PAGE_BYTES).await?;
+
+        let mut range = resource.range_at(revision, &selection.scope, &self.start);
+        let mut objects = Vec::new();
+        let mut rejected = 0;
+        let mut bytes = 0;
+        let mut rest = None;
         while rest.is_none() {
             let missing = limit - objects.len();
             // Batches double in size while a selector rejects their objects.
             let batch = range.next_batch(missing.saturating_add(rejected + 1), request.deadline).await;
             let Some(batch) = batch.map_err(snapshot_error)? else { break };
-            let (selected, scanned) = select(request, selection, batch.cursor("", ""), missing).await?;
-            if pinned.take().is_some_and(|pinned| pinned.eviction().is_pending()) {
-                return Err(ApiError::too_many_requests(
-                    "too many lists are being read from the store; use a limit",
-                    1,
-                ));
-            }
-            bytes += selected.iter().map(|object| object.memory_bytes()).sum::<usize>();
-            pinned = Some(request.app.store.pin_bytes(bytes));
-            rejected += scanned - selected.len();
-            objects.extend(selected);
-            let is_cached = resource.is_cached();
-            if scanned < batch.len() || (may_cut && !is_cached && bytes >= PAGE_BYTES && !range.is_exhausted()) {
-                let remaining = is_cached.then(|| batch.len() - scanned + range.estimate_remaining());
+
+            let selected = select(request, selection, batch.cursor("", ""), missing, usize::MAX).await?;
+            rejected += selected.scanned - selected.objects.len();
+            bytes += selected.objects.iter().map(|object| unshared_bytes(resource, object)).sum::<usize>();
+            objects.extend(selected.objects);
+            self.reservation.resize(request, bytes.clamp(PAGE_BYTES, bytes_max)).await?;
+
+            let unscanned = batch.len() - selected.scanned;
+            if unscanned > 0 || (bytes >= bytes_max && !range.is_exhausted()) {
+                let remaining = resource.is_cached().then(|| unscanned + range.estimate_remaining());
                 rest = objects.last().map(|last| (last.clone(), remaining));
             }
         }
-        Ok(Scanned { revision, items: Items::Selected(objects.into_iter()), rest, pinned })
+
+        self.reservation.resize(request, bytes.min(bytes_max)).await?;
+        Ok(Scanned { revision, items: Items::Selected(objects.into_iter()), rest, pinned: None })
     }
 }
 
-/// Returns the first `limit` matching objects, and the number of objects scanned.
+/// A past version that is still current is the cache's own.
+fn unshared_bytes(resource: &Resource, object: &Arc<Object>) -> usize {
+    let is_shared = resource.get_key(object.key()).is_some_and(|current| Arc::ptr_eq(&current, object));
+    if is_shared { 0 } else { object.memory_bytes() }
+}
+
+#[derive(Default)]
+struct Selected {
+    objects: Vec<Arc<Object>>,
+    /// The size of their JSON.
+    bytes: usize,
+    /// The number of objects that were examined.
+    scanned: usize,
+}
+
+/// Returns the first `limit` matching objects, or fewer if they reach `bytes_max`.
 async fn select(
     request: &ResourceRequest<'_>,
     selection: &Selection,
     mut cursor: SnapshotCursor,
     limit: usize,
-) -> Result<(Vec<Arc<Object>>, usize), ApiError> {
+    bytes_max: usize,
+) -> Result<Selected, ApiError> {
     let converts = selection.reads_served_fields && selection.needs_conversion(request);
-    let (mut selected, mut scanned, mut bytes, mut _batch) = (Vec::new(), 0_usize, 0, Vec::new());
-    while selected.len() < limit {
-        if converts && scanned.is_multiple_of(CONVERTED_OBJECTS_PER_BATCH) {
+    let mut selected = Selected::default();
+    let mut bytes = 0;
+    let mut _batch = Vec::new();
+    while selected.objects.len() < limit && selected.bytes < bytes_max {
+        if converts && selected.scanned.is_multiple_of(CONVERTED_OBJECTS_PER_BATCH) {
             let objects: Vec<_> = Items::Range(cursor.clone()).take(CONVERTED_OBJECTS_PER_BATCH).collect();
             _batch = conversion::convert_all(request.base, request.kind, &objects, request.deadline).await?;
         }
         let Some(object) = cursor.next_object() else { break };
-        scanned += 1;
+        selected.scanned += 1;
         if selection.matches(object) {
             if converts {
                 conversion::hold(request, object.variant(request.kind));
             }
-            selected.push(object.clone());
+            selected.objects.push(object.clone());
+            selected.bytes += object.json_len();
         }
         bytes += object.json_len();
         if selection.reads_served_fields || bytes >= MATCHED_BYTES_PER_CHECKPOINT {
@@ -169,5 +230,5 @@ async fn select(
             cpu_isolation::checkpoint().await;
         }
     }
-    Ok((selected, scanned))
+    Ok(selected)
 }

@@ -67,11 +67,20 @@ impl Client {
     /// Returns whether the read succeeded.
     async fn read(&mut self, key: &'static str) -> bool {
         let request = self.front_end.world.history.lock().begin(key, Call::Get);
-        if let Err(error) = self.front_end.store.fence(self.front_end.deadline()).await {
-            self.front_end.world.history.lock().fail(request, error);
-            return false;
-        }
-        let value = self.learn(key, self.front_end.registers.get("", key).as_deref());
+        let deadline = self.front_end.deadline();
+        let read = async {
+            self.front_end.store.fence(deadline).await?;
+            self.front_end.registers.read("", key, deadline).await
+        };
+        let object = match read.await {
+            Ok(object) => object,
+            Err(error) => {
+                self.front_end.world.history.lock().fail(request, error);
+                return false;
+            }
+        };
+
+        let value = self.learn(key, object.as_deref());
         self.front_end.world.history.lock().end(request, value.map_or(Outcome::Missing, Outcome::Read));
         true
     }
@@ -128,18 +137,17 @@ impl Client {
 
     /// Returns whether the list succeeded.
     async fn list(&self) -> bool {
-        let FrontEnd { world, name, store, registers } = &self.front_end;
+        let FrontEnd { store, registers, .. } = &self.front_end;
         let is_current = store.fence(self.front_end.deadline()).await.is_ok();
         // Even a stale cache must be right for its revision.
-        world.history.lock().observe_list(name, &registers.snapshot());
-        is_current
+        self.front_end.observe_list(&registers.snapshot()).await && is_current
     }
 
     async fn list_at_old_revision(&self) {
-        let FrontEnd { world, name, store, registers } = &self.front_end;
+        let FrontEnd { store, registers, .. } = &self.front_end;
         let revision = store.revision().saturating_sub(rand::random_range(0..10)).max(1);
         if let Ok(snapshot) = registers.snapshot_at(revision, self.front_end.deadline()).await {
-            world.history.lock().observe_list(name, &snapshot);
+            self.front_end.observe_list(&snapshot).await;
         }
     }
 

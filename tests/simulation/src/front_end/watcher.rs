@@ -26,7 +26,7 @@ impl Watcher {
 
     pub async fn run(self) {
         if self.position() == 0 {
-            self.list();
+            self.list().await;
         }
         loop {
             let back = if rand::random_ratio(1, 4) { rand::random_range(0..20) } else { 0 };
@@ -38,22 +38,23 @@ impl Watcher {
                 .await
             {
                 Ok(watch) => self.follow(watch, after).await,
-                Err(WatchError::Expired { .. }) => self.expired(),
+                Err(WatchError::Expired { .. }) => self.expired().await,
                 Err(_) => {}
             }
             self.front_end.pause().await;
         }
     }
 
-    fn expired(&self) {
+    async fn expired(&self) {
         report::event("watch, expired", self.position());
-        self.list();
+        self.list().await;
     }
 
-    fn list(&self) {
+    async fn list(&self) {
         let snapshot = self.front_end.registers.snapshot();
-        self.front_end.world.history.lock().observe_list(&self.front_end.name, &snapshot);
-        self.position.store(snapshot.revision(), Ordering::Relaxed);
+        if self.front_end.observe_list(&snapshot).await {
+            self.position.store(snapshot.revision(), Ordering::Relaxed);
+        }
     }
 
     async fn follow(&self, mut watch: watch::Watcher, after: u64) {
@@ -67,7 +68,7 @@ impl Watcher {
         };
         let until = self.front_end.deadline();
         while let Ok(chunk) = tokio::time::timeout_at(until, watch.chunk(&Lines, ChunkLimits::default())).await {
-            let Ok(chunk) = chunk else { return self.expired() };
+            let Ok(chunk) = chunk else { return self.expired().await };
             for line in chunk.bytes.split_inclusive(|byte| *byte == b'\n') {
                 let (kind, revision, name, value): (String, u64, String, _) =
                     serde_json::from_slice(line).expect("a line is as `Lines` wrote it");

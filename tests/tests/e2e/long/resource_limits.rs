@@ -132,17 +132,17 @@ fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_i
     let is_uncached =
         || anyhow::Ok(admin.get("/metrics")?.body.contains("kuorum_uncached_resource{resource=\"configmaps\""));
     let text = "<".repeat(OBJECT_BYTES / 3);
-    for index in 0..25 {
+    for index in 0..35 {
         ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());
     }
-    ensure!(is_uncached()?);
+    wait::until("the eviction", || Ok(is_uncached()?.then_some(())))?;
     cluster.crash("apiserver-1")?.start()?;
     let watch = kubectl.spawn(&["get", "configmaps", "--watch", "--no-headers"], &cluster.dir().join("watch.out"))?;
     let lines = |count| Ok((watch.output().matches("large-").count() == count).then_some(()));
-    wait::until("the list", || lines(25))?;
+    wait::until("the list", || lines(35))?;
     ensure!(is_uncached()?);
     ensure!(admin.send("DELETE", CONFIG_MAPS, &json!({}))?.code == 200);
-    wait::until("the deletions", || lines(50))?;
+    wait::until("the deletions", || lines(70))?;
     wait::until("the cache", || Ok((!is_uncached()?).then_some(())))?;
     cluster.check_logs()
 }

@@ -15,7 +15,8 @@ use tonic::Status;
 
 use super::listing::{Listing, LoadError, Reader};
 use crate::inner::StoreInner;
-use crate::resource::{CachePolicy, DecodedValue, Resource};
+use crate::policy::{CachePolicy, Evictable};
+use crate::resource::{DecodedValue, Resource};
 
 /// With this many bytes of events kept for one load, the session waits for that load. A memory limit lowers it.
 const BACKLOG_BYTES_MAX: usize = 256 << 20;
@@ -81,7 +82,9 @@ impl BackgroundLoads {
     /// Has the next calls of [`BackgroundLoads::start`] load the evicted resources that fit again.
     pub fn reconsider_evicted(&mut self, store: &StoreInner) {
         self.evicted = store.resources();
-        self.evicted.retain(|resource| resource.is_uncached() && resource.policy() == CachePolicy::IfRoom);
+        self.evicted.retain(|resource| {
+            resource.is_uncached() && resource.policy() == CachePolicy::IfRoom(Evictable::Everything)
+        });
     }
 
     /// Keeps the events of the resources that are being loaded.
@@ -114,8 +117,7 @@ impl BackgroundLoads {
             Outcome::TooLarge if !resource.is_loaded() => return resource.start_uncached(resource.current_revision()),
             Outcome::TooLarge | Outcome::Failed => return,
         }
-        resource.apply(&backlog.iter().collect::<Vec<_>>());
-        resource.set_cached();
+        resource.finish_load(&backlog);
     }
 
     /// Abandons the loads. When this returns, none of them changes its resource any more.
@@ -130,9 +132,8 @@ impl BackgroundLoads {
 /// Loads the objects of a revision that is not older than `since`, where the backlog begins.
 async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since: u64) -> Outcome {
     let prefix = &resource.spec().prefix;
-    let (values, revision) = match list(&reader, range, &resource, since).await {
+    let (values, revision) = match list_what_fits(&reader, range, &resource, since).await {
         Ok(mut listing) => (listing.take(&resource), listing.revision),
-        Err(LoadError::TooLarge) if resource.policy() == CachePolicy::Always => reader.report_out_of_memory().await,
         Err(LoadError::TooLarge) => return Outcome::TooLarge,
         Err(LoadError::Status(status)) => {
             tracing::warn!(prefix, reason = %failure_reason(&status), "a resource failed to load; retrying");
@@ -153,8 +154,31 @@ async fn load(reader: Reader, range: v1::RangeRequest, resource: Resource, since
     Outcome::Installed
 }
 
+/// Only a resource that can do without any object in memory fails with [`LoadError::TooLarge`].
+async fn list_what_fits(
+    reader: &Reader,
+    range: v1::RangeRequest,
+    resource: &Resource,
+    since: u64,
+) -> Result<Listing, LoadError> {
+    let mut shortages = 0;
+    loop {
+        match list(reader, range.clone(), resource, since).await {
+            Err(LoadError::TooLarge) if resource.policy().evictable() != Some(Evictable::Everything) => {}
+            result => return result,
+        }
+
+        if resource.is_evictable() {
+            resource.evict().await;
+        } else {
+            reader.make_room(&mut shortages).await;
+        }
+    }
+}
+
 async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, since: u64) -> Result<Listing, LoadError> {
-    if resource.policy() == CachePolicy::Never || (resource.is_uncached() && !fits_again(reader, resource).await?) {
+    let is_disabled = resource.policy() == CachePolicy::Never(Evictable::Everything);
+    if is_disabled || (resource.is_uncached() && !fits_again(reader, resource).await?) {
         return Err(LoadError::TooLarge);
     }
     let mut listing = Listing::default();
@@ -166,11 +190,7 @@ async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, sin
     Ok(listing)
 }
 
-/// A quarter of the free memory must remain, or the resource would soon be evicted again.
 async fn fits_again(reader: &Reader, resource: &Resource) -> Result<bool, Status> {
-    let Some(store) = reader.store.upgrade() else { return Ok(false) };
-    let (used, shares) = (store.context.memory.objects.bytes(), store.context.memory.shares());
-    let room = (shares.objects().saturating_sub(used) / 4 * 3).max(shares.significant_resource() / 2);
-    drop(store);
-    Ok(reader.count(&resource.spec().prefix, room + 1).await?.cached_bytes() <= room as u64)
+    let room = reader.store.upgrade().map_or(0, |store| store.room_for_return());
+    Ok(reader.count(&resource.spec().prefix, room + 1).await?.cached_bytes() < room as u64)
 }

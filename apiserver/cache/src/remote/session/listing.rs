@@ -15,7 +15,7 @@ use tonic::Status;
 
 use crate::inner::StoreInner;
 use crate::key::resource_prefix;
-use crate::memory::{Charge, DataSize, OBJECT_OVERHEAD_BYTES};
+use crate::memory::{Charge, DataSize};
 use crate::remote::contact::LeaderContact;
 use crate::remote::keyspace::Keyspace;
 use crate::remote::read_client::ReadClient;
@@ -29,6 +29,9 @@ const CHUNKS_PER_WORKER: usize = 6;
 const CHUNK_BYTES: usize = 256 << 10;
 /// How long a load waits for a KMS plugin to decrypt a seed. Values are repaired if it arrives later.
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
+/// The heap includes the requests in progress, so one load that does not fit proves nothing.
+const LOAD_ATTEMPTS_MAX: usize = 3;
+const SHORTAGE_PAUSE: Duration = Duration::from_secs(2);
 
 /// Why a load has ended early.
 pub(super) enum LoadError {
@@ -106,8 +109,20 @@ impl Reader {
         Ok(DataSize { objects: counted.count, bytes: counted.bytes })
     }
 
+    /// Frees memory for another attempt at a load that does not fit, and counts it in `shortages`. It never returns
+    /// after the last attempt.
+    pub async fn make_room(&self, shortages: &mut usize) {
+        *shortages += 1;
+        let Some(store) = self.store.upgrade().filter(|_| *shortages < LOAD_ATTEMPTS_MAX) else {
+            return self.report_out_of_memory().await;
+        };
+
+        store.evict_all().await;
+        tokio::time::sleep(SHORTAGE_PAUSE).await;
+    }
+
     /// Reports that the objects which must be cached do not fit, and never returns.
-    pub async fn report_out_of_memory<T>(&self) -> T {
+    async fn report_out_of_memory<T>(&self) -> T {
         let size = self.count(REGISTRY, 0).await.unwrap_or_default();
         if let Some(store) = self.store.upgrade() {
             store.out_of_memory.send_replace(Some(size));
@@ -146,12 +161,18 @@ impl Reader {
             let Some(resource) = resource_prefix(&kvs[0].key).and_then(|prefix| resources.get(prefix)) else {
                 continue;
             };
-            let values =
-                kvs.iter().map(|kv| resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision));
-            part.values.insert(resource.spec().prefix.clone(), values.collect());
-            part.bytes += kvs.iter().map(|kv| kv.value.len() + OBJECT_OVERHEAD_BYTES).sum::<usize>();
+            let values: Vec<DecodedValue> = kvs.iter().map(|kv| kept_value(resource, kv)).collect();
+            part.bytes += values.iter().map(DecodedValue::cached_bytes).sum::<usize>();
+            part.values.insert(resource.spec().prefix.clone(), values);
         }
         part
+    }
+}
+
+fn kept_value(resource: &Resource, kv: &v1::KeyValue) -> DecodedValue {
+    match resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision) {
+        DecodedValue::Object(object) => DecodedValue::Object(resource.kept_part(object)),
+        other => other,
     }
 }
 

@@ -8,9 +8,10 @@ use kuorum_proto::v1;
 use super::listing::{Listing, LoadError, Reader};
 use super::{Session, SessionEnd};
 use crate::inner::StoreInner;
+use crate::policy::CachePolicy;
 use crate::remote::position::start_of;
 use crate::remote::read_client::ReadClient;
-use crate::resource::{CachePolicy, Resource};
+use crate::resource::Resource;
 
 /// The keys that tell of a restore or a drop.
 const PREFIX_STATE: &str = "/registry/kuorum/prefix/state/";
@@ -83,6 +84,10 @@ impl Session {
         reader: Reader,
         position: Option<v1::Position>,
     ) -> Result<(Vec<Resource>, Listing), SessionEnd> {
+        let reloading = self.store.upgrade().ok_or(SessionEnd::Dropped)?.reloading.clone();
+        let _reloading = reloading.lock().await;
+
+        let mut shortages = 0;
         loop {
             let mut resources = self.store.upgrade().ok_or(SessionEnd::Dropped)?.resources();
             let total = resources.len();
@@ -91,12 +96,14 @@ impl Session {
             match self.list(&reader, &resources, resources.len() == total, position.clone()).await {
                 Ok(listing) => return Ok((resources, listing)),
                 Err(LoadError::Status(status)) => return Err(status.into()),
-                Err(LoadError::TooLarge) => resources.retain(|resource| resource.policy() == CachePolicy::IfRoom),
+                Err(LoadError::TooLarge) => {}
             }
-            if resources.is_empty() {
-                return reader.report_out_of_memory().await;
+
+            // One that is empty now may have grown.
+            for resource in resources {
+                resource.evict().await;
             }
-            resources.iter().for_each(Resource::evict);
+            reader.make_room(&mut shortages).await;
         }
     }
 
@@ -111,9 +118,9 @@ impl Session {
         is_everything: bool,
         position: Option<v1::Position>,
     ) -> Result<Listing, LoadError> {
-        let fits = |store: &StoreInner, _| {
+        let fits = |store: &StoreInner, bytes| {
             let memory = &store.context.memory;
-            memory.objects.bytes() <= memory.shares().loaded_objects()
+            bytes <= memory.shares().significant_resource() || !memory.is_exhausted()
         };
         let first = self.keyspace.range(if is_everything { REGISTRY } else { PREFIX_STATE });
         let (first, mut listing) = (v1::RangeRequest { linearizable: true, position, ..first }, Listing::default());

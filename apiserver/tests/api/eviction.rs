@@ -1,6 +1,7 @@
 //! Resources that are served from the store, because of `--watch-cache-sizes` or for lack of memory.
 
 use kuorum_cache::MemoryShares;
+use kuorum_cache_testing::InMemory;
 use kuorum_schema::{Value, json};
 
 use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
@@ -15,7 +16,7 @@ pub async fn without_caches() -> Server {
     let mut config = without_service_accounts();
     config.memory.watch_cache_sizes = ["configmaps#0", "secrets#0", "widgets.example.com#0"].map(str::to_owned).into();
     let server = Server::with_config(config).await;
-    assert!(server.app.resource_named("", "v1", "configmaps").unwrap().1.is_uncached());
+    assert!(server.app.resource_named("", "v1", "configmaps").unwrap().1.is_evicted());
     server
 }
 
@@ -50,7 +51,7 @@ async fn pages_are_short_and_consistent() {
     create_large_objects(&server).await;
     let mut page = server.get(&format!("{CONFIG_MAPS}?limit=500&resourceVersion=0")).await.is(200).json();
     let mut found = names(&page);
-    assert!(found.len() < OBJECTS && page["metadata"]["remainingItemCount"].is_null());
+    assert!(found.len() < OBJECTS && page["metadata"]["remainingItemCount"] == json!(OBJECTS - found.len()));
     server.delete(&format!("{CONFIG_MAPS}/c11")).await.is(200);
     while let Some(token) = page["metadata"]["continue"].as_str() {
         page = server.get(&format!("{CONFIG_MAPS}?limit=500&continue={token}")).await.is(200).json();
@@ -110,6 +111,7 @@ async fn the_largest_resource_leaves_the_cache_without_a_gap_in_its_watches() {
     server.store.set_memory(MemoryShares::of(16 << 20));
     let watch = server.watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1")).await;
     create_large_objects(&server).await;
+    server.store.evict_until_there_is_room().await;
     assert!(server.store.memory_usage().objects < 1 << 20);
     assert_eq!(events(&watch.await), all_names().iter().map(|name| format!("ADDED {name}")).collect::<Vec<_>>());
     server.get(&format!("{CONFIG_MAPS}/c00")).await.is(200);
@@ -122,6 +124,7 @@ async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
     let server = Server::start().await;
     server.store.set_memory(MemoryShares::of(8 << 20));
     let create = async |name: &str| {
+        server.store.measure_heap();
         let container = json!({"name": "c", "image": "i", "args": ["x".repeat(400_000)]});
         server
             .post(TEMPLATES, &json!({"metadata": {"name": name}, "template": {"spec": {"containers": [container]}}}))
@@ -183,4 +186,90 @@ async fn controllers_count_and_delete_what_is_not_cached() {
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
     assert!(names(&server.get("/apis/example.com/v1/widgets").await.is(200).json()).is_empty());
     controllers.stop().await;
+}
+
+#[tokio::test]
+async fn a_list_that_cannot_be_streamed_and_does_not_fit_is_refused() {
+    let server = without_caches().await;
+    create_large_objects(&server).await;
+    let past = server.store.revision();
+    server.delete(&format!("{CONFIG_MAPS}/c00")).await.is(200);
+    server.store.evict_all().await;
+    server.app.set_memory(MemoryShares::of(64 << 20));
+
+    // The size of the first is known in advance, and that of the second only while it is read.
+    for query in [String::new(), format!("resourceVersion={past}&resourceVersionMatch=Exact")] {
+        for accept in [PROTOBUF, "application/yaml"] {
+            let list = async |limit| {
+                let path = format!("{CONFIG_MAPS}?limit={limit}&{query}");
+                server.call_with("GET", &path, &[("accept", accept)], None::<String>).await
+            };
+            list(0).await.is(429);
+            list(2).await.is(200);
+        }
+    }
+    assert_eq!(server.app.overload.bodies.lists.held(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_list_waits_for_its_memory_before_it_begins() {
+    let server = without_caches().await;
+    create_large_objects(&server).await;
+    server.app.set_memory(MemoryShares::of(64 << 20));
+
+    let unread = server.watch(CONFIG_MAPS).await;
+    server.get(CONFIG_MAPS).await.is(429);
+
+    let (waiting, first) = tokio::join!(server.get(CONFIG_MAPS), unread);
+    for list in [first, waiting] {
+        assert_eq!(names(&list.is(200).json()), all_names());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_watch_by_node_gets_the_events_of_an_evicted_custom_resource() {
+    const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
+    let server = without_caches().await;
+    let mut crd = widget_crd(json!({"type": "object", "properties": {"nodeName": {"type": "string"}}}));
+    crd["spec"]["versions"][0]["selectableFields"] = json!([{"jsonPath": ".spec.nodeName"}]);
+    create_crd(&server, &crd).await;
+
+    let watch = server.watch(&format!("{WIDGETS}?watch=1&timeoutSeconds=1&fieldSelector=spec.nodeName=a")).await;
+    server.post(WIDGETS, &widget("w", json!({"nodeName": "a"}))).await.is(201);
+    server.patch(&format!("{WIDGETS}/w"), MERGE, &json!({"spec": {"nodeName": "b"}})).await.is(200);
+    assert_eq!(events(&watch.await), ["ADDED w", "DELETED w"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn controllers_read_no_bodies_that_a_change_does_not_concern() {
+    const SECRETS: &str = "/api/v1/namespaces/default/secrets";
+    const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
+    let server = without_caches().await;
+    let controllers = server.run_controllers("garbagecollector,serviceaccount-token");
+    let owner = server.post(ACCOUNTS, &json!({"metadata": {"name": "owner"}})).await.is(201).json();
+    for name in all_names() {
+        server.post(SECRETS, &json!({"metadata": {"name": name}})).await.is(201);
+    }
+    server.post(CONFIG_MAPS, &crate::garbage_collection::owned("dependent", &[&owner])).await.is(201);
+
+    server.delete(&format!("{ACCOUNTS}/owner?propagationPolicy=Foreground")).await.is(200);
+    server.wait_until_gone(&format!("{ACCOUNTS}/owner")).await;
+    let reads = server.store.memory_backend().unwrap().take_past_reads();
+    assert!(reads.rows < OBJECTS, "{reads:?}");
+    controllers.stop().await;
+}
+
+#[tokio::test]
+async fn only_an_administrator_can_evict_the_caches() {
+    const EVICT: &str = "/debug/cache/evict";
+    let server = Server::start().await;
+    server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
+    let evicted = async || server.get("/ui/state").await.json()["uncached"].clone();
+
+    server.call_with("POST", EVICT, &[("authorization", "Bearer alice-token")], None::<String>).await.is(403);
+    server.get(EVICT).await.is(405);
+    assert_eq!(evicted().await, json!([]));
+
+    server.call("POST", EVICT, None).await.is(200);
+    assert_eq!(evicted().await, json!(["configmaps"]));
 }

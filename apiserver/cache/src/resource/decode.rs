@@ -1,0 +1,116 @@
+//! Turns the stored values of a resource into objects.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::Resource;
+use crate::error::StoreError;
+use crate::memory::{OBJECT_OVERHEAD_BYTES, cached_bytes};
+use crate::object::Object;
+use crate::transform::{ENCRYPTED_PREFIX, KeyTag, TransformerError, Unreadable};
+
+/// The result of decoding a stored value.
+pub(crate) enum DecodedValue {
+    Object(Arc<Object>),
+    Unreadable(Unreadable),
+    /// The key does not name an object of this resource.
+    Foreign,
+}
+
+impl DecodedValue {
+    /// Returns about how much memory the value takes.
+    pub fn cached_bytes(&self) -> usize {
+        match self {
+            DecodedValue::Object(object) => cached_bytes([object].into_iter()),
+            DecodedValue::Unreadable(value) => value.stored.as_ref().map_or(0, Bytes::len) + OBJECT_OVERHEAD_BYTES,
+            DecodedValue::Foreign => 0,
+        }
+    }
+}
+
+impl Resource {
+    /// Decrypts and decodes a stored value.
+    pub(crate) fn decode_value(&self, key: &[u8], value: &Bytes, created: u64, modified: u64) -> DecodedValue {
+        let spec = &self.shared.spec;
+        let Some(name) = self.relative_key(key).filter(|name| name.contains('/') == spec.namespaced) else {
+            tracing::error!(key = %String::from_utf8_lossy(key), "store key does not name an object; ignoring it");
+            return DecodedValue::Foreign;
+        };
+        self.decode(name, key, value, (created, modified)).map_or_else(
+            |error| {
+                let (prefix, reason) = (&spec.prefix, error.to_string());
+                tracing::error!(
+                    key = name,
+                    prefix,
+                    reason,
+                    "stored value is unreadable; requests for it fail until it is repaired or deleted"
+                );
+                // The value is a slice of a larger message.
+                let stored = (!self.drops_bodies()).then(|| Bytes::copy_from_slice(value));
+                let (revision, create_revision) = (modified, created);
+                DecodedValue::Unreadable(Unreadable { key: name.into(), revision, reason, create_revision, stored })
+            },
+            DecodedValue::Object,
+        )
+    }
+
+    /// `name` is `key` without the resource's prefix.
+    pub(crate) fn decode(
+        &self,
+        name: &str,
+        key: &[u8],
+        value: &Bytes,
+        (created, modified): (u64, u64),
+    ) -> Result<Arc<Object>, TransformerError> {
+        let (plaintext, key_tag) = self.decrypt(key, value)?;
+        Ok(Arc::new(Object::decode(name, &plaintext, created, modified, &self.spec().fields)?.with_key_tag(key_tag)))
+    }
+
+    /// Decrypts a stored value, returning its plaintext and key tag.
+    fn decrypt(&self, key: &[u8], stored: &Bytes) -> Result<(Bytes, KeyTag), TransformerError> {
+        let store = self.shared.store.upgrade();
+        let Some(transformer) = store.as_ref().and_then(|store| store.transformer.get()) else {
+            if stored.starts_with(ENCRYPTED_PREFIX) {
+                return Err("identity transformer tried to read encrypted data".into());
+            }
+            return Ok((stored.clone(), 0));
+        };
+        let (plaintext, key_tag) = transformer.decrypt(&self.spec().prefix, key, stored)?;
+        Ok((plaintext.map_or_else(|| stored.clone(), Bytes::from), key_tag))
+    }
+
+    /// Like [`Resource::decode_value`], for an uncached version. An unreadable value is an error.
+    pub(crate) fn decode_uncached(
+        &self,
+        key: &[u8],
+        value: &Bytes,
+        created: u64,
+        modified: u64,
+    ) -> Result<Option<Arc<Object>>, StoreError> {
+        match self.decode_value(key, value, created, modified) {
+            DecodedValue::Object(object) => Ok(Some(object)),
+            DecodedValue::Unreadable(unreadable) => Err(unreadable.error(&self.shared.spec.prefix)),
+            DecodedValue::Foreign => Ok(None),
+        }
+    }
+
+    /// Like [`Resource::decode_uncached`], but a version that is still current is shared with the cache.
+    pub(crate) fn decode_past(
+        &self,
+        key: &[u8],
+        value: &Bytes,
+        created: u64,
+        modified: u64,
+    ) -> Result<Option<Arc<Object>>, StoreError> {
+        match self.relative_key(key).and_then(|key| self.get_key(key)) {
+            Some(current) if current.revision() == modified => Ok(Some(current)),
+            _ => self.decode_uncached(key, value, created, modified),
+        }
+    }
+
+    /// Returns as much of an object as the resource keeps in memory.
+    pub(crate) fn kept_part(&self, object: Arc<Object>) -> Arc<Object> {
+        if self.drops_bodies() && object.has_body() { Arc::new(object.without_body()) } else { object }
+    }
+}

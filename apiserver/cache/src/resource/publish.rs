@@ -1,0 +1,131 @@
+//! Makes a new state of a resource visible to its observers, readers, event handlers and watchers, in this order.
+
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::{ByKey, DecodedValue, Residence, Resource};
+use crate::memory::cached_bytes;
+use crate::node_index::NodeIndex;
+use crate::observer::Change;
+use crate::snapshot::ResourceState;
+use crate::watch::WatchError;
+
+impl Resource {
+    /// Replaces all objects, at the initial load or after a gap in the events. `values` must be in strict key order.
+    pub(crate) fn replace(&self, values: Vec<DecodedValue>, revision: u64) {
+        let _writer = self.shared.writer.lock();
+        self.replace_state(values, revision, |swap| self.reset_hub(revision, swap));
+        self.set_cached();
+    }
+
+    pub(crate) fn set_cached(&self) {
+        self.shared.residence.send_replace(Residence::Cached);
+    }
+
+    /// Like [`Resource::replace`], but the resource does not count as cached yet.
+    pub(crate) fn install(&self, values: Vec<DecodedValue>, revision: u64) {
+        let _writer = self.shared.writer.lock();
+        self.replace_state(values, revision, |swap| self.reset_hub(revision, swap));
+    }
+
+    /// Drops all objects without ending the watches. As for the functions below, the caller holds the writer's lock.
+    pub(crate) fn clear(&self) {
+        self.replace_state(Vec::new(), self.current_revision(), |swap| self.shared.hub.publish(&[], swap));
+    }
+
+    /// `under_hub_lock` must call its argument.
+    #[expect(clippy::mutable_key_type, reason = "hash and order are those of the key, which does not change")]
+    fn replace_state(
+        &self,
+        values: Vec<DecodedValue>,
+        revision: u64,
+        under_hub_lock: impl FnOnce(Box<dyn FnOnce() + '_>),
+    ) {
+        let (mut objects, mut unreadable) = (Vec::with_capacity(values.len()), Vec::new());
+        for value in values {
+            match value {
+                DecodedValue::Object(object) => objects.push(self.kept_part(object)),
+                DecodedValue::Unreadable(value) => unreadable.push(value),
+                DecodedValue::Foreign => {}
+            }
+        }
+        let index: HashSet<ByKey> = objects.iter().cloned().map(ByKey).collect();
+        let nodes = NodeIndex::new(&self.shared.spec.fields, &objects);
+        let state = Arc::new(ResourceState::new(objects, revision));
+        let replaced = self.shared.state.load_full();
+        self.shared.pins.release_all();
+        under_hub_lock(Box::new(|| {
+            self.shared.observers.replaced(state.objects.iter());
+            {
+                let (mut current, mut current_nodes) = (self.shared.index.write(), self.shared.nodes.write());
+                (*current, *current_nodes) = (index, nodes);
+                self.shared.unreadable.replace(unreadable);
+                self.shared.state.store(state.clone());
+            }
+            self.shared.event_handlers.replaced(state.objects.iter());
+        }));
+        self.shared.charge.set(cached_bytes(state.objects.iter()));
+        self.shared.pins.record(replaced.objects.iter(), state.objects.iter());
+    }
+
+    /// Publishes a state whose last change cannot be delivered as an event. All watches end.
+    pub(crate) fn publish_gap(&self, state: ResourceState, changes: &[Change]) {
+        let revision = state.changed;
+        let state = Arc::new(state);
+        self.reset_hub(revision, || self.swap(state, changes));
+    }
+
+    fn reset_hub(&self, revision: u64, publish: impl FnOnce()) {
+        self.shared.hub.reset(revision, WatchError::Closed, || {
+            publish();
+            // Their revisions may be those of another history.
+            self.shared.event_reads.forget_all();
+            self.shared.had_unreadable.store(!self.shared.unreadable.is_empty(), Ordering::Relaxed);
+        });
+    }
+
+    /// Publishes a new state, with the changes that led to it from the last one.
+    pub(crate) fn publish(&self, state: ResourceState, changes: Vec<Change>) {
+        let state = Arc::new(state);
+        self.shared.hub.publish(&changes, || self.swap(state, &changes));
+        self.shared.metrics.received(changes.len());
+    }
+
+    fn swap(&self, state: Arc<ResourceState>, changes: &[Change]) {
+        self.shared.observers.changed(changes);
+        self.swap_unobserved(state, changes);
+        self.shared.event_handlers.changed(changes);
+    }
+
+    /// Replaces the state for readers only.
+    pub(crate) fn swap_unobserved(&self, state: Arc<ResourceState>, changes: &[Change]) {
+        {
+            let (mut index, mut nodes) = (self.shared.index.write(), self.shared.nodes.write());
+            for change in changes {
+                nodes.update(change.before.as_ref(), change.after.as_ref());
+                match (&change.before, &change.after) {
+                    (_, Some(object)) => drop(index.replace(ByKey(object.clone()))),
+                    (Some(object), None) => drop(index.remove(object.key())),
+                    (None, None) => {}
+                }
+            }
+            // Swap inside the lock, so that a get never returns a newer object than a subsequent list.
+            self.shared.state.store(state);
+        }
+        let removed = changes.iter().filter_map(|change| change.before.as_ref());
+        let added = changes.iter().filter_map(|change| change.after.as_ref());
+        // Only now, so that no reader finds a repaired object neither among the objects nor among the unreadable values.
+        self.shared.unreadable.remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
+        let bytes = self.cached_bytes() + cached_bytes(added.clone());
+        self.shared.charge.set(bytes.saturating_sub(cached_bytes(removed.clone())));
+        self.shared.pins.record(removed, added);
+    }
+
+    /// Frees the capacity that a resource needed when it was much larger.
+    pub(crate) fn shrink_index(&self) {
+        let mut index = self.shared.index.write();
+        let objects = index.len();
+        index.shrink_to(4 * objects);
+    }
+}

@@ -1,0 +1,158 @@
+//! What evicted bodies cost in reads of the store, and how the size of the heap decides about them.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures_util::future::join_all;
+use kuorum_cache::watch::{ChunkLimits, Filter, JsonLines, Scope, WatchStart, Watcher};
+use kuorum_cache::{
+    CachePolicy, Evictable, MemoryShares, Object, Resource, ResourceSpec, Store, StoreError, Txn, value,
+};
+use kuorum_cache_testing::{InMemory, PastReads};
+use tokio::time::{Duration, Instant};
+
+const MEMORY_BYTES: usize = 8 << 20;
+
+struct Fixture {
+    store: Store,
+    things: Resource,
+    heap: Arc<AtomicUsize>,
+}
+
+impl Fixture {
+    /// Has 100 objects of 1 kB.
+    async fn new(policy: CachePolicy) -> Self {
+        let store = Store::memory();
+        let heap = Arc::new(AtomicUsize::new(0));
+        let metered = heap.clone();
+        store.set_heap_meter(move || metered.load(Ordering::Relaxed));
+        store.set_memory(MemoryShares::of(MEMORY_BYTES));
+
+        let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: false, fields: Vec::new() };
+        let fixture = Fixture { things: store.register_with(spec, policy), store, heap };
+        for number in 0..100 {
+            fixture.put(&format!("{number:02}"), 1000).await.unwrap();
+        }
+        fixture
+    }
+
+    async fn put(&self, name: &str, bytes: usize) -> Result<(), StoreError> {
+        let json = format!(r#"{{"metadata":{{"labels":{{"n":"{name}"}}}},"data":"{}"}}"#, "x".repeat(bytes));
+        let txn = Txn::new().put(self.things.key("", name), value::pack(json.as_bytes(), 13));
+        self.store.commit(txn, deadline()).await.map(drop)
+    }
+
+    async fn delete(&self, name: &str) {
+        self.store.commit(Txn::new().delete(self.things.key("", name)), deadline()).await.unwrap();
+    }
+
+    async fn watch(&self, filter: Option<Filter>) -> Watcher {
+        self.things.watch(WatchStart::After(self.store.revision()), Scope::default(), filter, deadline()).await.unwrap()
+    }
+
+    async fn set_heap(&self, percent: usize) {
+        self.heap.store(MEMORY_BYTES * percent / 100, Ordering::Relaxed);
+        self.store.measure_heap();
+        self.store.evict_until_there_is_room().await;
+        self.store.restore_what_fits().await;
+    }
+
+    fn reads(&self) -> PastReads {
+        self.store.memory_backend().unwrap().take_past_reads()
+    }
+}
+
+fn deadline() -> Instant {
+    Instant::now() + Duration::from_secs(60)
+}
+
+async fn next_events(watcher: &mut Watcher) -> String {
+    String::from_utf8(watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().bytes.into()).unwrap()
+}
+
+#[tokio::test]
+async fn only_wanted_bodies_are_read_and_adjacent_ones_together() {
+    let fixture = Fixture::new(CachePolicy::Never(Evictable::Bodies)).await;
+    assert_eq!(fixture.things.count("").await, Ok(100));
+    assert!(fixture.things.read("", "absent", deadline()).await.unwrap().is_none());
+    assert_eq!(fixture.reads().requests, 0);
+
+    let is_wanted = |object: &Object| object.labels().get("n").unwrap().starts_with(['1', '7']);
+    for objects in join_all((0..5).map(|_| fixture.things.read_all("", is_wanted, deadline()))).await {
+        assert_eq!(objects.unwrap().iter().filter(|object| object.has_body()).count(), 20);
+    }
+
+    let reads = fixture.reads();
+    assert_eq!((reads.requests, reads.rows), (2, 20));
+}
+
+#[tokio::test]
+async fn watchers_read_nothing_for_an_update_and_share_the_read_for_a_deletion() {
+    for part in [Evictable::Bodies, Evictable::Everything] {
+        let fixture = Fixture::new(CachePolicy::Never(part)).await;
+        let mut watchers = join_all((0..20).map(|_| fixture.watch(None))).await;
+
+        fixture.put("00", 3).await.unwrap();
+        for events in join_all(watchers.iter_mut().map(next_events)).await {
+            assert!(events.contains("MODIFIED") && events.contains(r#""xxx""#), "{events}");
+        }
+        assert_eq!(fixture.reads().requests, 0);
+
+        fixture.delete("00").await;
+        for events in join_all(watchers.iter_mut().map(next_events)).await {
+            assert!(events.contains("DELETED") && events.contains(r#""xxx""#), "{events}");
+        }
+        assert_eq!(fixture.reads().requests, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_watcher_of_a_label_sees_no_other_objects() {
+    let fixture = Fixture::new(CachePolicy::Always).await;
+    let accepts = Arc::new(|object: &Object| {
+        assert_eq!(object.name(), "07");
+        true
+    });
+    let required_label = Some(Box::new(("n".to_owned(), "07".to_owned())));
+    let mut watcher = fixture.watch(Some(Filter { accepts, reads_bodies: false, required_label })).await;
+
+    for name in ["06", "07", "08"] {
+        fixture.put(name, 0).await.unwrap();
+    }
+    assert_eq!(next_events(&mut watcher).await.lines().count(), 1);
+}
+
+#[tokio::test]
+async fn a_resource_leaves_and_returns_by_the_size_of_the_heap() {
+    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
+    for (percent, is_evicted) in [(60, false), (65, true), (55, true), (45, false)] {
+        fixture.set_heap(percent).await;
+        assert_eq!(fixture.things.is_evicted(), is_evicted, "at {percent} %");
+        assert!(fixture.things.snapshot().iter().all(|object| object.has_body() != is_evicted));
+    }
+}
+
+#[tokio::test]
+async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
+    for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
+        let fixture = Fixture::new(policy).await;
+        fixture.put("large", MEMORY_BYTES).await.unwrap();
+        fixture.set_heap(70).await;
+        fixture.put("another", 0).await.unwrap();
+        fixture.delete("large").await;
+
+        fixture.set_heap(80).await;
+        assert_eq!(fixture.put("more", 0).await, Err(StoreError::NoMemory("/registry/g/things/".to_owned())));
+        fixture.put("00", 2000).await.unwrap();
+        fixture.delete("01").await;
+    }
+}
+
+#[tokio::test]
+async fn a_resource_that_can_leave_entirely_is_never_refused() {
+    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Everything)).await;
+    fixture.set_heap(90).await;
+    fixture.put("more", 0).await.unwrap();
+    assert_eq!(fixture.things.cached_bytes(), 0);
+    assert_eq!(fixture.things.count("").await, Ok(101));
+}
