@@ -98,25 +98,46 @@ impl MatchCriteria {
     }
 
     /// Whether both the object selector and the namespace selector match.
-    pub async fn matches_selectors(
-        &self,
-        review: &Review<'_>,
-        object: Option<&Value>,
-        old: Option<&Value>,
-    ) -> Result<bool, ApiError> {
+    pub async fn matches_selectors(&self, request: &mut RequestLabels<'_>) -> Result<bool, ApiError> {
         self.objects.as_ref().map_err(ApiError::internal)?;
-        if self.excludes_labels(&object_labels(review, object, old)) {
+        if self.excludes_labels(&request.of_objects) {
             return Ok(false);
         }
+
         let namespaces = self.namespaces.as_ref().map_err(ApiError::internal)?;
         if namespaces.is_everything() {
             return Ok(true);
         }
-        if review.kind.descriptor.is_namespace {
-            let namespace_object = object.filter(|_| review.subresource.is_empty()).or(old).unwrap_or(&Value::Null);
-            return Ok(namespaces.matches(object_meta(namespace_object).labels().raw()));
+        if let Some(labels) = request.of_written_namespace {
+            return Ok(namespaces.matches(labels));
         }
-        Ok(get_namespace(review).await?.is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
+
+        if request.namespace.is_none() {
+            request.namespace = get_namespace(request.review).await?;
+        }
+        Ok(request.namespace.as_ref().is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
+    }
+}
+
+/// What selectors see of a request. It is looked up once, because there may be thousands of bindings.
+pub struct RequestLabels<'a> {
+    review: &'a Review<'a>,
+    of_objects: [Option<&'a Value>; 2],
+    /// Set if the object is itself a Namespace.
+    of_written_namespace: Option<&'a Value>,
+    /// Set when a selector first needs it.
+    namespace: Option<Arc<Object>>,
+}
+
+impl<'a> RequestLabels<'a> {
+    pub fn new(review: &'a Review<'a>, object: Option<&'a Value>, old: Option<&'a Value>) -> Self {
+        let written = object.filter(|_| review.subresource.is_empty()).or(old).unwrap_or(&Value::Null);
+        RequestLabels {
+            review,
+            of_objects: object_labels(review, object, old),
+            of_written_namespace: review.kind.descriptor.is_namespace.then(|| object_meta(written).labels().raw()),
+            namespace: None,
+        }
     }
 }
 

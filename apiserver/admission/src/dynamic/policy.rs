@@ -24,7 +24,7 @@ use serde::Deserialize;
 use super::configuration::{ConfigurationCache, Index, Matched};
 use super::expressions::{EvaluationError, Expression, Inputs};
 use super::manifests::{Manifests, Source};
-use super::matching::{MatchCriteria, get_namespace, object_labels};
+use super::matching::{MatchCriteria, RequestLabels, get_namespace, object_labels};
 use super::params::{ParamRef, param_kind};
 use super::versioned::VersionedRequest;
 use crate::Review;
@@ -198,8 +198,9 @@ impl<'a, R> EvaluationPlan<'a, R> {
         old: Option<&Value>,
     ) -> Result<Self, Undecided> {
         let mut plan = EvaluationPlan { invocations: Vec::new(), denials: Vec::new() };
+        let mut labels = RequestLabels::new(review, object, old);
         for (bound, version) in matched {
-            if let Err(error) = plan.add(bound, version, review, object, old).await {
+            if let Err(error) = plan.add(bound, version, review, &mut labels).await {
                 plan.deny(&bound.policy, None, format!("failed to configure policy: {}", error.into_failure()?));
             }
         }
@@ -211,11 +212,10 @@ impl<'a, R> EvaluationPlan<'a, R> {
         bound: &'a BoundPolicy<R>,
         version: &'a Arc<Kind>,
         review: &Review<'_>,
-        object: Option<&Value>,
-        old: Option<&Value>,
+        labels: &mut RequestLabels<'_>,
     ) -> Result<(), GuardError> {
         let policy = &*bound.policy;
-        if !policy.criteria.matches_selectors(review, object, old).await? {
+        if !policy.criteria.matches_selectors(labels).await? {
             return Ok(());
         }
         let kind = match &policy.param_kind {
@@ -225,7 +225,7 @@ impl<'a, R> EvaluationPlan<'a, R> {
         let has_custom_params = kind.as_ref().is_some_and(|kind| kind.is_unstructured());
         let namespace = if policy.reads_namespace { namespace_object(review).await? } else { Value::Null };
         for binding in bound.bindings.iter().filter(|binding| binding.criteria.matching_version(review).is_some()) {
-            let params = match (binding.criteria.matches_selectors(review, object, old).await, &binding.params, &kind) {
+            let params = match (binding.criteria.matches_selectors(labels).await, &binding.params, &kind) {
                 (Err(error), ..) => Err(error.into()),
                 (Ok(false), ..) => continue,
                 (Ok(true), Some(params), Some(kind)) => params.collect(review, kind).await,

@@ -26,7 +26,7 @@ use tokio::time::Instant;
 use super::configuration::{ConfigurationCache, Index, Matched};
 use super::expressions::{Expression, Inputs};
 use super::manifests::{Manifests, Source};
-use super::matching::MatchCriteria;
+use super::matching::{MatchCriteria, RequestLabels};
 use super::response::WebhookResponse;
 use super::versioned::{VersionedRequest, VersionedRequests};
 use crate::latency::Phase;
@@ -148,7 +148,7 @@ impl Hook {
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<Option<Arc<VersionedRequest>>, ApiError> {
-        if !self.criteria.matches_selectors(review, object, old).await? {
+        if !self.criteria.matches_selectors(&mut RequestLabels::new(review, object, old)).await? {
             return Ok(None);
         }
         let versioned = versions.get(review, version, object, old).await?;
