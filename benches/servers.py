@@ -193,10 +193,10 @@ class OwnServer(Server):
 
 
 class Cluster(OwnServer):
-    """Front-ends, by default without controllers, and three members, for a `with` block. The front-ends come first in `pids`."""
+    """Front-ends, by default without controllers, and members, for a `with` block. The front-ends come first in `pids`."""
 
     def __init__(self, front_ends: int = 1, *, rsa: bool = False, port_sharing: bool = False, profile: Profile = plain,
-                 binary: Path = KUORUM, controllers: str = "-*") -> None:
+                 binary: Path = KUORUM, controllers: str = "-*", members: int = 3) -> None:
         """`rsa` chooses the serving key. `port_sharing` applies if this release of kuorum has it."""
         self.directory = Path(tempfile.mkdtemp(prefix="kuorum-measure-"))
         port = self.base_port = free_ports()
@@ -207,7 +207,7 @@ class Cluster(OwnServer):
             flags += rsa_serving_flags(self.directory / "pki")
         if port_sharing and PORT_SHARING in run(KUORUM, "apiserver", "--help"):
             flags.append(f"{PORT_SHARING}=true")
-        self.processes = LocalCluster(self.directory, base_port=port, front_ends=front_ends, flags=flags,
+        self.processes = LocalCluster(self.directory, base_port=port, members=members, front_ends=front_ends, flags=flags,
                                       environment=ENVIRONMENT | {"KUORUM_BIN": str(binary), "KUORUM_CONTROLLERS": controllers})
         files = sorted(self.directory.glob("*-[0-9].pid"))
         super().__init__(self.directory / "kubeconfig-1", [int(file.read_text()) for file in files])
