@@ -12,12 +12,25 @@ ROOT = Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "benches"))
 from aging import records
 from aging.report import CONTROL
-from aging.trend import trend
+from aging.trend import IDLE_GROWTH_MAX, idle_growth, trend
 
 
 def rises(shape, *, is_sawtooth=False):
     curve = records.Curve("key", "title", 0.03, is_sawtooth)
     return trend(curve, [(200 * minute, shape(minute)) for minute in range(60)]).rises()
+
+
+def idle(front_end, member):
+    return {"front_end_idle_percent": front_end, "member_idle_percent": member}
+
+
+class IdleCost(unittest.TestCase):
+    def test_growth_that_compactions_reset_is_found(self):
+        samples = [idle(1, 1 + minute % 8 / 8) for minute in range(60)]
+        self.assertGreater(idle_growth(idle(1, 1), samples), IDLE_GROWTH_MAX)
+
+    def test_a_slower_machine_is_no_growth(self):
+        self.assertEqual(idle_growth(idle(1, 2), [idle(2, 4)] * 60), 1)
 
 
 class Trends(unittest.TestCase):
@@ -52,7 +65,7 @@ class Reports(unittest.TestCase):
 
     def save(self, system, *, samples=20, growth=0):
         file = self.directory / system
-        records.append(file, system=system)
+        records.append(file, system=system, baseline=idle(1, 1))
         for minute in range(1, samples + 1):
             figures = {curve.key: 100 + growth * minute for curve in [*records.CURVES, CONTROL]}
             records.append(file, sample={"pods": 200 * minute, "seconds": 60 * minute, **figures})
