@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, watch};
 
 use super::ServedKinds;
-use crate::backends::service::ServiceRef;
 use crate::documents::merged::{ExtensionDocuments, MergedDocuments};
 use crate::monitoring::{SeriesGuard, SeriesOwner};
 
@@ -38,7 +37,8 @@ pub struct Extension {
     /// The documents last fetched from the server.
     pub documents: ArcSwap<ExtensionDocuments>,
     _series: SeriesGuard,
-    _client_series: SeriesGuard,
+    /// Keeps the metric series of `client`.
+    pub client_series: OnceLock<SeriesGuard>,
 }
 
 impl Extension {
@@ -110,7 +110,7 @@ impl Extensions {
                 client: OnceLock::new(),
                 documents: ArcSwap::from_pointee(ExtensionDocuments::empty(spec)),
                 _series: SeriesOwner::ApiService(name.to_owned()).guard(),
-                _client_series: SeriesOwner::Host(ServiceRef::from_value(spec.service()).host()).guard(),
+                client_series: OnceLock::new(),
             })
         });
         let available = APIService::of(&object)

@@ -20,6 +20,7 @@ use crate::app::extensions::Extension;
 use crate::auth::User;
 use crate::body::Payload;
 use crate::context::{Request, Response};
+use crate::monitoring::SeriesOwner;
 use crate::request::audit_id::AUDIT_ID;
 use crate::request::query::{encode_path, escape};
 use crate::request::upgrade::is_upgrade;
@@ -130,6 +131,7 @@ pub fn resolve<'a>(app: &App, extension: &'a Extension) -> Result<ExtensionEndpo
     let spec = APIServiceSpec::of(&extension.spec);
     let service = ServiceRef::from_value(spec.service());
     let client = extension.client.get_or_init(|| {
+        extension.client_series.get_or_init(|| SeriesOwner::Host(service.host()).guard());
         let settings = Kubeconfig {
             server: format!("https://{}", service.host()),
             tls_server_name: Some(service.host()),
