@@ -123,15 +123,15 @@ async fn an_informer_reads_the_history_once_and_at_its_own_pace() {
 async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
     let cache = Fixture::new();
     cache.pods();
-    cache.churn(100, 1, LARGE).await;
+    cache.churn(200, 1, LARGE).await;
     // Watchers at the same revision would share their read.
-    let mut stalled = join_all((0..50).map(|after| cache.watch(after, None))).await;
+    let mut stalled = join_all((1..=100).map(|after| cache.watch(after, None))).await;
     for watcher in &mut stalled {
         assert!(
             watcher.poll_chunk(&mut Context::from_waker(Waker::noop()), &Revision, ChunkLimits::default()).is_pending()
         );
     }
-    assert_eq!(drain(&mut cache.watch(0, None).await).await.len(), 100);
+    assert_eq!(drain(&mut cache.watch(0, None).await).await.len(), 200);
     let reads = cache.backend().take_past_reads();
     assert_eq!(reads.rows - reads.requests, 32 * 5, "32 batches have six events, and the others one");
 }
