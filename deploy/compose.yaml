@@ -97,6 +97,8 @@ x-apiserver: &apiserver
     KUORUM_REQUESTHEADER_UID_HEADERS: X-Remote-Uid
     KUORUM_REQUESTHEADER_GROUP_HEADERS: X-Remote-Group
     KUORUM_REQUESTHEADER_EXTRA_HEADERS_PREFIX: X-Remote-Extra-
+    # Not a flag, so that the image of a release without it still starts.
+    KUORUM_PROXY_PROTOCOL_TRUSTED_SOURCES: haproxy
     KUORUM_ALLOW_PRIVILEGED: "true"
     KUORUM_CONTROLLERS: "*"
     KUORUM_SHUTDOWN_DELAY_DURATION: 2s
@@ -194,6 +196,8 @@ services:
     # It does not wait for their health, because it must also start while one is down or the store has no quorum.
     depends_on: [apiserver-1, apiserver-2]
     entrypoint: ["haproxy", "-db", "-f", "/usr/local/etc/haproxy/haproxy.cfg"]
+    # The image's own signal closes the port, and then waits for watches that do not end.
+    stop_signal: SIGKILL
     ports:
       - "127.0.0.1:${KUORUM_PORT:-6443}:6443"
     volumes:
