@@ -11,7 +11,7 @@ use crate::object::Object;
 use crate::observer::Change;
 use crate::past_objects::BATCH_TIMEOUT;
 use crate::policy::{CachePolicy, Evictable};
-use crate::resource::Resource;
+use crate::resource::{DecodedValue, Resource};
 use crate::snapshot::{ResourceState, Snapshot, SnapshotError};
 
 impl Resource {
@@ -23,6 +23,11 @@ impl Resource {
     /// Whether [`Resource::evict`] has something to do.
     pub(crate) fn is_evictable(&self) -> bool {
         self.policy().evictable().is_some() && !self.is_uncached() && !self.drops_bodies()
+    }
+
+    /// Whether an urgent eviction may be waiting for lists. Further ones must not [pin](Resource::pin) the bodies.
+    pub fn awaits_eviction(&self) -> bool {
+        self.is_evictable() && self.shared.store.upgrade().is_some_and(|store| store.memory.is_full())
     }
 
     pub(crate) fn evicted_bytes(&self) -> usize {
@@ -39,10 +44,35 @@ impl Resource {
         }
     }
 
-    async fn evict_bodies(self) {
+    /// New versions enter the cache without their bodies from now on.
+    pub(crate) fn stop_keeping_bodies(&self) {
         if self.set_drops_bodies(true) {
             self.log_eviction();
         }
+    }
+
+    /// Drops the bodies of values that a load has read. An object that it shares with the cache is replaced there too,
+    /// or else its body would not be freed.
+    pub(crate) fn evict_listed(&self, values: &mut [DecodedValue]) {
+        let mut old = Vec::new();
+        let mut new = Vec::new();
+        for value in values {
+            match value {
+                DecodedValue::Object(object) => {
+                    let evicted = self.share_if_unchanged(object.clone());
+                    old.push(std::mem::replace(object, evicted.clone()));
+                    new.push(evicted);
+                }
+                DecodedValue::Unreadable(value) => value.stored = None,
+                DecodedValue::Foreign => {}
+            }
+        }
+        self.exchange(old, new);
+        self.shared.pins.release_all();
+    }
+
+    async fn evict_bodies(self) {
+        self.stop_keeping_bodies();
         self.shared.hub.shrink_ring(0, u64::MAX);
         self.drop_unreadable_values();
 
@@ -103,7 +133,7 @@ impl Resource {
         let mut changes = Vec::new();
         for (old, new) in old.into_iter().zip(new) {
             let is_current = state.objects.get(old.key()).is_some_and(|current| Arc::ptr_eq(current, &old));
-            if is_current && new.has_body() != self.drops_bodies() {
+            if is_current && !Arc::ptr_eq(&old, &new) && new.has_body() != self.drops_bodies() {
                 state.insert(new.clone());
                 changes.push(Change::new(new.revision(), Some(old), Some(new)));
             }

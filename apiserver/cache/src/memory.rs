@@ -157,6 +157,10 @@ impl MemoryBudget {
         self.measured.load(Ordering::Relaxed)
     }
 
+    pub fn is_full(&self) -> bool {
+        self.heap() > self.shares().heap_for_growth()
+    }
+
     pub fn is_exhausted(&self) -> bool {
         self.measure() > self.shares().heap_for_loads()
     }

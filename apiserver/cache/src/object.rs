@@ -141,6 +141,20 @@ impl Object {
         }
     }
 
+    /// Whether either can take the place of the other. Equal revisions alone may be those of different histories.
+    pub(crate) fn is_copy_of(&self, other: &Object) -> bool {
+        let has_same_json = || match (&self.json_line, &other.json_line) {
+            (JsonLine::Evicted(own), JsonLine::Evicted(others)) => own == others,
+            _ => self.has_body() && other.has_body() && self.json_starts_with(&other.json()),
+        };
+        self.revision == other.revision
+            && self.create_revision == other.create_revision
+            && self.key_tag == other.key_tag
+            && self.json_len == other.json_len
+            && self.is_selected_like(other)
+            && has_same_json()
+    }
+
     /// `<namespace>/<name>`, or `<name>` for cluster-scoped objects: the order of lists.
     pub fn key(&self) -> &str {
         &self.text[..self.labels_start as usize]
@@ -387,6 +401,23 @@ mod tests {
             assert_eq!(joined, json.as_bytes()[at..]);
             assert!(object.json_starts_with(&json.as_bytes()[..at]));
             assert!(!object.json_starts_with(format!("{}\n", &json[..at]).as_bytes()));
+        }
+    }
+
+    #[test]
+    fn a_copy_has_the_same_contents_and_not_only_the_same_revision() {
+        let with_uid = |uid: &str| object("a", &format!(r#"{{"metadata":{{"uid":"{uid}"}}}}"#), &[]);
+        let original = with_uid("1");
+        assert!(!original.is_copy_of(&original.without_body()));
+
+        for (other, expected) in [
+            (with_uid("1"), true),
+            (with_uid("2"), false),
+            (with_uid("1").at_revision(8), false),
+            (with_uid("1").with_key_tag(1), false),
+        ] {
+            assert_eq!(original.is_copy_of(&other), expected);
+            assert_eq!(original.without_body().is_copy_of(&other.without_body()), expected);
         }
     }
 

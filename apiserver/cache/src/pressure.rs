@@ -33,7 +33,8 @@ impl StoreInner {
         }
     }
 
-    /// Evicts resources, the largest first, until the heap is small enough.
+    /// Evicts resources, the largest first, until the heap is small enough. A reload makes its own room, because it
+    /// shares their bodies.
     pub async fn evict_until_there_is_room(&self) {
         let memory = &self.context.memory;
         let mut candidates = self.evictable();
@@ -41,12 +42,16 @@ impl StoreInner {
 
         for resource in candidates {
             let heap = memory.measure();
-            // The bodies that a list is sending are freed only if it is aborted.
-            let can_wait = resource.shared.pins.has_readers() && heap <= memory.shares().heap_for_growth();
-            if heap <= memory.shares().heap_for_eviction() || can_wait {
+            if heap <= memory.shares().heap_for_eviction() || self.reloading.try_lock().is_err() {
                 return;
             }
-            resource.evict().await;
+
+            // The bodies that a list is sending are freed only if it is aborted, which is the last resort.
+            if !resource.shared.pins.has_readers() || heap > memory.shares().heap_for_loads() {
+                resource.evict().await;
+            } else if !memory.is_full() {
+                return;
+            }
         }
     }
 
@@ -61,8 +66,7 @@ impl StoreInner {
     /// Returns the resources that are worth evicting.
     fn evictable(&self) -> Vec<Resource> {
         let memory = &self.context.memory;
-        let is_full = memory.heap() > memory.shares().heap_for_growth();
-        let bytes_min = if is_full { EVICTED_BYTES_MIN } else { memory.shares().significant_resource() };
+        let bytes_min = if memory.is_full() { EVICTED_BYTES_MIN } else { memory.shares().significant_resource() };
 
         let resources = self.resources.read();
         let large = resources.values().filter(|resource| resource.cached_bytes() > bytes_min);

@@ -59,7 +59,7 @@ impl Resource {
         };
 
         let is_creation = whole.is_some() && event.create_revision == event.revision;
-        let before = if is_creation { None } else { Some(Object::unknown(self.relative_key(&event.key)?)?) };
+        let before = if is_creation { None } else { Some(Object::unknown(self.relative_key(&event.key)?)) };
         Some(Change { revision: event.revision, before: before.map(Arc::new), after: whole.clone(), whole })
     }
 }

@@ -1,13 +1,16 @@
 //! What stays in memory of an object whose body is evicted: its key, revision, size, labels and selectable fields, and
 //! the metadata that decides about its deletion.
 
+use std::sync::OnceLock;
+use std::sync::atomic::AtomicU32;
+
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::value::Name;
 use kuorum_schema::{Value, codec, json};
 
-use super::Object;
 use super::json::JsonLine;
-use crate::value;
+use super::message::MessageLengths;
+use super::{LabelSummary, Object};
 
 const KEPT_METADATA: [Name; 5] = [
     ObjectMeta::UID,
@@ -18,6 +21,7 @@ const KEPT_METADATA: [Name; 5] = [
 ];
 
 /// The [`KEPT_METADATA`] as JSON.
+#[derive(PartialEq)]
 pub(super) struct Remainder(Box<str>);
 
 impl Remainder {
@@ -53,10 +57,27 @@ impl Object {
     }
 
     /// Stands for a version of which only the key is known. See the module `uncached`.
-    pub(crate) fn unknown(key: &str) -> Option<Self> {
-        const HEAD: &str = r#"{"metadata":{"#;
-        let stored = value::pack(format!(r#"{HEAD}"uid":""}}}}"#).as_bytes(), HEAD.len() as u32);
-        Some(Object::decode(key, &stored, 0, 0, &[]).ok()?.without_body())
+    pub(crate) fn unknown(key: &str) -> Self {
+        Object {
+            json_line: JsonLine::Evicted(Box::new(Remainder("{}".into()))),
+            // Not 0, because a snapshot tells by the evicted bytes that it lacks a body.
+            json_len: 1,
+            text: key.into(),
+            labels_start: key.len() as u32,
+            label_summary: LabelSummary::default(),
+            field_starts: Box::default(),
+            namespace_len: key.find('/').unwrap_or(0) as u16,
+            deleting: false,
+            owned: false,
+            key_tag: 0,
+            revision_offset: 0,
+            revision: 0,
+            create_revision: 0,
+            message_lengths: MessageLengths::default(),
+            message: OnceLock::new(),
+            variants: OnceLock::new(),
+            unchanged_in: AtomicU32::new(0),
+        }
     }
 
     pub(crate) fn is_unknown(&self) -> bool {
@@ -69,7 +90,7 @@ impl Object {
     }
 
     /// Returns the length of the JSON if it is evicted, and otherwise 0.
-    pub(crate) fn evicted_bytes(&self) -> usize {
+    pub fn evicted_bytes(&self) -> usize {
         if self.has_body() { 0 } else { self.json_len() }
     }
 
@@ -89,6 +110,7 @@ impl Object {
 mod tests {
     use super::*;
     use crate::object::Field;
+    use crate::value;
 
     #[test]
     fn selectors_and_controllers_see_the_same_without_the_body() {

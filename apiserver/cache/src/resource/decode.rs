@@ -19,9 +19,10 @@ pub(crate) enum DecodedValue {
 }
 
 impl DecodedValue {
-    /// Returns about how much memory the value takes.
-    pub fn cached_bytes(&self) -> usize {
+    /// Returns about how much memory the value takes in addition to the cache.
+    pub fn unshared_bytes(&self) -> usize {
         match self {
+            DecodedValue::Object(object) if Arc::strong_count(object) > 1 => 0,
             DecodedValue::Object(object) => cached_bytes([object].into_iter()),
             DecodedValue::Unreadable(value) => value.stored.as_ref().map_or(0, Bytes::len) + OBJECT_OVERHEAD_BYTES,
             DecodedValue::Foreign => 0,
@@ -107,6 +108,12 @@ impl Resource {
             Some(current) if current.revision() == modified => Ok(Some(current)),
             _ => self.decode_uncached(key, value, created, modified),
         }
+    }
+
+    /// Like [`Resource::kept_part`], but returns the cache's own copy if it has one.
+    pub(crate) fn share_if_unchanged(&self, object: Arc<Object>) -> Arc<Object> {
+        let kept = self.kept_part(object);
+        self.peek_key(kept.key()).filter(|cached| cached.is_copy_of(&kept)).unwrap_or(kept)
     }
 
     /// Returns as much of an object as the resource keeps in memory.

@@ -81,6 +81,7 @@ impl Resource {
             publish();
             // Their revisions may be those of another history.
             self.shared.event_reads.forget_all();
+            self.shared.body_reads.forget_all();
             self.shared.had_unreadable.store(!self.shared.unreadable.is_empty(), Ordering::Relaxed);
         });
     }

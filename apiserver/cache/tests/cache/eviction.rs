@@ -133,6 +133,19 @@ async fn a_resource_leaves_and_returns_by_the_size_of_the_heap() {
 }
 
 #[tokio::test]
+async fn an_eviction_waits_for_a_list_even_if_writes_are_refused() {
+    let fixture = Fixture::new(CachePolicy::IfRoom(Evictable::Bodies)).await;
+    let list = fixture.things.pin(&fixture.things.snapshot());
+    fixture.set_heap(85).await;
+    assert!(fixture.things.awaits_eviction() && !fixture.things.is_evicted());
+    assert_eq!(fixture.put("more", 0).await, Err(StoreError::NoMemory("/registry/g/things/".to_owned())));
+
+    drop(list);
+    fixture.set_heap(85).await;
+    assert!(fixture.things.is_evicted());
+}
+
+#[tokio::test]
 async fn writes_are_refused_by_the_size_of_the_heap_and_not_by_estimates() {
     for policy in [CachePolicy::Always, CachePolicy::IfRoom(Evictable::Bodies)] {
         let fixture = Fixture::new(policy).await;

@@ -47,6 +47,8 @@ struct ClusterState {
     /// Members that accept connections and fail their reads.
     read_faults: HashMap<usize, ReadFault>,
     duplicates: usize,
+    /// The first key of each range that was read.
+    range_starts: Vec<Bytes>,
     /// The member that received the last session request.
     session_member: usize,
     /// The member that received the last transaction that was decided.
@@ -188,6 +190,10 @@ impl Cluster {
     /// How often a transaction that was already applied arrived again.
     pub fn duplicate_count(&self) -> usize {
         self.data.lock().unwrap().duplicates
+    }
+
+    pub fn range_count(&self, start: &str) -> usize {
+        self.data.lock().unwrap().range_starts.iter().filter(|read| read[..] == *start.as_bytes()).count()
     }
 
     /// Writes a key as another client would.
@@ -419,8 +425,9 @@ impl Store for Member {
 
     async fn range(&self, request: Request<v1::RangeRequest>) -> Result<Response<Self::RangeStream>, Status> {
         let request = request.into_inner();
-        let data = self.cluster.data.lock().unwrap();
+        let mut data = self.cluster.data.lock().unwrap();
         data.admit(request.position.as_ref())?;
+        data.range_starts.push(request.start.clone());
         let history = Some(data.history);
         let (mut held, start) = (self.cluster.held_range.subscribe(), request.start.clone());
         let released = async move { drop(held.wait_for(|held| held.is_none_or(|held| start != held)).await) };

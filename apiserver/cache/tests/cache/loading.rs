@@ -1,6 +1,9 @@
-//! Resources that are loaded in the background, while the others are served.
+//! Resources that are loaded in the background, while the others are served, and loads that are short of memory.
 
-use kuorum_cache::{Config, Resource, ResourceSpec, Store};
+use std::ops::Range;
+use std::sync::Arc;
+
+use kuorum_cache::{CachePolicy, Config, Evictable, MemoryShares, Resource, ResourceSpec, Store, value};
 use kuorum_test_support::wait;
 use tokio::time::{Duration, sleep};
 
@@ -8,6 +11,7 @@ use crate::failover::{deadline, packed};
 use crate::fake::Cluster;
 
 const LEASES: &str = "/registry/core/leases/";
+const SECRETS: &str = "/registry/core/secrets/";
 const PODS: &str = "/registry/core/pods/";
 
 fn register(store: &Store, prefix: &str) -> Resource {
@@ -18,6 +22,11 @@ fn put(cluster: &Cluster, prefix: &str, name: &str) -> u64 {
     cluster.put(&format!("{prefix}{name}"), packed(name))
 }
 
+fn connect(cluster: &Cluster) -> Store {
+    let cluster = cluster.clone();
+    Store::connect(Config::new((0..3).map(Cluster::url).collect(), move |url| cluster.clone().connect(url)))
+}
+
 /// Starts a front-end whose member has read the Pods `a` and `b`, and does not send them.
 async fn loading_pods() -> (Cluster, Store, Resource) {
     let cluster = Cluster::new();
@@ -25,9 +34,7 @@ async fn loading_pods() -> (Cluster, Store, Resource) {
         put(&cluster, prefix, name);
     }
     cluster.hold_range(Some(PODS));
-    let connect = cluster.clone();
-    let store =
-        Store::connect(Config::new((0..3).map(Cluster::url).collect(), move |url| connect.clone().connect(url)));
+    let store = connect(&cluster);
     let [_, pods] = [LEASES, PODS].map(|prefix| register(&store, prefix));
     store.defer(&[PODS]);
     store.start();
@@ -75,4 +82,71 @@ async fn a_load_does_not_bring_back_what_a_restore_has_removed() {
     wait::until_true("the new history", async || store.revision() >= 1000).await;
     cluster.hold_range(None);
     assert_eq!(loaded_names(&pods).await, ["b"]);
+}
+
+/// Writes Secrets of 10 kB.
+fn put_secrets(cluster: &Cluster, numbers: Range<usize>) {
+    let json = format!(r#"{{"metadata":{{"uid":"u"}},"data":"{}"}}"#, "x".repeat(10_000));
+    for number in numbers {
+        cluster.put(&format!("{SECRETS}{number:03}"), value::pack(json.as_bytes(), 13));
+    }
+}
+
+/// Starts a front-end that has memory for about a hundred Secrets.
+async fn small_front_end(cluster: &Cluster, policy: CachePolicy) -> (Store, Resource) {
+    let store = connect(cluster);
+    store.set_memory(MemoryShares::of(1 << 20));
+    let spec = ResourceSpec { prefix: SECRETS.into(), namespaced: false, fields: Vec::new() };
+    let secrets = store.register_with(spec, policy);
+
+    store.start();
+    store.wait_ready().await;
+    secrets.wait_loaded(deadline()).await.unwrap();
+    (store, secrets)
+}
+
+/// Writes Secrets whose events the front-end misses, and waits for its reload.
+async fn reload_with(cluster: &Cluster, store: &Store, numbers: Range<usize>) {
+    let revision = store.revision() + numbers.len() as u64;
+    cluster.set_down(&[0, 1, 2]);
+    put_secrets(cluster, numbers);
+    cluster.compact();
+    cluster.set_down(&[]);
+    wait::until_true("the reload", async || store.revision() >= revision).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_that_does_not_fit_goes_on_without_bodies() {
+    let cluster = Cluster::new();
+    put_secrets(&cluster, 0..200);
+    let (_store, secrets) = small_front_end(&cluster, CachePolicy::IfRoom(Evictable::Bodies)).await;
+
+    assert_eq!(secrets.snapshot().iter().filter(|secret| !secret.has_body()).count(), 200);
+    assert_eq!(cluster.range_count(SECRETS), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_needs_no_memory_for_unchanged_objects() {
+    for policy in [CachePolicy::Always, CachePolicy::Never(Evictable::Bodies)] {
+        let cluster = Cluster::new();
+        put_secrets(&cluster, 0..70);
+        let (store, secrets) = small_front_end(&cluster, policy).await;
+        let before = secrets.snapshot();
+
+        reload_with(&cluster, &store, 0..5).await;
+        let after = secrets.snapshot();
+        assert_eq!(before.iter().zip(after.iter()).filter(|(old, new)| Arc::ptr_eq(old, new)).count(), 65);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_reload_that_does_not_fit_goes_on_without_bodies() {
+    let cluster = Cluster::new();
+    put_secrets(&cluster, 0..50);
+    let (store, secrets) = small_front_end(&cluster, CachePolicy::IfRoom(Evictable::Bodies)).await;
+    assert!(!secrets.is_evicted());
+
+    reload_with(&cluster, &store, 50..200).await;
+    assert_eq!(secrets.snapshot().iter().filter(|secret| !secret.has_body()).count(), 200);
+    assert_eq!(cluster.range_count("/registry/"), 1);
 }

@@ -167,12 +167,7 @@ async fn list_what_fits(
             Err(LoadError::TooLarge) if resource.policy().evictable() != Some(Evictable::Everything) => {}
             result => return result,
         }
-
-        if resource.is_evictable() {
-            resource.evict().await;
-        } else {
-            reader.make_room(&mut shortages).await;
-        }
+        reader.make_room(&mut shortages).await;
     }
 }
 

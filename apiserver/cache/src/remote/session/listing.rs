@@ -16,6 +16,7 @@ use tonic::Status;
 use crate::inner::StoreInner;
 use crate::key::resource_prefix;
 use crate::memory::{Charge, DataSize};
+use crate::policy::Evictable;
 use crate::remote::contact::LeaderContact;
 use crate::remote::keyspace::Keyspace;
 use crate::remote::read_client::ReadClient;
@@ -27,6 +28,8 @@ const CONCURRENT_RANGES: usize = 4;
 const CHUNKS_PER_WORKER: usize = 6;
 /// A chunk counts once more for each so many bytes, because the memory budget covers it only after it is decoded.
 const CHUNK_BYTES: usize = 256 << 10;
+/// Other tasks get their turn after so many objects have lost their bodies.
+const EVICTED_PER_STEP: usize = 512;
 /// How long a load waits for a KMS plugin to decrypt a seed. Values are repaired if it arrives later.
 const KEY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The heap includes the requests in progress, so one load that does not fit proves nothing.
@@ -69,7 +72,7 @@ pub(super) struct Listing {
     pub restored_at: u64,
     /// By prefix, in key order.
     values: HashMap<String, Vec<DecodedValue>>,
-    /// The memory of the values.
+    /// The memory of the values that the caches do not have already.
     bytes: usize,
     charge: Option<Charge>,
 }
@@ -78,7 +81,8 @@ type Resources = HashMap<String, Resource>;
 
 impl Reader {
     /// Adds the objects of `resources` in `ranges` to `listing`. Each resource must lie within one range. `fits` gets
-    /// the listing's size, which counts against the memory budget, whenever that has grown.
+    /// the listing's size, which counts against the memory budget, whenever that has grown. If it says no, the
+    /// listing goes on without the bodies that can be evicted.
     pub async fn read(
         &self,
         ranges: Vec<v1::RangeRequest>,
@@ -86,14 +90,20 @@ impl Reader {
         listing: &mut Listing,
         fits: impl Fn(&StoreInner, usize) -> bool,
     ) -> Result<(), LoadError> {
-        let resources: Arc<Resources> =
+        let by_prefix: Arc<Resources> =
             Arc::new(resources.iter().map(|resource| (resource.spec().prefix.clone(), resource.clone())).collect());
         let chunks = stream::iter(ranges).flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range));
-        let mut parts = decode_concurrently(chunks.boxed(), |chunk| self.clone().decode(chunk, resources.clone()));
+        let mut parts = decode_concurrently(chunks.boxed(), |chunk| self.clone().decode(chunk, by_prefix.clone()));
         while let Some(part) = parts.try_next().await? {
             listing.append(part);
             let store = self.store.upgrade().ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
-            listing.charge.get_or_insert_with(|| store.context.memory.objects.charge()).set(listing.bytes);
+            listing.update_charge(&store);
+            if fits(&store, listing.bytes) {
+                continue;
+            }
+
+            listing.evict_bodies(resources).await;
+            listing.update_charge(&store);
             if !fits(&store, listing.bytes) {
                 return Err(LoadError::TooLarge);
             }
@@ -162,7 +172,7 @@ impl Reader {
                 continue;
             };
             let values: Vec<DecodedValue> = kvs.iter().map(|kv| kept_value(resource, kv)).collect();
-            part.bytes += values.iter().map(DecodedValue::cached_bytes).sum::<usize>();
+            part.bytes += values.iter().map(DecodedValue::unshared_bytes).sum::<usize>();
             part.values.insert(resource.spec().prefix.clone(), values);
         }
         part
@@ -171,7 +181,7 @@ impl Reader {
 
 fn kept_value(resource: &Resource, kv: &v1::KeyValue) -> DecodedValue {
     match resource.decode_value(&kv.key, &kv.value, kv.create_revision, kv.mod_revision) {
-        DecodedValue::Object(object) => DecodedValue::Object(resource.kept_part(object)),
+        DecodedValue::Object(object) => DecodedValue::Object(resource.share_if_unchanged(object)),
         other => other,
     }
 }
@@ -204,6 +214,29 @@ impl Listing {
         for (prefix, values) in part.values {
             self.values.entry(prefix).or_default().extend(values);
         }
+    }
+
+    fn update_charge(&mut self, store: &StoreInner) {
+        self.charge.get_or_insert_with(|| store.context.memory.objects.charge()).set(self.bytes);
+    }
+
+    /// Drops the bodies that `resources` can do without, here and in their caches.
+    async fn evict_bodies(&mut self, resources: &[Resource]) {
+        for resource in resources {
+            if resource.policy().evictable() != Some(Evictable::Bodies) {
+                continue;
+            }
+
+            resource.stop_keeping_bodies();
+            if let Some(values) = self.values.get_mut(&resource.spec().prefix) {
+                for step in values.chunks_mut(EVICTED_PER_STEP) {
+                    resource.evict_listed(step);
+                    tokio::task::yield_now().await;
+                }
+            }
+            resource.evict().await;
+        }
+        self.bytes = self.values.values().flatten().map(DecodedValue::unshared_bytes).sum();
     }
 
     pub fn objects(&self) -> usize {

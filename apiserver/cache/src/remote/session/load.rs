@@ -78,7 +78,8 @@ impl Session {
         Ok(())
     }
 
-    /// A reload holds the old and the new objects at once. If they do not fit, it makes room and starts again.
+    /// A reload holds both versions of each object that has changed. If they do not fit even without bodies, it makes
+    /// room and starts again.
     async fn list_what_fits(
         &self,
         reader: Reader,
