@@ -164,10 +164,14 @@ impl Resource {
         deadline: Instant,
     ) -> Result<Vec<Arc<Object>>, SnapshotError> {
         let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), "");
-        let mut wanted: Vec<Arc<Object>> = Vec::new();
+        let mut wanted = Vec::new();
+        let mut bytes = 0;
         while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
-            wanted.extend(batch.iter().filter(|object| is_wanted(object)).cloned());
-            self.check_room(wanted.iter().map(|object| object.json_len()).sum())?;
+            for object in batch.iter().filter(|object| is_wanted(object)) {
+                bytes += object.json_len();
+                wanted.push(object.clone());
+            }
+            self.check_room(bytes)?;
         }
         Ok(wanted)
     }

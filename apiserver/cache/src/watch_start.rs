@@ -9,6 +9,14 @@ use crate::watch::{
     Batch, BucketKey, Filter, Hub, Initial, Revisions, Scope, Selection, WatchError, WatchSource, WatchStart, Watcher,
 };
 
+/// The state of a resource at the moment of a subscription.
+struct Origin {
+    current: u64,
+    is_cached: bool,
+    /// The cached objects, if the watch begins with them.
+    objects: Option<SnapshotCursor>,
+}
+
 impl Resource {
     /// Begins a watch of the objects in `scope` for which `filter` holds. Waits for the initial load until `deadline`.
     pub async fn watch(
@@ -23,14 +31,11 @@ impl Resource {
 
         let namespaced = self.spec().namespaced;
         let mut selection = Selection::new(scope, filter, namespaced);
-        let (subscription, (current, cached)) = self.shared.hub.subscribe(selection.bucket_key(namespaced), || {
-            let snapshot = self.if_cached(Resource::snapshot);
-            let current = snapshot.as_ref().map_or_else(|| self.current_revision(), Snapshot::revision);
-            (current, snapshot.map(|snapshot| self.scope_cursor(&snapshot, &selection.scope)))
-        });
+        let (subscription, origin) =
+            self.shared.hub.subscribe(selection.bucket_key(namespaced), || self.origin(start, &selection.scope));
+        let Origin { current, is_cached, objects } = origin;
 
-        let is_cached = cached.is_some();
-        let (after, initial) = match (start, cached) {
+        let (after, initial) = match (start, objects) {
             (WatchStart::After(revision), _) => (revision, Initial::default()),
             (WatchStart::State, Some(objects)) => (current, self.initial_from_cache(objects, &selection)),
             (WatchStart::State, None) => (current, self.initial_from_store(current, &selection.scope)),
@@ -39,6 +44,14 @@ impl Resource {
         // A watch from a future revision skips events that others get, and so may one that starts during a load.
         selection.shareable &= after <= current && is_cached;
         Ok(Watcher::new(Box::new(self.clone()), subscription, selection, initial, after))
+    }
+
+    fn origin(&self, start: WatchStart, scope: &Scope) -> Origin {
+        let Some(snapshot) = self.if_cached(Resource::snapshot) else {
+            return Origin { current: self.current_revision(), is_cached: false, objects: None };
+        };
+        let objects = matches!(start, WatchStart::State).then(|| self.scope_cursor(&snapshot, scope));
+        Origin { current: snapshot.revision(), is_cached: true, objects }
     }
 
     fn check_start(&self, start: WatchStart, scope: &Scope) -> Result<(), WatchError> {
