@@ -99,6 +99,14 @@ impl<'a> ObjectStorage<'a> {
         self.resource.get(self.namespace(), name)
     }
 
+    /// Returns about how much [`ObjectStorage::get`] would read from the store, or 0 if that is unknown.
+    pub fn evicted_bytes(&self, name: &str) -> usize {
+        if !self.resource.is_evicted() {
+            return 0;
+        }
+        self.resource.peek(self.namespace(), name).map_or(0, |object| object.evicted_bytes())
+    }
+
     pub fn key(&self, name: &str) -> String {
         self.key_in(self.namespace(), name)
     }

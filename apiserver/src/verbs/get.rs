@@ -13,6 +13,8 @@ use kuorum_apiserver_core::status::ApiError;
 use kuorum_apiserver_core::{clock, conversion};
 use kuorum_cache::Object;
 
+use super::list::reservation::{PAGE_BYTES, Reservation};
+
 /// Returns the requested object, at least as fresh as `resourceVersion` requires.
 pub async fn find(objects: &ObjectStorage<'_>) -> Result<Arc<Object>, ApiError> {
     let request = objects.request;
@@ -34,7 +36,17 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
         return Err(ApiError::bad_request(message));
     }
     let objects = ObjectStorage::new(request)?;
+    let mut reservation = Reservation::Empty;
+    reservation.resize(request, objects.evicted_bytes(request.info.name()).min(PAGE_BYTES)).await?;
+
     let object = find(&objects).await?;
+    let mut response = render(&objects, object)?;
+    reservation.hold_for(response.body_mut());
+    Ok(response)
+}
+
+fn render(objects: &ObjectStorage<'_>, object: Arc<Object>) -> Result<Response, ApiError> {
+    let request = objects.request;
     let accept = &request.accept;
     if accept.view == View::Object
         && accept.format == Format::Json

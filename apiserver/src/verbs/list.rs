@@ -4,7 +4,7 @@ pub mod body;
 mod items;
 mod parts;
 pub mod protobuf_body;
-mod reservation;
+pub mod reservation;
 mod scan;
 mod streamed;
 pub mod token;
@@ -17,7 +17,7 @@ use kuorum_apiserver_core::context::{OwnedRequest, ResourceRequest, Response};
 use kuorum_apiserver_core::objects::{fence, version};
 use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::overload::transfer::LARGE_BYTES_MIN;
-use kuorum_apiserver_core::request::negotiate::{Accept, Format, View};
+use kuorum_apiserver_core::request::negotiate::{Format, View};
 use kuorum_apiserver_core::request::options::ListOptions;
 use kuorum_apiserver_core::response::render::Renderer;
 use kuorum_apiserver_core::response::{compression, respond};
@@ -62,7 +62,7 @@ pub fn respond_in_pages(
     selection: Selection,
     first: Page,
 ) -> Result<Response, ApiError> {
-    let accept = streamed_format(request).ok_or_else(|| ApiError::internal("the list cannot be streamed"))?;
+    let accept = streamed::format(request).ok_or_else(|| ApiError::internal("the list cannot be streamed"))?;
     let request = &ResourceRequest { accept, ..*request };
     let meta = ListMeta { resource_version: first.revision.to_string(), ..ListMeta::default() };
     let list = ListEncoder::new(Renderer::for_request(request)?, first.items, meta);
@@ -90,11 +90,6 @@ pub async fn read_next_page(
 ) -> Result<Page, ApiError> {
     let options = ListOptions { continue_token: token.encode(), ..ListOptions::default() };
     read_page_into(Reservation::Inherited, request, &request.app.resource(request.kind)?, selection, &options).await
-}
-
-/// Returns the format of a list whose length is unknown, if the client accepts one. Protobuf and CBOR begin with it.
-fn streamed_format(request: &ResourceRequest<'_>) -> Option<Accept> {
-    request.accept.as_compact_json(request.headers, request.offer)
 }
 
 /// Responds with a page whose objects have been deleted.
@@ -254,9 +249,9 @@ async fn read_page_into(
         || options.resource_version_match == "Exact"
         || (options.resource_version_match.is_empty() && paginates && options.limit > 0);
     let start = token.as_ref().map(|token| format!("{prefix}{}", token.start)).unwrap_or_default();
-    let may_cut = options.limit > 0 || streamed_format(request).is_some();
+    let has_limit = options.limit > 0;
     let limit = page_limit(resource, options);
-    let scan = Scan { request, resource, selection, start, limit, may_cut, reservation: &mut reservation };
+    let scan = Scan { request, resource, selection, start, limit, has_limit, reservation: &mut reservation };
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
     let Scanned { revision, items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
     let remaining = rest.as_ref().and_then(|(_, unscanned)| *unscanned).filter(|_| selection.everything);

@@ -227,6 +227,18 @@ async fn a_list_waits_for_its_memory_before_it_begins() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_get_keeps_its_memory_reserved_until_it_is_read() {
+    let server = without_caches().await;
+    create_large_objects(&server).await;
+
+    let unread = server.watch(&format!("{CONFIG_MAPS}/c00")).await;
+    assert!(server.app.overload.bodies.lists.held() > OBJECT_BYTES);
+
+    unread.await.is(200);
+    assert_eq!(server.app.overload.bodies.lists.held(), 0);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_watch_by_node_gets_the_events_of_an_evicted_custom_resource() {
     const WIDGETS: &str = "/apis/example.com/v1/namespaces/default/widgets";
     let server = without_caches().await;

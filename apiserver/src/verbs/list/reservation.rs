@@ -1,6 +1,8 @@
-//! The memory for the objects that a list reads from the store. A list has all that it will need before its response
-//! begins, so it can wait or get 429, but is never cut off for lack of memory.
+//! The memory for the objects that a list or a get reads from the store. It has all that it will need before its
+//! response begins, so it can wait or get 429, but is never cut off for lack of memory.
 
+use bytes::Bytes;
+use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::context::ResourceRequest;
 use kuorum_apiserver_core::overload::fair_queue::Permit;
 use kuorum_apiserver_core::status::ApiError;
@@ -37,5 +39,25 @@ impl Reservation {
             }
         }
         Ok(())
+    }
+
+    /// Keeps the reservation until the connection has sent or dropped `body`.
+    pub fn hold_for(self, body: &mut Body) {
+        let Reservation::Held(permit) = self else { return };
+        match body.as_full().cloned() {
+            Some(bytes) => *body = Body::full(Bytes::from_owner(ReservedBytes { bytes, _permit: permit })),
+            None => body.on_complete(move |_| drop(permit)),
+        }
+    }
+}
+
+struct ReservedBytes {
+    bytes: Bytes,
+    _permit: Permit,
+}
+
+impl AsRef<[u8]> for ReservedBytes {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }

@@ -11,6 +11,7 @@ use kuorum_cache::{Object, Pinned, Resource, Snapshot, SnapshotCursor, UNPINNED_
 
 use super::items::Items;
 use super::reservation::{PAGE_BYTES, Reservation};
+use super::streamed;
 use crate::verbs::selection::Selection;
 
 /// A selector that needs the conversion webhook sends it this many objects at a time, and stops when the page is full.
@@ -26,8 +27,8 @@ pub(super) struct Scan<'a> {
     pub selection: &'a Selection,
     pub start: String,
     pub limit: usize,
-    /// Whether the page may end after [`PAGE_BYTES`].
-    pub may_cut: bool,
+    /// Whether the client has set a limit, even one that is ignored, and so follows a continue token.
+    pub has_limit: bool,
     pub reservation: &'a mut Reservation,
 }
 
@@ -57,15 +58,25 @@ impl Scan<'_> {
             },
         };
         match snapshot {
-            Some(snapshot) if snapshot.has_bodies() && !self.is_later_page() => self.in_snapshot(snapshot).await,
+            Some(snapshot) if self.may_pin(&snapshot) => self.in_snapshot(snapshot).await,
             Some(snapshot) if !selection.reads_served_fields => Box::pin(self.in_metadata(snapshot)).await,
             _ => Box::pin(self.in_store(revision.unwrap_or_else(|| resource.current_revision()))).await,
         }
     }
 
+    /// Whether the response can be sent straight from `snapshot`.
+    fn may_pin(&self, snapshot: &Snapshot) -> bool {
+        snapshot.has_bodies() && !self.is_later_page() && !self.resource.awaits_eviction()
+    }
+
+    /// Whether the page may end after [`PAGE_BYTES`].
+    fn may_cut(&self) -> bool {
+        self.has_limit || streamed::format(self.request).is_some()
+    }
+
     /// Whether the objects may be too large to hold all at once.
     fn reads_in_pages(&self) -> bool {
-        self.resource.is_evicted() || self.is_later_page()
+        self.resource.is_evicted() || self.resource.awaits_eviction() || self.is_later_page()
     }
 
     fn is_later_page(&self) -> bool {
@@ -110,7 +121,7 @@ impl Scan<'_> {
     /// Selects the objects in memory, and reads only their bodies from the store.
     async fn in_metadata(&mut self, snapshot: Snapshot) -> Result<Scanned, ApiError> {
         let Scan { request, resource, selection, limit, .. } = *self;
-        let bytes_max = if self.may_cut { PAGE_BYTES } else { usize::MAX };
+        let bytes_max = if self.may_cut() { PAGE_BYTES } else { usize::MAX };
 
         let mut cursor = self.candidates(&snapshot);
         let selected = select(request, selection, cursor.clone(), limit, bytes_max).await?;
@@ -151,7 +162,7 @@ impl Scan<'_> {
     /// Reads until the page is full and one more object shows that it is not the last.
     async fn in_store(&mut self, revision: u64) -> Result<Scanned, ApiError> {
         let Scan { request, resource, selection, limit, .. } = *self;
-        let bytes_max = if self.may_cut && self.reads_in_pages() { PAGE_BYTES } else { usize::MAX };
+        let bytes_max = if self.reads_in_pages() && self.may_cut() { PAGE_BYTES } else { usize::MAX };
         self.reservation.resize(request, PAGE_BYTES).await?;
 
         let mut range = resource.range_at(revision, &selection.scope, &self.start);

@@ -4,6 +4,8 @@ use std::io;
 
 use futures_util::{Stream, TryStreamExt, stream};
 use kuorum_apiserver_core::body::Body;
+use kuorum_apiserver_core::context::ResourceRequest;
+use kuorum_apiserver_core::request::negotiate::Accept;
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Variant;
 
@@ -31,4 +33,9 @@ pub fn body(
             }));
         }
     }))
+}
+
+/// Returns the format of a list whose length is unknown, if the client accepts one. Protobuf and CBOR begin with it.
+pub fn format(request: &ResourceRequest<'_>) -> Option<Accept> {
+    request.accept.as_compact_json(request.headers, request.offer)
 }
