@@ -14,6 +14,7 @@ mod observer;
 mod owners;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::Client;
@@ -24,12 +25,14 @@ use crate::extension_objects::ExtensionObjects;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 use crate::{ControllerError, caches};
 use graph::{Dependent, OwnerGraph};
-use item::GcItem;
+use item::{GcItem, OwnerReference};
 use owners::{OwnerState, departed_owners};
 
 const SERVICE_ACCOUNT: &str = "generic-garbage-collector";
 /// kube-controller-manager collects no Events. They expire.
 const EVENTS: &str = "/registry/core/events/";
+/// How often an owner is looked up whose deletion the graph would not see.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 pub const ORPHAN: &str = "orphan";
 pub const FOREGROUND: &str = "foregroundDeletion";
@@ -103,7 +106,7 @@ impl GarbageCollector {
         let dependents =
             if owners.contains(&OwnerState::Waiting) { self.graph.dependents(&item.meta.uid) } else { Vec::new() };
         match choose_action(&owners, !dependents.is_empty()) {
-            GcAction::Keep => return Ok(self.recheck_for_extensions(item)),
+            GcAction::Keep => return Ok(self.recheck_unobserved_owners(item)),
             GcAction::Undecided { owner } => {
                 let owner = &item.meta.owner_references[owner];
                 return Ok(Action::Wait(format!("is kept, because its owner {owner} cannot be resolved")));
@@ -113,6 +116,16 @@ impl GarbageCollector {
             GcAction::Delete { foreground: false } => self.delete(item, &item.object, own_policy(item)).await?,
         }
         Ok(Action::Done)
+    }
+
+    /// Has a kept object checked again if nothing would report the deletion of one of its owners.
+    fn recheck_unobserved_owners(&self, item: &GcItem) -> Action {
+        let is_event = |owner: &OwnerReference| self.kind_of(owner).is_some_and(|kind| kind.storage_prefix == EVENTS);
+        if item.meta.owner_references.iter().any(|owner| is_event(owner) || self.is_unmirrored(owner, item)) {
+            Action::RecheckAfter(RECHECK_INTERVAL)
+        } else {
+            Action::Done
+        }
     }
 
     /// Fails if a reference remains, because an owner waits for each dependent until it is detached or stuck.

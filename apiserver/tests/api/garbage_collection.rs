@@ -9,6 +9,7 @@ use crate::custom_resources::{CRDS, create_crd, widget, widget_crd};
 use crate::eviction::without_caches;
 use crate::harness::{CONFIG_MAPS, MERGE, Server, config_map};
 
+const EVENTS: &str = "/api/v1/namespaces/default/events";
 const NODES: &str = "/api/v1/nodes";
 
 /// Returns a ConfigMap with these owners.
@@ -158,7 +159,6 @@ async fn dependent_is_deleted_although_the_crd_of_its_owner_went_first() {
 
 #[tokio::test(start_paused = true)]
 async fn events_and_dependents_with_unresolvable_references_outlive_their_owner() {
-    const EVENTS: &str = "/api/v1/namespaces/default/events";
     let server = Server::start().await;
     let _controllers = server.run_controllers("garbagecollector");
     let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
@@ -186,6 +186,25 @@ async fn events_and_dependents_with_unresolvable_references_outlive_their_owner(
         assert_eq!(server.get(&path_of(name)).await.code, code, "{name}");
     }
     server.get(&format!("{EVENTS}/e")).await.is(200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_dependents_of_a_deleted_event_are_collected() {
+    for server in [Server::start().await, without_caches().await] {
+        let controllers = server.run_controllers("garbagecollector");
+        let event = json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}});
+        server.post(EVENTS, &event).await.is(201);
+        // Validation forbids only an Event of the core group as an owner.
+        let grouped = server.get("/apis/events.k8s.io/v1/namespaces/default/events/e").await.is(200).json();
+        server.post(CONFIG_MAPS, &owned("grouped", &[&grouped])).await.is(201);
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        server.get(&path_of("grouped")).await.is(200);
+
+        server.delete(&format!("{EVENTS}/e")).await.is(200);
+        tokio::time::sleep(Duration::from_secs(40)).await;
+        server.get(&path_of("grouped")).await.is(404);
+        controllers.stop().await;
+    }
 }
 
 #[tokio::test]

@@ -1,7 +1,6 @@
 //! The garbage collector's view of extension API servers: owners and dependents that are not in the store.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use http::Method;
@@ -17,12 +16,9 @@ use super::item::{GcItem, GcMetadata, OwnerReference, Source};
 use super::owners::OwnerState;
 use crate::ControllerError;
 use crate::extension_objects::{ExtensionResource, Listener, is_followed, object_key};
-use crate::runtime::Action;
 
 /// The most dependents of one owner in one resource that a list may return.
 const DEPENDENTS_MAX: usize = 100_000;
-/// How often an owner is requested that no mirror has.
-const RECHECK_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Returns the start of the queue keys of a resource's objects. No store key starts with `/apis/`.
 fn key_prefix(resource: &ExtensionResource) -> String {
@@ -115,19 +111,12 @@ impl GarbageCollector {
         Some(OwnerState::of(&object, owner))
     }
 
-    /// Has a kept object checked again if no mirror would report the deletion of one of its owners.
-    pub(super) fn recheck_for_extensions(&self, item: &GcItem) -> Action {
-        let is_unwatched = |owner: &OwnerReference| {
-            let (group, version) = owner.group_version();
-            let Some(extension) = self.app.extensions.serving(group, version) else { return false };
-            let resource = ExtensionResource::of_kind(&extension, |kind| owner.has_kind(kind));
-            resource.and_then(|resource| self.mirrored_state(&resource, owner, item)) != Some(OwnerState::Present)
-        };
-        if item.meta.owner_references.iter().any(is_unwatched) {
-            Action::RecheckAfter(RECHECK_INTERVAL)
-        } else {
-            Action::Done
-        }
+    /// Whether an owner is in an extension API server, and no mirror would report its deletion.
+    pub(super) fn is_unmirrored(&self, owner: &OwnerReference, item: &GcItem) -> bool {
+        let (group, version) = owner.group_version();
+        let Some(extension) = self.app.extensions.serving(group, version) else { return false };
+        let resource = ExtensionResource::of_kind(&extension, |kind| owner.has_kind(kind));
+        resource.and_then(|resource| self.mirrored_state(&resource, owner, item)) != Some(OwnerState::Present)
     }
 
     /// Removes an owner from its dependents in extension API servers. They are listed, because a dependent that its

@@ -115,8 +115,11 @@ impl GcMetadata {
     }
 
     pub fn from_object(object: &Object) -> Self {
-        let partial = object.partial();
-        let meta = object_meta(&partial);
+        Self::from_value(&object.partial())
+    }
+
+    fn from_value(object: &Value) -> Self {
+        let meta = object_meta(object);
         GcMetadata {
             uid: meta.uid().to_owned(),
             owner_references: meta.owner_references().iter().map(OwnerReference::from).collect(),
@@ -152,7 +155,7 @@ impl GarbageCollector {
 
         Ok(Some(GcItem {
             source: Source::Store(kind),
-            meta: GcMetadata::from_object(&object),
+            meta: GcMetadata::from_value(&partial),
             object: partial,
             key: key.to_owned(),
         }))
