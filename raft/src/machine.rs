@@ -105,7 +105,7 @@ impl RaftStateMachine<TypeConfig> for Machine {
             let apply = || self.machine.get_mut().apply(&batch);
             let responses = if bytes <= INLINE_BYTES_MAX { catch_panic(apply) } else { blocking(apply) }?;
             if batch.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
-                self.peers.removals.set(&self.machine.get_mut().applied()?.removed);
+                self.peers.record_removals(&self.machine.get_mut().applied()?.removed);
             }
             self.publish_applied(last);
             send_responses(batch.drain(..), responders.drain(..), responses)?;

@@ -80,6 +80,16 @@ impl Peers {
         self.states.lock().entry(id).or_default().reads.clone()
     }
 
+    /// Records the removed members after a change of membership, and forgets those that were removed before it. The
+    /// latest may be a leader that is still handing over.
+    pub(crate) fn record_removals(&self, removed: &[NodeId]) {
+        for id in removed.iter().filter(|id| self.removals.contains(**id)) {
+            self.states.lock().remove(id);
+            self.announcements.withdraw(*id);
+        }
+        self.removals.set(removed);
+    }
+
     /// Records a failure to replicate to the peer.
     pub(crate) fn record_failure(&self, id: NodeId, reason: &str) {
         self.states.lock().entry(id).or_default().error = Some(reason.to_owned());
@@ -150,5 +160,21 @@ impl Peers {
             true => self.disk.get() != DiskSpace::Sufficient,
             false => self.states.lock().get(&id).is_some_and(|peer| peer.short_of_disk),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_removed_member_is_forgotten_at_the_next_change_of_membership() {
+        let peers = Peers::default();
+        peers.record_failure(1, "down");
+        peers.record_removals(&[1]);
+        assert!(peers.error(1).is_some());
+
+        peers.record_removals(&[1, 2]);
+        assert_eq!(peers.error(1), None);
     }
 }

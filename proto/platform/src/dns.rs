@@ -1,6 +1,6 @@
 //! Resolves host names. With one name server down, each lookup takes 5 s, which is longer than a connection may take.
 
-use std::collections::BTreeMap;
+use std::collections::VecDeque;
 use std::io;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
@@ -11,9 +11,25 @@ use crate::single_flight::SingleFlight;
 
 /// How long a connection waits for a lookup if it can use an earlier one.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(500);
+/// Far more than a cluster has members, so that only former ones are forgotten.
+const KNOWN_HOSTS_MAX: usize = 256;
 
-/// The addresses of each member that has been resolved.
-static LAST: Mutex<BTreeMap<String, Vec<IpAddr>>> = Mutex::new(BTreeMap::new());
+static LAST: Mutex<KnownHosts> = Mutex::new(KnownHosts(VecDeque::new()));
+
+/// The addresses of the members that have been resolved, the latest first.
+struct KnownHosts(VecDeque<(String, Vec<IpAddr>)>);
+
+impl KnownHosts {
+    fn get(&self, host: &str) -> Option<Vec<IpAddr>> {
+        self.0.iter().find(|(known, _)| known == host).map(|(_, addresses)| addresses.clone())
+    }
+
+    fn insert(&mut self, host: &str, addresses: &[IpAddr]) {
+        self.0.retain(|(known, _)| known != host);
+        self.0.push_front((host.to_owned(), addresses.to_vec()));
+        self.0.truncate(KNOWN_HOSTS_MAX);
+    }
+}
 
 /// Looks up any host.
 pub async fn resolve(host: &str) -> io::Result<Vec<IpAddr>> {
@@ -28,7 +44,7 @@ pub async fn resolve_member(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
     let addresses = match host.parse() {
         Ok(address) => vec![address],
         Err(_) => {
-            let last = LAST.lock().get(host).cloned();
+            let last = LAST.lock().get(host);
             fresh_or(last, LOOKUPS.run(host.to_owned(), |host| look_up_member(host))).await?
         }
     };
@@ -42,7 +58,7 @@ async fn fresh_or<T>(last: Option<T>, lookup: impl Future<Output = io::Result<T>
 
 fn look_up_member(host: &str) -> io::Result<Vec<IpAddr>> {
     let started = Instant::now();
-    let result = look_up(host).inspect(|addresses| drop(LAST.lock().insert(host.to_owned(), addresses.clone())));
+    let result = look_up(host).inspect(|addresses| LAST.lock().insert(host, addresses));
     if started.elapsed() > 2 * LOOKUP_TIMEOUT {
         tracing::warn!(
             host,
@@ -74,9 +90,19 @@ mod tests {
         assert!(fresh_or(None, fails()).await.is_err());
     }
 
+    #[test]
+    fn the_host_that_was_resolved_longest_ago_is_forgotten() {
+        let mut hosts = KnownHosts(VecDeque::new());
+        for number in 0..KNOWN_HOSTS_MAX {
+            hosts.insert("current", &[]);
+            hosts.insert(&format!("former-{number}"), &[]);
+        }
+        assert_eq!(["current", "former-0", "former-1"].map(|host| hosts.get(host).is_some()), [true, false, true]);
+    }
+
     #[tokio::test]
     async fn a_members_addresses_are_kept() {
         let addresses = resolve_member("localhost", 2379).await.unwrap();
-        assert_eq!((LAST.lock()["localhost"][0], 2379), (addresses[0].ip(), addresses[0].port()));
+        assert_eq!((LAST.lock().get("localhost").unwrap()[0], 2379), (addresses[0].ip(), addresses[0].port()));
     }
 }

@@ -1,26 +1,40 @@
 //! Counts whether signers honor the `expirationSeconds` of certificate signing requests. Upstream:
 //! `countCSRDurationMetric`.
 
+use std::collections::BTreeSet;
+
 use kuorum_certificates::pem;
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::CertificateSigningRequest;
+use parking_lot::Mutex;
 
 pub const RESOURCE: (&str, &str) = ("certificates.k8s.io", "certificatesigningrequests");
 
 /// Signers date a certificate back by up to five minutes, to allow for clock skew.
 const BACKDATING_SECONDS: i64 = 300;
+/// Kubernetes has four signers, but a request may name any below `kubernetes.io/`. Further ones count as `other`.
+const LABELED_SIGNERS_MAX: usize = 32;
+
+static LABELED_SIGNERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Counts a committed update if it issues the certificate of a request that names a duration.
 pub fn record(old: &Value, new: &Value) {
     let (old, issued) = (CertificateSigningRequest::of(old), CertificateSigningRequest::of(new).status().certificate());
     let is_issued = old.status().certificate().is_empty() && !issued.is_empty();
     let Some(requested) = old.spec().expiration_seconds().filter(|_| is_issued) else { return };
-    let signer = old.spec().signer_name();
-    let labels = [("signerName", if signer.starts_with("kubernetes.io/") { signer } else { "other" }.to_owned())];
+    let signer = signer_label(old.spec().signer_name(), &mut LABELED_SIGNERS.lock());
+    let labels = [("signerName", signer.to_owned())];
     metrics::counter!("apiserver_certificates_registry_csr_requested_duration_total", &labels).increment(1);
     if lifetime_seconds(issued).is_some_and(|actual| is_honored(requested, actual)) {
         metrics::counter!("apiserver_certificates_registry_csr_honored_duration_total", &labels).increment(1);
     }
+}
+
+fn signer_label<'a>(signer: &'a str, labeled: &mut BTreeSet<String>) -> &'a str {
+    if signer.starts_with("kubernetes.io/") && labeled.len() < LABELED_SIGNERS_MAX {
+        labeled.insert(signer.to_owned());
+    }
+    if labeled.contains(signer) { signer } else { "other" }
 }
 
 /// Returns the lifetime of the first certificate in base64-encoded PEM.
@@ -42,6 +56,16 @@ mod tests {
     use kuorum_schema::json;
 
     use super::*;
+
+    #[test]
+    fn only_the_first_signers_get_series_of_their_own() {
+        let mut labeled = BTreeSet::new();
+        for number in 0..LABELED_SIGNERS_MAX {
+            signer_label(&format!("kubernetes.io/{number}"), &mut labeled);
+        }
+        assert_eq!(signer_label("kubernetes.io/0", &mut labeled), "kubernetes.io/0");
+        assert_eq!(signer_label("kubernetes.io/late", &mut labeled), "other");
+    }
 
     #[test]
     fn only_the_update_that_issues_a_certificate_is_counted() {
