@@ -29,13 +29,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(10);
      ({} MiB)",
     limit.source,
     limit.bytes / MIB,
-    size.cached_bytes().saturating_mul(2).saturating_add(BASE_BYTES).div_ceil(MIB),
+    recommended_bytes(*size, limit.bytes).div_ceil(MIB),
     size.objects,
     size.bytes.div_ceil(MIB)
 )]
 pub struct Shortage {
     size: DataSize,
     limit: Limit,
+}
+
+/// The size does not show what is built from CRDs and RBAC objects. But the heap is known to have filled the limit.
+fn recommended_bytes(size: DataSize, limit_bytes: u64) -> u64 {
+    size.cached_bytes().max(limit_bytes).saturating_mul(2).saturating_add(BASE_BYTES)
 }
 
 /// Sets the budget, before anything is loaded.
@@ -76,6 +81,11 @@ fn shares(limit: Limit, config: &Config) -> MemoryShares {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_recommendation_exceeds_the_limit_even_for_little_json() {
+        assert_eq!(recommended_bytes(DataSize { objects: 60_000, bytes: 44 * MIB }, 256 * MIB), 544 * MIB);
+    }
 
     #[test]
     fn the_message_states_the_need_and_the_limit() {
