@@ -1,4 +1,4 @@
-//! Serves one connection: the TLS handshake, then HTTP/2 or HTTP/1.1.
+//! Serves one connection: a load balancer's PROXY header, the TLS handshake, then HTTP/2 or HTTP/1.1.
 //!
 //! Each HTTP/2 stream is a separate task, so a slow client blocks only itself. Every phase has time and size limits,
 //! defined here or in [`timeouts`].
@@ -8,6 +8,7 @@ mod drain;
 mod handshake_log;
 mod handshakes;
 mod outgoing;
+mod proxy_protocol;
 mod streams;
 mod timeouts;
 mod unauthenticated;
@@ -37,6 +38,7 @@ use rustls_pki_types::CertificateDer;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
@@ -47,10 +49,11 @@ use unauthenticated::{Slot, UNAUTHENTICATED};
 
 pub use drain::{Connections, Drain};
 pub use handshakes::Handshakes;
+pub use proxy_protocol::ProxyProtocol;
 
 /// The limit of streams if `--http2-max-streams-per-connection` is 0.
 const GO_DEFAULT_STREAMS_MAX: u32 = 250;
-/// Timeout for the TLS handshake.
+/// Timeout for the PROXY header and the TLS handshake together.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Detects clients that disappear without closing their connection. The intervals are kube-apiserver's.
 const TCP_KEEPALIVE: TcpKeepalive =
@@ -88,20 +91,22 @@ const UNUSED_CONNECTION_GRACE: Duration = Duration::from_secs(5);
 const RESET_DELAY: Duration = Duration::from_millis(500);
 
 /// Serves a connection until it ends, or until it is drained and its requests have finished.
-pub async fn serve(app: Arc<App>, socket: TcpStream, address: SocketAddr, tls: Arc<Handshakes>, drain: Arc<Drain>) {
+pub async fn serve(
+    app: Arc<App>,
+    socket: TcpStream,
+    address: SocketAddr,
+    proxy: Arc<ProxyProtocol>,
+    tls: Arc<Handshakes>,
+    drain: Arc<Drain>,
+) {
     // Disable Nagle's algorithm so that small frames are not delayed.
     let _ = socket.set_nodelay(true);
     let _ = SockRef::from(&socket).set_tcp_keepalive(&TCP_KEEPALIVE);
-    let mut slot = UNAUTHENTICATED.admit(address.ip());
-    let handshake = tokio::select! {
-        handshake = tokio::time::timeout(HANDSHAKE_TIMEOUT, accept_tls(socket, address, &tls)) => handshake,
-        () = slot.evicted() => return,
-    };
-    let stream = match handshake {
-        Ok(Ok(stream)) => stream,
-        Ok(Err(error)) => return handshake_log::failed(address, &error),
-        Err(_) => return tracing::debug!(%address, "TLS handshake timed out"),
-    };
+
+    let mut opening = Opening::new(address);
+    let Some(stream) = opening.establish(socket, &proxy, &tls).await else { return };
+    let Opening { address, slot, .. } = opening;
+
     let (_, session) = stream.get_ref();
     let chain = session.peer_certificates().unwrap_or_default();
     let chain: Vec<CertificateDer<'static>> = chain.iter().map(|c| c.clone().into_owned()).collect();
@@ -119,6 +124,52 @@ pub async fn serve(app: Arc<App>, socket: TcpStream, address: SocketAddr, tls: A
         result = serving => if let Some(Err(error)) = result {
             tracing::debug!(%address, %error, "connection ended");
         },
+    }
+}
+
+/// A connection until the end of its TLS handshake.
+struct Opening {
+    /// The owner of `slot`: the TCP peer, until a PROXY header names the client.
+    address: SocketAddr,
+    slot: Slot<'static>,
+    deadline: Instant,
+}
+
+impl Opening {
+    fn new(address: SocketAddr) -> Self {
+        Opening { address, slot: UNAUTHENTICATED.admit(address.ip()), deadline: Instant::now() + HANDSHAKE_TIMEOUT }
+    }
+
+    async fn establish(
+        &mut self,
+        mut socket: TcpStream,
+        proxy: &ProxyProtocol,
+        tls: &Arc<Handshakes>,
+    ) -> Option<TlsStream<TcpStream>> {
+        let peer = self.address.ip();
+        let client = self.run(proxy.accept(&mut socket, peer)).await?;
+        if let Some(client) = client {
+            self.address = client;
+            self.slot.transfer(client.ip());
+        }
+
+        let handshake = accept_tls(socket, self.address, tls);
+        // Boxed, because an async function holds its argument twice, and this one has the whole TLS state.
+        self.run(Box::pin(handshake)).await
+    }
+
+    /// Returns `None` if the step fails, the deadline passes or the connection is evicted.
+    async fn run<T>(&mut self, step: impl Future<Output = std::io::Result<T>>) -> Option<T> {
+        let outcome = tokio::select! {
+            outcome = timeout_at(self.deadline, step) => outcome,
+            () = self.slot.evicted() => return None,
+        };
+        match outcome {
+            Ok(Ok(value)) => return Some(value),
+            Ok(Err(error)) => handshake_log::failed(self.address, &error),
+            Err(_) => tracing::debug!(address = %self.address, "TLS handshake timed out"),
+        }
+        None
     }
 }
 

@@ -17,6 +17,7 @@ pub mod runtime_config;
 pub mod serving;
 pub mod sni;
 mod tolerated;
+pub mod trusted_source;
 
 use std::net::IpAddr;
 use std::path::PathBuf;

@@ -115,6 +115,14 @@ impl IpRange {
     }
 }
 
+impl From<IpAddr> for IpRange {
+    /// Returns the range of only this address.
+    fn from(address: IpAddr) -> Self {
+        let v6 = address.is_ipv6();
+        IpRange { base: to_number(address), prefix: if v6 { 128 } else { 32 }, v6 }
+    }
+}
+
 impl std::fmt::Display for IpRange {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{}/{}", self.nth(0), self.prefix)

@@ -7,6 +7,7 @@ use clap::Args;
 use kuorum_certificates::ciphers;
 
 use super::sni;
+use crate::trusted_source::TrustedSource;
 use crate::{ConfigError, parse_duration};
 
 /// Upper bound of `--goaway-chance`.
@@ -26,6 +27,10 @@ pub struct ServingOptions {
     /// over the front-ends.
     #[arg(long, default_value_t = 0.0, help_heading = "Serving")]
     pub goaway_chance: f64,
+    /// Load balancers that may tell a client's address with the PROXY protocol, version 1 or 2, as IP addresses, CIDR
+    /// ranges or host names. A header from anyone else closes the connection. Anyone may connect without one.
+    #[arg(long, value_name = "SOURCES", value_delimiter = ',', help_heading = "Serving")]
+    pub proxy_protocol_trusted_sources: Vec<TrustedSource>,
     /// Directives of the Strict-Transport-Security (HSTS) response header.
     #[arg(long, value_delimiter = ',', help_heading = "Serving")]
     pub strict_transport_security_directives: Vec<String>,

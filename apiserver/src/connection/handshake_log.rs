@@ -12,7 +12,8 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// When the last warning was logged, and how many were suppressed since.
 static LAST_WARNING: Mutex<(Option<Instant>, u64)> = Mutex::new((None, 0));
 
-/// Logs TLS errors as warnings. A connection that merely closes, such as a TCP probe, is not worth one.
+/// Logs TLS errors and rejected PROXY headers as warnings. A connection that merely closes, such as a TCP probe, is not
+/// worth one.
 pub fn failed(from: SocketAddr, error: &io::Error) {
     let is_tls_error = error.kind() == io::ErrorKind::InvalidData;
     match is_tls_error.then(admit).flatten() {

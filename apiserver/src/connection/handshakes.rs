@@ -24,8 +24,9 @@ use tokio_rustls::{Accept, LazyConfigAcceptor, StartHandshake};
 use super::HANDSHAKE_TIMEOUT;
 use super::unauthenticated::UNAUTHENTICATED;
 
-/// An address, a name of the serving certificates, and whether ALPN is offered. Behind a load balancer, all clients have
-/// one address. Its health checks differ in offering no ALPN, and an administrator can choose another name.
+/// An address, a name of the serving certificates, and whether ALPN is offered. Behind a load balancer without the
+/// PROXY protocol, all clients have one address. Its health checks differ in offering no ALPN, and an administrator can
+/// choose another name.
 type Class = (IpAddr, Option<String>, bool);
 
 /// The handshakes of one front-end.

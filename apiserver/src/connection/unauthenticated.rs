@@ -60,8 +60,7 @@ impl ConnectionLimit {
         let (sender, evicted) = oneshot::channel();
         let id = connections.next_id;
         connections.next_id += 1;
-        connections.count += 1;
-        connections.by_address.entry(address).or_default().insert(id, sender);
+        connections.insert(address, id, sender);
         Slot { limit: self, address, id, evicted }
     }
 }
@@ -76,16 +75,32 @@ impl Connections {
         }
     }
 
-    fn remove(&mut self, address: IpAddr, id: u64) {
-        let Some(all) = self.by_address.get_mut(&address) else { return };
-        self.count -= usize::from(all.remove(&id).is_some());
+    fn insert(&mut self, address: IpAddr, id: u64, sender: oneshot::Sender<()>) {
+        self.by_address.entry(address).or_default().insert(id, sender);
+        self.count += 1;
+    }
+
+    fn remove(&mut self, address: IpAddr, id: u64) -> Option<oneshot::Sender<()>> {
+        let all = self.by_address.get_mut(&address)?;
+        let sender = all.remove(&id)?;
+        self.count -= 1;
         if all.is_empty() {
             self.by_address.remove(&address);
         }
+        Some(sender)
     }
 }
 
 impl Slot<'_> {
+    /// Counts the connection for another address. It keeps its age, and an evicted one stays evicted.
+    pub fn transfer(&mut self, address: IpAddr) {
+        let mut connections = self.limit.connections.lock();
+        if let Some(sender) = connections.remove(self.address, self.id) {
+            connections.insert(address, self.id, sender);
+        }
+        self.address = address;
+    }
+
     /// Resolves when the connection must close to make room.
     pub async fn evicted(&mut self) {
         let _ = (&mut self.evicted).await;
@@ -103,6 +118,21 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
+
+    #[test]
+    fn a_transferred_connection_counts_for_its_client() {
+        let limit = ConnectionLimit::new(3);
+        let mut slots = [1, 2, 2, 2, 2].map(|host| {
+            let mut slot = limit.admit(IpAddr::from([192, 0, 2, 100]));
+            slot.transfer(IpAddr::from([192, 0, 2, host]));
+            slot
+        });
+        let evicted = slots.each_mut().map(|slot| slot.evicted().now_or_never().is_some());
+        assert_eq!(evicted, [false, true, true, false, false]);
+
+        drop(slots);
+        assert!(limit.connections.lock().by_address.is_empty());
+    }
 
     #[test]
     fn the_busiest_address_loses_its_oldest_connection() {

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::connection::{self, Connections, Drain, Handshakes};
+use crate::connection::{self, Connections, Drain, Handshakes, ProxyProtocol};
 
 /// The default of `--shutdown-watch-termination-grace-period`. systemd kills a service after 90 s.
 const GRACE_PERIOD: Duration = Duration::from_secs(80);
@@ -55,7 +55,8 @@ pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
 
 /// Accepts connections until `shutdown` and the shutdown delay have passed, and then drains them.
 pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshakes>, shutdown: &CancellationToken) {
-    let mut acceptor = Acceptor { app, handshakes, connections: Connections::default(), is_draining: false };
+    let proxy = Arc::new(ProxyProtocol::new(&app.config.serving.proxy_protocol_trusted_sources));
+    let mut acceptor = Acceptor { app, proxy, handshakes, connections: Connections::default(), is_draining: false };
     // Before the initial load there are no watches, and Leases are served.
     let stale = acceptor.connections.drain_while_stale(|| app.store.ready() && app.store.is_stale());
     acceptor.accept_until(&listener, shutdown.run_until_cancelled(stale)).await;
@@ -108,6 +109,7 @@ async fn drain(app: &App, connections: Connections, grace_period: Duration) {
 
 struct Acceptor<'a> {
     app: &'a Arc<App>,
+    proxy: Arc<ProxyProtocol>,
     handshakes: Arc<Handshakes>,
     connections: Connections,
     /// Whether new connections are closed after their first request.
@@ -138,7 +140,14 @@ impl Acceptor<'_> {
         if self.is_draining {
             drain.finish();
         }
-        let connection = connection::serve(self.app.clone(), socket, client, self.handshakes.clone(), drain.clone());
+        let connection = connection::serve(
+            self.app.clone(),
+            socket,
+            client,
+            self.proxy.clone(),
+            self.handshakes.clone(),
+            drain.clone(),
+        );
         self.connections.spawn(is_local, drain, connection);
     }
 }

@@ -54,6 +54,7 @@ mod paths;
 mod pod_admission;
 mod pod_certificates;
 mod pods;
+mod proxy_protocol;
 mod quota_usage;
 mod reads;
 mod reports;

@@ -39,6 +39,11 @@ fn load_balancer() -> Result<()> {
 }
 
 #[test]
+fn proxy_protocol() -> Result<()> {
+    isolated::python("deployments/test_proxy_protocol.py")
+}
+
+#[test]
 fn standalone() -> Result<()> {
     isolated::python("deployments/test_standalone.py")
 }
