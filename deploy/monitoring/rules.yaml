@@ -53,6 +53,13 @@ groups:
     annotations:
       summary: No member knows of a continuous backup that ran within the last week.
       description: Backup {{ $labels.backup }} has not connected since the members restarted. Start `kuorum ctl backup run`.
+  - alert: KuorumClockSkew
+    expr: abs(kuorum_member_clock_skew_seconds) > 1 or abs(kuorum_front_end_clock_skew_seconds) > 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A server's clock differs from the members' clocks.
+      description: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}. Check its time synchronization.
   - alert: KuorumFrontEndWithoutStore
     expr: kubernetes_healthcheck{name="etcd", type="readyz"} == 0
     for: 1m

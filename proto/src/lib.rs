@@ -2,6 +2,7 @@
 //! alike: the codec, the metadata, key prefixes, and the comparison of histories.
 
 pub mod channel;
+pub mod clock;
 pub mod codec;
 mod command_result;
 pub mod compression;

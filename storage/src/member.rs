@@ -159,6 +159,7 @@ impl Member {
             Peering { connector: connector.clone(), cluster_id: identity.cluster_id },
             streams.clone(),
         );
+        spawn_until(&stop, store_service.clock_skew.clone().monitor(node.clone(), connector.clone()));
         let cluster_service = ClusterService {
             node: node.clone(),
             store: store.clone(),
@@ -173,6 +174,7 @@ impl Member {
             saves: directory.saves(),
             front_ends: store_service.front_ends.clone(),
             backups: store_service.backups.clone(),
+            clock_skew: store_service.clock_skew.clone(),
             certificates: Certificates::default(),
             defragmenting: Arc::default(),
         };

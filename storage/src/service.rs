@@ -4,6 +4,7 @@
 mod backup;
 mod bootstrap;
 mod changes;
+mod clock_skew;
 mod cluster;
 mod defragment;
 mod etcd;

@@ -4,14 +4,10 @@ mod throttle;
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+pub use kuorum_proto::clock::wall_clock_ms;
 use tokio::time::{Interval, MissedTickBehavior, interval};
 
 pub use self::throttle::Throttle;
-
-/// Returns the milliseconds since the Unix epoch, and never 0, which stands for an unknown time.
-pub fn wall_clock_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64).max(1)
-}
 
 /// Returns the microseconds since the Unix epoch.
 pub fn wall_clock_us() -> u64 {

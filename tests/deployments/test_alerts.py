@@ -16,6 +16,7 @@ SELECTED = """apiserver_request_total{verb="POST",code="201"} apiserver_request_
     etcd_server_proposals_failed_total etcd_disk_wal_fsync_duration_seconds_bucket etcd_disk_backend_commit_duration_seconds_bucket
     etcd_network_peer_round_trip_time_seconds_bucket{To!=""} grpc_server_handled_total{grpc_code="OK"} grpc_server_handling_seconds_bucket
     etcd_mvcc_db_total_size_in_bytes>=etcd_mvcc_db_total_size_in_use_in_bytes etcd_server_quota_backend_bytes""".split()
+OWN_SERIES = ["kuorum_stands_still", "kuorum_member_clock_skew_seconds", "kuorum_front_end_clock_skew_seconds"]
 # About programs that do not run here, and a forecast of hours from seconds.
 BESIDE_THE_POINT = {"KubeletDown", "KubeSchedulerDown", "KubeControllerManagerDown", "KubeProxyDown", "etcdExcessiveDatabaseGrowth"}
 
@@ -65,6 +66,25 @@ class Alerts(Case):
         until(wanted, lambda: wanted <= alerts())
         print("alerts:", sorted(alerts()))
 
+    def test_only_lasting_clock_skew_fires(self) -> None:
+        series = {
+            'kuorum_member_clock_skew_seconds{instance="behind"}': "-30+0x10",
+            'kuorum_member_clock_skew_seconds{instance="close"}': "0.9+0x10",
+            'kuorum_front_end_clock_skew_seconds{instance="ahead"}': "7200+0x10",
+            'kuorum_front_end_clock_skew_seconds{instance="briefly"}': "0+0x8 7200 7200",
+        }
+        firing = {
+            "expr": 'count by (instance) (ALERTS{alertname="KuorumClockSkew", alertstate="firing"})',
+            "eval_time": "10m",
+            "exp_samples": [{"labels": f'{{instance="{name}"}}', "value": 1} for name in ("ahead", "behind")],
+        }
+        inputs = [{"series": name, "values": values} for name, values in series.items()]
+        test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [firing]}
+
+        path = self.dir / "rules-test.yaml"
+        path.write_text(json.dumps({"rule_files": [str(OURS / "rules.yaml")], "tests": [test]}))
+        run(TOOLS["promtool"], "test", "rules", path)
+
     def test_healthy_then_sick(self):
         cluster = self.cluster()
         self.scrape(cluster)
@@ -77,7 +97,7 @@ class Alerts(Case):
         until("six scrapes of every server", scraped_under_load)
         panels = json.loads((OURS / "dashboard.json").read_text())["panels"]
         drawn = [target["expr"].replace("$__rate_interval", "1m") for panel in panels for target in panel["targets"]]
-        self.assertEqual([expression for expression in SELECTED + drawn + ["kuorum_stands_still"] if not query(expression)], [])
+        self.assertEqual([expression for expression in SELECTED + drawn + OWN_SERIES if not query(expression)], [])
         until("every rule to evaluate", lambda: all(rule["health"] == "ok" for rule in rules()))
         self.assertEqual(alerts(), set())
 

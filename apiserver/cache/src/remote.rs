@@ -1,6 +1,7 @@
 //! The gRPC store backend: an event session, a transaction stream, and reads of past revisions.
 
 mod batching;
+mod clock_skew;
 pub mod connect;
 mod contact;
 mod fence;

@@ -71,6 +71,9 @@ fn print_table(responses: &[(String, StatusResponse)]) {
             println!("replication from {name} to {} is stalled: {}", follower.name, follower.error);
         }
     }
+    for warning in responses.iter().flat_map(|(_, status)| status.clock_warnings()) {
+        println!("{warning}");
+    }
 }
 
 /// Formats a member's replication lag and its snapshot transfers in progress.
@@ -125,6 +128,8 @@ fn status_json(endpoint: &str, status: &StatusResponse) -> Value {
         "followers": followers,
         "diskFree": status.disk_free_bytes,
         "diskReserve": status.disk_reserve_bytes,
+        "clockSkewMs": status.clock_skew_ms,
+        "clockWarnings": status.clock_warnings(),
         "alarms": status.alarms,
         "errors": status.errors,
     }})

@@ -16,6 +16,7 @@ use tonic::{Request, Response, Status};
 
 use super::backup::Backups;
 use super::bootstrap::is_forwarded;
+use super::clock_skew::ClockSkew;
 use super::feature_level::UNCONFINED_ONLY;
 use super::front_ends::FrontEnds;
 use super::status::{LEADERSHIP_CHANGING, NO_LEADER, from_admin, from_join, from_mvcc, from_propose, from_read};
@@ -28,6 +29,7 @@ use crate::history::{History, LeftoverCheck, Refusal};
 use crate::machine::Store;
 use crate::mvcc::{Alarm, CommandResult};
 use crate::tenant::PrefixRestriction;
+use crate::timing::wall_clock_ms;
 use crate::tls::{Certificates, Identity as TlsIdentity, Role};
 use crate::transport::access::require_role;
 use crate::transport::connect::PeerConnector;
@@ -59,6 +61,7 @@ pub struct ClusterService {
     pub saves: std::path::PathBuf,
     pub front_ends: FrontEnds,
     pub backups: Backups,
+    pub clock_skew: ClockSkew,
     pub certificates: Certificates,
     /// Held while the database is rewritten.
     pub defragmenting: Arc<tokio::sync::Mutex<()>>,
@@ -159,6 +162,8 @@ impl ClusterService {
             errors,
             certificates: self.certificates.to_wire(),
             backups: self.backups.list(),
+            wall_time_ms: wall_clock_ms(),
+            clock_skew_ms: self.clock_skew.get().ms,
             ..Default::default()
         };
         super::progress::fill_status(&self.node, &mut response);

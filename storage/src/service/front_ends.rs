@@ -5,11 +5,14 @@ use std::sync::Arc;
 
 use kuorum_proto::release::Release;
 use kuorum_proto::v1::FrontEnd;
-use kuorum_proto::v1::session_request::Open;
+use kuorum_proto::v1::session_request::{ClockProbe, Open};
 use parking_lot::Mutex;
 use tonic::Request;
 
 use crate::tls::Identity;
+
+/// The longest name in DNS. The rest of a reported host name is dropped.
+const HOST_CHARS_MAX: usize = 253;
 
 /// The open sessions, by a number that increases. Clones share state.
 #[derive(Clone, Default)]
@@ -67,6 +70,13 @@ impl Registration {
             *is_opened = true;
             front_end.prefix = String::from_utf8_lossy(&open.prefix).into_owned();
             front_end.kubernetes_minor = open.kubernetes_minor;
+        }
+    }
+
+    pub(super) fn record_clock(&self, probe: &ClockProbe) {
+        if let Some(session) = self.front_ends.0.lock().get_mut(&self.number) {
+            session.front_end.clock_skew_ms = probe.skew_ms;
+            session.front_end.host = probe.host.chars().take(HOST_CHARS_MAX).collect();
         }
     }
 

@@ -10,7 +10,7 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{Stream, StreamExt};
 use kuorum_proto::compression;
 use kuorum_proto::release::BASE_LEVEL;
-use kuorum_proto::v1::session_request::{Open, Request as RequestKind};
+use kuorum_proto::v1::session_request::{Fence, Open, Request as RequestKind};
 use kuorum_proto::v1::session_response::{Compacted, FenceAck, FenceFailed, Opened, Response as ResponseKind};
 use kuorum_proto::v1::{EventBatch, HistoryIdentity, SessionRequest, SessionResponse};
 use kuorum_raft::ReadError;
@@ -189,8 +189,7 @@ impl Session {
                 Some((id, outcome)) = fences.next() => self.on_fence_result(id, outcome, responses).await?,
                 request = requests.message(), if open && fences.len() + self.pending_acks.len() < FENCES_MAX => match request {
                     Ok(Some(SessionRequest { request: Some(RequestKind::Fence(fence)) })) => {
-                        self.front_end.record_served(fence.served_kubernetes_minor);
-                        self.compresses = fence.compress;
+                        self.on_fence(&fence, responses).await?;
                         let reader = self.service.fences.clone();
                         fences.push(async move { (fence.id, reader.read().await) });
                     }
@@ -277,6 +276,17 @@ impl Session {
             Some(compressed) => send(responses, ResponseKind::Compressed(compressed)).await,
             None => responses.send(Ok(plain)).await.map_err(|_| Disconnected),
         }
+    }
+
+    /// Handles what a fence carries besides its id.
+    async fn on_fence(&mut self, fence: &Fence, responses: &Sender) -> Result<(), Disconnected> {
+        self.front_end.record_served(fence.served_kubernetes_minor);
+        self.compresses = fence.compress;
+
+        let Some(probe) = &fence.clock_probe else { return Ok(()) };
+        self.front_end.record_clock(probe);
+        let time_ms = self.service.clock_skew.median_time_ms();
+        send(responses, ResponseKind::MedianTimeMs(time_ms)).await
     }
 
     async fn on_fence_result(

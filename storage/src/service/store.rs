@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::backup::Backups;
+use super::clock_skew::ClockSkew;
 use super::front_ends::FrontEnds;
 use super::inspect::RecentRevisions;
 use super::write::{Arrivals, Forwarder, Peering};
@@ -48,6 +49,7 @@ pub struct StoreService {
     pub(super) reads: Arc<Semaphore>,
     pub(crate) front_ends: FrontEnds,
     pub(crate) backups: Backups,
+    pub(crate) clock_skew: ClockSkew,
     pub(super) recent_revisions: RecentRevisions,
     /// See [`changes::watch`].
     pub(super) changes: watch::Receiver<()>,
@@ -79,6 +81,7 @@ impl StoreService {
             reads,
             front_ends,
             backups: Backups::default(),
+            clock_skew: ClockSkew::default(),
             recent_revisions,
             changes,
             stop,

@@ -13,6 +13,7 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::batching::Batcher;
+use super::clock_skew::ClockSkew;
 use super::contact::LeaderContact;
 use crate::error::StoreError;
 
@@ -51,6 +52,7 @@ struct FenceState {
     served_minor: u32,
     /// Whether each fence asks for compressed events.
     compress: bool,
+    clock_skew: ClockSkew,
 }
 
 impl Fences {
@@ -78,6 +80,11 @@ impl Fences {
 
     pub fn set_compression(&self, compress: bool) {
         self.state.lock().compress = compress;
+    }
+
+    /// Records the member's answer to a clock probe.
+    pub fn compare_clock(&self, median_time_ms: u64) {
+        self.state.lock().clock_skew.record(median_time_ms);
     }
 
     fn enqueue(&self) -> oneshot::Receiver<u64> {
@@ -205,6 +212,7 @@ impl Stream for SessionRequests {
             id: state.in_flight_id,
             served_kubernetes_minor: state.served_minor,
             compress: state.compress,
+            clock_probe: state.batcher.sent_at().and_then(|now| state.clock_skew.probe(now)),
         };
         Poll::Ready(Some(v1::SessionRequest { request: Some(v1::session_request::Request::Fence(fence)) }))
     }

@@ -275,6 +275,7 @@ impl Session {
                     }
                 }
                 Some(Response::FeatureLevel(level)) => store.context.negotiation.set_cluster_level(level),
+                Some(Response::MedianTimeMs(time_ms)) => self.fences.compare_clock(time_ms),
                 Some(Response::History(history)) => self.position.identify(history),
                 Some(Response::Members(current)) => self.members.learn(&current),
                 Some(Response::Compacted(compacted)) => {

@@ -39,6 +39,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "certificates": certificates(&app, &members),
             "requests": kuorum_schema::value::to_value(request_stats(&monitoring::render())).map_err(ApiError::internal)?,
             "backups": backups(&members),
+            "clockWarnings": clock_warnings(&members),
             "kinds": largest_kinds(&app),
             "uncached": uncached_kinds(&app),
             "throttled": throttled(&app),
@@ -101,6 +102,11 @@ fn certificates(app: &App, members: &[MemberState]) -> Value {
         json!({"owner": owner, "name": name, "secondsLeft": left, "isDue": left < WARNING_SECONDS})
     };
     all.into_iter().map(entry).collect()
+}
+
+fn clock_warnings(members: &[MemberState]) -> Value {
+    let statuses = members.iter().flat_map(|member| &member.status);
+    statuses.flat_map(|status| status.clock_warnings()).collect()
 }
 
 /// Lists the continuous backups. Former leaders have outdated reports, so the lowest lag counts.
