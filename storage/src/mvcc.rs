@@ -26,6 +26,7 @@ mod state;
 
 #[cfg(test)]
 mod tests;
+mod time_search;
 
 pub use apply::{Applier, TxnEvents, validate_txn};
 pub use blob::{BLOB_BYTES_MIN, delete_keys_without_blob};
@@ -43,6 +44,7 @@ pub use kuorum_proto::CommandResult;
 pub use kuorum_proto::codec::TXN_OPS_MAX;
 pub use range::{Bounds, RangeEntry, RangeReader};
 pub use state::{Alarm, MvccState};
+pub use time_search::TimeSearch;
 
 /// Why a read failed.
 #[derive(Debug, thiserror::Error)]

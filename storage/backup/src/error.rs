@@ -1,9 +1,10 @@
 //! The errors of reading and writing backups.
 
 use kuorum_proto::error::failure_reason;
+use kuorum_proto::v1::TimeCandidate;
 
 use crate::identity::Id;
-use crate::moment::{Moment, When};
+use crate::moment::{Moment, When, format_time};
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -21,6 +22,13 @@ pub enum Error {
     Outside { when: When, nearest: Moment },
     #[error("{when} is ambiguous, because the backup has several clusters or histories. Name one:{choices}")]
     Ambiguous { when: When, choices: String },
+    #[error(
+        "{} is ambiguous, because a leader's clock was wrong and the recorded times are out of order. The candidates \
+         are:{}",
+        format_time(*time_ms),
+        candidates.iter().map(candidate_line).collect::<String>()
+    )]
+    AmbiguousTime { time_ms: u64, candidates: Vec<TimeCandidate> },
     #[error("the backup has no restorable chain {0}: see `kuorum ctl backup list`")]
     NoChain(u32),
     #[error(
@@ -59,6 +67,17 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 fn advice(nearest: Option<&Moment>) -> String {
     let advise = |moment: &Moment| format!(". The nearest good moment is {moment}: use --revision {}", moment.revision);
     nearest.map(advise).unwrap_or_default()
+}
+
+fn candidate_line(candidate: &TimeCandidate) -> String {
+    let until = match candidate.next_time_ms {
+        u64::MAX => "the end of the history".to_owned(),
+        time_ms => format_time(time_ms),
+    };
+    match candidate.revision {
+        0 => format!("\n  none: the history begins at {until}"),
+        revision => format!("\n  --revision {revision}: from {} until {until}", format_time(candidate.time_ms)),
+    }
 }
 
 impl Error {

@@ -5,6 +5,7 @@ mod changes;
 mod choice;
 pub(crate) mod origin;
 mod state;
+mod time;
 mod unreachable;
 
 use std::path::PathBuf;
@@ -97,29 +98,14 @@ impl Backup {
     /// transaction, it is the one before that transaction.
     ///
     /// # Errors
-    /// [`Error::Outside`] and [`Error::Damaged`] name the nearest good moment, and [`Error::Ambiguous`] the chains.
+    /// [`Error::Outside`] and [`Error::Damaged`] name the nearest good moment, [`Error::Ambiguous`] the chains, and
+    /// [`Error::AmbiguousTime`] the revisions.
     pub async fn resolve(&self, when: When) -> Result<Point> {
         match when {
             When::Time(time_ms) => self.resolve_time(time_ms).await,
             When::Revision(revision) => self.resolve_revision(revision).await,
             When::Latest => self.latest().map(Range::end),
         }
-    }
-
-    async fn resolve_time(&self, time_ms: u64) -> Result<Point> {
-        let has_time = |span: &Segment| (span.start.time_ms..span.end.time_ms).contains(&time_ms);
-        let is_found = |range: &&Range| range.last.time_ms == time_ms || range.spans().iter().any(has_time);
-        let found: Vec<&Range> = self.ranges.iter().filter(is_found).collect();
-        require_one_history(When::Time(time_ms), &found)?;
-        let spans = found.iter().flat_map(|&range| range.spans().into_iter().map(move |span| (range, span)));
-        // A span in which the clock leapt forward claims times that shorter ones really have.
-        let shortest =
-            spans.filter(|(_, span)| has_time(span)).min_by_key(|(_, span)| span.end.time_ms - span.start.time_ms);
-        if let Some((range, span)) = shortest {
-            return Ok(range.point(self.last_where(range, span, |moment| moment.time_ms <= time_ms).await?.0));
-        }
-        let outside = || self.outside(When::Time(time_ms), |end| end.time_ms.abs_diff(time_ms));
-        found.first().map(|range| range.end()).ok_or_else(outside)
     }
 
     async fn resolve_revision(&self, revision: u64) -> Result<Point> {
@@ -129,27 +115,20 @@ impl Backup {
         let outside = || self.outside(When::Revision(revision), |end| end.revision.abs_diff(revision));
         let range = *found.last().ok_or_else(outside)?;
         let span = Segment { start: range.moment_before(revision), end: Moment { revision, time_ms: 0 } };
-        let (last, is_cut) = self.last_where(range, span, |_| true).await?;
+        let (last, is_cut) = self.last_transaction(range, span).await?;
         Ok(range.point(if is_cut { last } else { Moment { revision, ..last } }))
     }
 
-    /// Returns the moment of the last whole transaction in `span` before the first change that is not `wanted`, and
-    /// whether a part of another one follows it.
-    async fn last_where(
-        &self,
-        range: &Range,
-        span: Segment,
-        wanted: impl Fn(Moment) -> bool,
-    ) -> Result<(Moment, bool)> {
-        let (mut frames, mut last, mut is_cut) = (Frames::new(self, range, span), span.start, false);
-        while wanted(frames.reached())
-            && let Some(changes) = frames.next().await?
-        {
+    /// Returns the moment of the last whole transaction in `span`, and whether a part of another one follows it.
+    async fn last_transaction(&self, range: &Range, span: Segment) -> Result<(Moment, bool)> {
+        let mut frames = Frames::new(self, range, span);
+        let mut last = span.start;
+        let mut is_cut = false;
+        while let Some(changes) = frames.next().await? {
             for change in changes {
-                match (Moment { revision: change.revision, time_ms: change.time_ms }) {
-                    moment if !wanted(moment) => return Ok((last, is_cut)),
-                    _ if change.is_partial => is_cut = true,
-                    moment => (last, is_cut) = (moment, false),
+                is_cut = change.is_partial;
+                if !is_cut {
+                    last = Moment { revision: change.revision, time_ms: change.time_ms };
                 }
             }
         }

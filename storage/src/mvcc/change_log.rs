@@ -1,11 +1,12 @@
 //! Reads past events from disk in whole transactions, for watchers that are behind the in-memory ring.
 
 use bytes::Bytes;
-use kuorum_proto::v1::{Event, event};
+use kuorum_proto::v1::{Event, RevisionAtResponse, event};
 
 use super::apply::TxnEvents;
 use super::blob::{missing_value, value_of};
 use super::row::{EventRow, Object};
+use super::time_search::TimeSearch;
 use super::{Error, Result, key};
 use crate::engine::{Cursor, Error as EngineError, Read};
 
@@ -125,23 +126,26 @@ impl<'a> ChangeLogReader<'a> {
 }
 
 /// Returns the revision and the time of the last change at or before `time_ms`, or else of the oldest change after
-/// `compacted`. Where a leader's clock was set back, it is one of the changes that are followed by a later time.
-pub fn revision_at(view: &dyn Read, time_ms: u64, newest: u64, compacted: u64) -> Result<Option<(u64, u64)>> {
-    let first_change = |from: u64, to: u64| -> Result<_> {
-        let Some((row_key, row)) = view.first(&key::event(from, 0), &key::event(to + 1, 0))? else { return Ok(None) };
-        let change = key::event_revision(&row_key).zip(EventRow::decode(&row).map(|row| row.time_ms));
-        Ok(Some(change.ok_or_else(|| EngineError::bad_row("event", &row_key))?))
-    };
-    let Some(mut found) = first_change(compacted + 1, newest)? else { return Ok(None) };
-    let mut high = newest;
-    while found.0 < high {
-        let middle = found.0.midpoint(high + 1);
-        match first_change(middle, high)? {
-            Some(change) if change.1 <= time_ms => found = change,
-            _ => high = middle - 1,
-        }
+/// `compacted`. If the time is ambiguous, it returns only the candidates. Any row may have a wrong time, so all are read.
+pub fn revision_at(view: &dyn Read, time_ms: u64, newest: u64, compacted: u64) -> Result<RevisionAtResponse> {
+    let unique = |revision, time_ms| RevisionAtResponse { revision, time_ms, candidates: Vec::new() };
+
+    let mut search = TimeSearch::new(time_ms);
+    let mut oldest = None;
+    let mut rows = view.cursor(&key::event(compacted + 1, 0), &key::event(newest + 1, 0))?;
+    while let Some((row_key, row)) = rows.current()? {
+        let revision = key::event_revision(row_key).ok_or_else(|| EngineError::bad_row("event", row_key))?;
+        let row = EventRow::decode(row).ok_or_else(|| EngineError::bad_row("event", row_key))?;
+        oldest.get_or_insert_with(|| unique(revision, row.time_ms));
+        search.push(revision, row.time_ms);
+        rows.advance()?;
     }
-    Ok(Some(found))
+
+    Ok(match search.finish().as_slice() {
+        [only] if only.revision == 0 => oldest.unwrap_or_default(),
+        [only] => unique(only.revision, only.time_ms),
+        several => RevisionAtResponse { candidates: several.to_vec(), ..RevisionAtResponse::default() },
+    })
 }
 
 #[cfg(test)]

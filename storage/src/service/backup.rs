@@ -46,8 +46,7 @@ impl Backup for StoreService {
         self.history.admit_reader(None).await?;
         let (store, time_ms) = (self.store.clone(), request.get_ref().time_ms);
         let found = spawn_blocking(move || store.revision_at(time_ms)).await.map_err(from_join)?.map_err(from_mvcc)?;
-        let (revision, time_ms) = found.unwrap_or_default();
-        Ok(Response::new(RevisionAtResponse { revision, time_ms }))
+        Ok(Response::new(found))
     }
 }
 

@@ -5,6 +5,7 @@ use std::io;
 use std::path::Path;
 
 use kuorum_proto::Record;
+use kuorum_proto::v1::RevisionAtResponse;
 
 use super::decode::unpack;
 use super::scratch::Scratch;
@@ -80,7 +81,7 @@ impl Contents {
     ///
     /// # Errors
     /// Storage failures.
-    pub fn revision_at(&self, time_ms: u64) -> mvcc::Result<Option<(u64, u64)>> {
+    pub fn revision_at(&self, time_ms: u64) -> mvcc::Result<RevisionAtResponse> {
         mvcc::revision_at(&self.engine, time_ms, self.info.revision, self.info.compact_revision)
     }
 

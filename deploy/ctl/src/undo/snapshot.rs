@@ -35,7 +35,7 @@ impl SnapshotSource {
     }
 
     pub fn revision_at(&self, time_ms: u64) -> anyhow::Result<u64> {
-        check_revision_at(self.contents.revision_at(time_ms)?.unwrap_or_default(), time_ms)
+        check_revision_at(self.contents.revision_at(time_ms)?, time_ms)
     }
 }
 

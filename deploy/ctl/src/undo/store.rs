@@ -14,8 +14,8 @@ use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::inspect_client::InspectClient;
 use kuorum_proto::v1::store_client::StoreClient;
 use kuorum_proto::v1::{
-    DeletionsRequest, Event, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RevisionAtRequest, StatusRequest,
-    event,
+    DeletionsRequest, Event, HistoryIdentity, HistoryRequest, KeyValue, RangeRequest, RevisionAtRequest,
+    RevisionAtResponse, StatusRequest, event,
 };
 use kuorum_recovery::{Change, Error, Keys, Result, Source, Visit};
 use tokio::runtime::Handle;
@@ -72,7 +72,7 @@ impl StoreSource {
     pub async fn revision_at(&self, time_ms: u64) -> anyhow::Result<u64> {
         let call = async |channel| BackupClient::new(channel).revision_at(RevisionAtRequest { time_ms }).await;
         let found = self.call(&call).await?;
-        check_revision_at((found.revision, found.time_ms), time_ms)
+        check_revision_at(found, time_ms)
     }
 
     /// Sends a request, to the next endpoint if the member fails.
@@ -183,8 +183,14 @@ impl Source for StoreSource {
     }
 }
 
-/// Returns the revision of the change that the store has `found` for `time_ms`, unless its history begins later.
-pub(super) fn check_revision_at((revision, found_ms): (u64, u64), time_ms: u64) -> anyhow::Result<u64> {
+/// Returns the revision of the change that the store has `found` for `time_ms`, unless its history begins later or
+/// the time is ambiguous.
+pub(super) fn check_revision_at(found: RevisionAtResponse, time_ms: u64) -> anyhow::Result<u64> {
+    let RevisionAtResponse { revision, time_ms: found_ms, candidates } = found;
+    if !candidates.is_empty() {
+        return Err(kuorum_backup::Error::AmbiguousTime { time_ms, candidates }.into());
+    }
+
     match found_ms {
         0 => bail!(
             "the history has no change with a time at or before that moment. Choose a later one, or use --revision or \

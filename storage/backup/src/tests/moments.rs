@@ -43,27 +43,57 @@ async fn changes_keep_the_time_at_which_they_were_made_and_keys_their_expiry() {
     assert_eq!(permanent.ttl_seconds, 0);
 }
 
+/// Writes a backup with a base of revision 1 at 100 s, and a frame with one change at each of `seconds`.
+async fn backup_with_times(location: Location, seconds: &[u64], frames_per_segment: usize) -> Backup {
+    let name = |content| Name { chain: 1, content };
+    let mut end = Moment { revision: 1, time_ms: 100_000 };
+    location.put(name(Content::Base(end)), "".into()).await.unwrap();
+
+    for segment in seconds.chunks(frames_per_segment) {
+        let start = end;
+        let mut frames: Vec<u8> = Vec::new();
+        for second in segment {
+            let revision = end.revision + 1;
+            let time_ms = second * 1000;
+            let position = Some(Position { revision, ..Position::default() });
+            let changes = vec![Change { revision, time_ms, ..Change::default() }];
+            let batch = ChangeBatch { after_revision: end.revision, position, time_ms, changes };
+            frames.extend_from_slice(&frame::encode(&batch));
+            end = Moment { revision, time_ms };
+        }
+        location.put(name(Content::Segment(Segment { start, end })), frames.into()).await.unwrap();
+    }
+    Backup::open(location).await.unwrap()
+}
+
 #[tokio::test]
-async fn a_clock_that_leaps_misplaces_only_the_changes_that_it_has_stamped() {
+async fn an_ambiguous_time_names_its_candidates_before_and_after_a_merge() {
+    for frames_per_segment in [1, 2, 6] {
+        let root = tempfile::tempdir().unwrap();
+        let seconds = [110, 150, 130, 140, 160, 170];
+        let backup = backup_with_times(Location::directory(root.path()), &seconds, frames_per_segment).await;
+
+        for (time_ms, revision) in [(100_000, 1), (109_999, 1), (165_000, 6), (170_000, 7)] {
+            assert_eq!(backup.resolve(When::Time(time_ms)).await.unwrap().moment.revision, revision, "{time_ms}");
+        }
+
+        let message = backup.resolve(When::Time(135_000)).await.unwrap_err().to_string();
+        let expected = [
+            "  --revision 2: from 1970-01-01T00:01:50.000Z until 1970-01-01T00:02:30.000Z",
+            "  --revision 4: from 1970-01-01T00:02:10.000Z until 1970-01-01T00:02:20.000Z",
+        ];
+        assert!(message.contains("clock") && message.lines().skip(1).eq(expected), "{message}");
+
+        let error = backup.resolve(When::Time(900_000)).await.unwrap_err();
+        assert!(matches!(error, Error::Outside { .. }), "{error}");
+        assert!(error.to_string().ends_with("revision 7 at 1970-01-01T00:02:50.000Z: use --revision 7"), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_leader_that_is_behind_does_not_extend_the_backup_into_the_past() {
     let root = tempfile::tempdir().unwrap();
-    let location = Location::directory(root.path());
-    let put = async |content, bytes| location.put(Name { chain: 1, content }, bytes).await.unwrap();
-    let mut start = Moment { revision: 1, time_ms: 1000 };
-    put(Content::Base(start), "".into()).await;
-    for (revision, time_ms) in (2..).zip([1010, 1500, 1030, 1040, 5, 1060, 1070]) {
-        let position = Some(Position { revision, ..Position::default() });
-        let changes = vec![Change { revision, time_ms, ..Change::default() }];
-        let end = Moment { revision, time_ms };
-        let batch = ChangeBatch { after_revision: start.revision, position, time_ms, changes };
-        put(Content::Segment(Segment { start, end }), frame::encode(&batch)).await;
-        start = end;
-    }
-    let backup = Backup::open(location.clone()).await.unwrap();
-    for (time_ms, revision) in [(1000, 1), (1009, 1), (1010, 2), (1030, 4), (1039, 4), (1065, 7)] {
-        let resolved = backup.resolve(When::Time(time_ms)).await.unwrap().moment.revision;
-        assert_eq!(resolved, revision, "{time_ms}");
-    }
-    let error = backup.resolve(When::Time(10_000)).await.unwrap_err();
-    assert!(matches!(error, Error::Outside { nearest, .. } if nearest == start));
-    assert!(error.to_string().ends_with("revision 8 at 1970-01-01T00:00:01.070Z: use --revision 8"), "{error}");
+    let backup = backup_with_times(Location::directory(root.path()), &[110, 20, 130], 1).await;
+    let error = backup.resolve(When::Time(50_000)).await.unwrap_err();
+    assert!(error.to_string().contains("none: the history begins at 1970-01-01T00:01:40.000Z"), "{error}");
 }
