@@ -8,6 +8,7 @@ pub(crate) mod eager_encoder;
 pub mod epoch_key;
 pub mod extensions;
 pub mod health;
+pub mod identity_leases;
 pub mod key_locks;
 mod loading;
 pub mod node_clients;
@@ -47,6 +48,7 @@ use crate::tls::expiry::Expiries;
 use crate::traces::Tracer;
 use crds::CrdTracker;
 use extensions::Extensions;
+use identity_leases::IdentityLeases;
 use node_clients::NodeClients;
 use work_queues::WorkQueues;
 
@@ -80,6 +82,7 @@ pub struct App {
     /// Tracks which CRD changes have been applied to `kinds`.
     pub crds: Arc<CrdTracker>,
     pub extensions: Arc<Extensions>,
+    pub identity_leases: Arc<IdentityLeases>,
     pub node_clients: NodeClients,
     /// Responses that are waiting for their clients to read them.
     pub deliveries: Deliveries,
@@ -182,6 +185,10 @@ impl App {
         if let Some(kind) = api_services.filter(|_| !config.is_read_only()) {
             store.register(resource_spec(kind)).observe(extensions.clone());
         }
+        let identity_leases = Arc::<IdentityLeases>::default();
+        if let Some(kind) = registry.known_resource("coordination.k8s.io", "v1", "leases") {
+            store.register(resource_spec(kind)).observe(identity_leases.clone());
+        }
         let cores = kuorum_platform::cores::count();
         Ok(Arc::new(App {
             service_ranges: ServiceRanges::from_config(&config)?,
@@ -195,6 +202,7 @@ impl App {
             handler_chain,
             features: SetOnce::new(),
             extensions,
+            identity_leases,
             node_clients: NodeClients::new(&config.backends)?,
             deliveries: Deliveries::default(),
             key_locks: KeyLocks::default(),

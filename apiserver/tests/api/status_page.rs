@@ -29,3 +29,23 @@ async fn the_annotations_of_a_lease_stay_text() {
         assert!(!script.contains(parser), "page.js must not parse markup, but uses {parser}");
     }
 }
+
+#[tokio::test]
+async fn the_silence_of_a_front_end_does_not_depend_on_its_clock() {
+    const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
+    let server = Server::start().await;
+    let started = std::time::Instant::now();
+    for (name, time) in [("behind", "2001-01-01T00:00:00.000000Z"), ("ahead", "2100-01-01T00:00:00.000000Z")] {
+        let mut lease = json!({"metadata": {"name": name}, "spec": {"renewTime": time}});
+        lease["metadata"]["labels"][IDENTITY_LABEL] = "kube-apiserver".into();
+        server.post(LEASES, &lease).await.is(201);
+    }
+
+    for name in ["behind", "ahead"] {
+        let is_counted = |entry: &kuorum_schema::Value| {
+            let seconds = entry["silentSeconds"].as_i64().unwrap().unsigned_abs();
+            entry["name"] == name && (1..=started.elapsed().as_secs()).contains(&seconds)
+        };
+        server.wait_until("/ui/state", |state| state["frontEnds"].as_array().unwrap().iter().any(is_counted)).await;
+    }
+}

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
+use kuorum_apiserver_core::app::identity_leases::SILENCE_MAX;
 use kuorum_apiserver_core::app::{
     ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION, health,
 };
@@ -30,8 +31,6 @@ const LEASE_SECONDS: i64 = 3600;
 const NAME_DIGITS: usize = 26;
 /// How often a front-end checks whether the annotations of its Lease are outdated.
 const STATE_POLL: Duration = Duration::from_secs(1);
-/// A front-end that has not renewed its Lease for this long has probably crashed.
-const SILENCE_SECONDS_MAX: i64 = 30;
 
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 
@@ -88,14 +87,17 @@ pub async fn is_another_ready(app: &Arc<App>, port: u16) -> bool {
     let path = format!("{LEASES}?resourceVersion=0&labelSelector={IDENTITY_LABEL}%3Dkube-apiserver");
     let Ok(list) = Client::new(app.clone()).get(&path).await else { return false };
     let own = lease_name(app, port);
-    Items::<&Lease>::of(&list[ITEMS]).iter().any(|lease| lease.metadata().name() != own && is_ready(lease, unix_now()))
+    Items::<&Lease>::of(&list[ITEMS]).iter().any(|lease| lease.metadata().name() != own && is_ready(app, lease))
 }
 
 /// Whether a Lease is that of a ready front-end. Earlier releases do not state their readiness.
-fn is_ready(lease: &Lease, now: i64) -> bool {
-    let renewed = Timestamp::parse(lease.spec().renew_time().unwrap_or_default());
-    renewed.is_ok_and(|renewed| now - renewed.seconds <= SILENCE_SECONDS_MAX)
+fn is_ready(app: &App, lease: &Lease) -> bool {
+    silence(app, lease) <= SILENCE_MAX
         && lease.metadata().annotations().get(READINESS_ANNOTATION).is_none_or(|readiness| readiness == "ready")
+}
+
+fn silence(app: &App, lease: &Lease) -> Duration {
+    app.identity_leases.silence(lease.metadata().name())
 }
 
 fn annotate(lease: &mut Value, annotations: &[(&str, String)]) {
@@ -140,9 +142,8 @@ pub async fn delete_expired(app: &App, client: &Client) -> Result<(), LoopbackEr
         return Ok(());
     }
 
-    let now = unix_now();
     let list = client.get(&format!("{LEASES}?labelSelector={IDENTITY_LABEL}%3Dkube-apiserver")).await?;
-    for lease in Items::<&Lease>::of(&list[ITEMS]).iter().filter(|lease| is_expired(lease, now)) {
+    for lease in Items::<&Lease>::of(&list[ITEMS]).iter().filter(|lease| is_expired(lease, silence(app, lease))) {
         let name = lease.metadata().name();
         requests::delete(client, &format!("{LEASES}/{name}"), lease).await?;
         tracing::info!(lease = name, "deleted expired API server identity Lease");
@@ -150,13 +151,10 @@ pub async fn delete_expired(app: &App, client: &Client) -> Result<(), LoopbackEr
     Ok(())
 }
 
-/// Whether a Lease has expired. A Lease that was never renewed counts as expired.
-fn is_expired(lease: &Lease, now: i64) -> bool {
-    let duration = lease.spec().lease_duration_seconds().unwrap_or(0);
-    match Timestamp::parse(lease.spec().renew_time().unwrap_or_default()) {
-        Ok(renewed) => renewed.seconds.saturating_add(duration) < now,
-        Err(_) => true,
-    }
+/// Whether a Lease has been silent for its whole duration. A Lease that was never renewed counts as expired.
+fn is_expired(lease: &Lease, silence: Duration) -> bool {
+    let seconds = lease.spec().lease_duration_seconds().unwrap_or(0);
+    lease.spec().renew_time().is_none() || silence > Duration::from_secs(seconds.try_into().unwrap_or(0))
 }
 
 /// Returns the host name if it is a valid label value.
@@ -173,13 +171,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lease_expires_after_its_duration() {
-        let lease = |time: &str| json!({"spec": {"leaseDurationSeconds": 3600, "renewTime": time}});
-        let renewed = Timestamp::parse("2026-01-01T00:00:00.000000Z").unwrap().seconds;
-        let hourly = lease("2026-01-01T00:00:00.000000Z");
-        assert!(!is_expired(Lease::of(&hourly), renewed + 3600));
-        assert!(is_expired(Lease::of(&hourly), renewed + 3601));
-        assert!(is_expired(Lease::of(&lease("")), renewed));
-        assert!(is_expired(Lease::of(&json!({})), renewed));
+    fn lease_expires_by_its_silence_whatever_time_it_states() {
+        for time in ["2001-01-01T00:00:00.000000Z", "2100-01-01T00:00:00.000000Z"] {
+            let lease = json!({"spec": {"leaseDurationSeconds": 3600, "renewTime": time}});
+            assert!(!is_expired(Lease::of(&lease), Duration::from_secs(3600)));
+            assert!(is_expired(Lease::of(&lease), Duration::from_secs(3601)));
+        }
+        assert!(is_expired(Lease::of(&json!({})), Duration::ZERO));
     }
 }

@@ -4,24 +4,22 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use kuorum_apiserver_core::app::{ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION};
+use kuorum_apiserver_core::app::identity_leases::{SILENCE_MAX, is_identity};
+use kuorum_apiserver_core::app::{ADDRESS_ANNOTATION, App, READINESS_ANNOTATION};
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
 use kuorum_apiserver_core::status::ApiError;
-use kuorum_cache::{MemberState, Object};
+use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::WARNING_SECONDS;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::coordination_v1::Lease;
-use kuorum_schema::time::Timestamp;
 use kuorum_schema::{Value, json};
 use serde::Serialize;
 
 const LARGEST_KINDS: usize = 6;
 /// The lag of a backup that needs attention, as in `deploy/monitoring/rules.yaml`.
 const BACKUP_LAG_MAX_MS: u64 = 60_000;
-/// Three missed renewals of a front-end's Lease.
-const SILENT_SECONDS: i64 = 30;
 
 pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
     let mut members = app.store.members().await;
@@ -128,21 +126,18 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
     let mut alarms = members.iter().flat_map(|member| &member.status).flat_map(|status| &status.alarms);
     let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
-    let is_identity =
-        |lease: &Object| lease.namespace() == "kube-system" && lease.labels().get(IDENTITY_LABEL).is_some();
     let snapshot = leases.snapshot();
-    let entries = snapshot.iter().filter(|lease| is_identity(lease)).filter_map(|lease| {
+    let entries = snapshot.iter().filter(|lease| is_identity(lease)).map(|lease| {
         let object = lease.value();
         let annotation = |key: &str| object_meta(&object).annotations().get(key);
-        let renewed = Timestamp::parse(Lease::of(&object).spec().renew_time().unwrap_or_default()).ok()?;
-        let silent_seconds = (unix_now() - renewed.seconds).max(0);
-        Some(json!({
+        let silent_seconds = app.identity_leases.silence(lease.name()).as_secs();
+        json!({
             "name": lease.name(),
             "address": annotation(ADDRESS_ANNOTATION).unwrap_or(lease.name()),
             "host": lease.labels().get("kubernetes.io/hostname").unwrap_or_default(),
             "readiness": readiness(annotation(READINESS_ANNOTATION), silent_seconds, can_renew),
             "silentSeconds": silent_seconds,
-        }))
+        })
     });
     let mut entries: Vec<Value> = entries.collect();
     entries.sort_by(|a, b| a["address"].as_str().cmp(&b["address"].as_str()));
@@ -150,11 +145,11 @@ fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
 }
 
 /// Derives a front-end's state from its Lease. Silence means nothing while the store takes no writes.
-fn readiness(published: Option<&str>, silent_seconds: i64, can_renew: bool) -> &str {
+fn readiness(published: Option<&str>, silent_seconds: u64, can_renew: bool) -> &str {
     match published {
         Some("stopped") => "stopped",
         _ if !can_renew => "unknown",
-        _ if silent_seconds > SILENT_SECONDS => "not responding",
+        _ if silent_seconds > SILENCE_MAX.as_secs() => "not responding",
         published => published.unwrap_or("unknown"),
     }
 }
