@@ -1,23 +1,27 @@
 //! Coordinated leader election: one front-end chooses the holder of each Lease that has LeaseCandidates.
 
 mod decision;
+mod observed;
 
+use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError, Term};
 use kuorum_apiserver_core::request::query::escape_segment;
 use kuorum_apiserver_core::tasks::supervise;
-use kuorum_cache::Resource;
+use kuorum_cache::{Object, Resource};
 use kuorum_kinds::kind::Kind;
 use kuorum_schema::features::Gate;
 use kuorum_schema::{Value, json};
+use parking_lot::Mutex;
 
 use crate::requests::{self, collection_path};
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 use crate::{caches, leader};
-use decision::{Candidate, Step, format_time};
+use decision::{Candidate, Step, format_time, parse_time};
+use observed::{Now, ObservedElection};
 
 const GROUP: &str = "coordination.k8s.io";
 /// The Lease of the front-end that holds the elections. It is kube-apiserver's.
@@ -45,6 +49,8 @@ struct Elections {
     candidate_kind: Arc<Kind>,
     candidates: Resource,
     leases: Resource,
+    /// By the key of the Lease.
+    observed: Mutex<HashMap<String, ObservedElection>>,
 }
 
 fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
@@ -59,53 +65,70 @@ fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
     });
 
     let client = Client::new(app.clone()).in_term(term);
-    Some(Runner::new(queue, Elections { client, candidate_kind, candidates, leases }))
+    Some(Runner::new(queue, Elections { client, candidate_kind, candidates, leases, observed: Mutex::default() }))
 }
 
 impl Controller for Elections {
     /// The key is that of the Lease.
     async fn reconcile(&self, key: &str) -> Outcome {
-        let (namespace, lease) = key.split_once('/').unwrap_or_default();
-        let now = SystemTime::now();
-
-        let mut current = Vec::new();
-        let mut expired = Vec::new();
-        for object in caches::objects_in(&self.candidates, namespace) {
-            match Candidate::new(&object.value()) {
-                candidate if candidate.lease != lease => {}
-                candidate if candidate.is_expired(now) => expired.push((candidate, object)),
-                candidate => current.push(candidate),
-            }
-        }
-        if current.is_empty() && expired.is_empty() {
+        let (namespace, name) = key.split_once('/').unwrap_or_default();
+        let (mut candidates, objects) = self.candidates_for(namespace, name);
+        if candidates.is_empty() {
+            self.observed.lock().remove(key);
             return Ok(Action::Done);
         }
 
-        self.advance(namespace, lease, &current, now).await?;
+        let lease = self.leases.get(namespace, name).map(|lease| lease.value());
+        let now = Now { wall: SystemTime::now(), monotonic: Instant::now() };
+        let renewed = self.observe(key, lease.as_ref(), &mut candidates, now);
 
-        for (_, object) in expired.iter().filter(|(candidate, _)| candidate.is_abandoned(now)) {
+        let mut current = Vec::new();
+        let mut abandoned = Vec::new();
+        for (candidate, object) in candidates.into_iter().zip(objects) {
+            if candidate.is_abandoned(now.wall) {
+                abandoned.push(object);
+            } else if !candidate.is_expired(now.wall) {
+                current.push(candidate);
+            }
+        }
+
+        // Each write names the revision that it is based on, so one from a stale cache fails.
+        match decision::next_step(&current, lease.as_ref(), renewed, now.wall) {
+            Step::Wait => {}
+            Step::Ping(candidates) => self.ping(namespace, &candidates, now.wall).await?,
+            Step::Write(spec) => self.write_lease(namespace, name, lease, spec).await?,
+        }
+
+        for object in &abandoned {
             requests::delete(&self.client, &requests::object_path(&self.candidate_kind, object), &object.value())
                 .await?;
         }
         Ok(Action::RecheckAfter(INTERVAL))
     }
+
+    /// Runs once in each term. Elections may have ended, and candidates died, while another front-end led.
+    async fn follow(&self, _queue: &Queue) {
+        self.observed.lock().clear();
+        std::future::pending().await
+    }
 }
 
 impl Elections {
-    /// Each write names the revision that it is based on, so one from a stale cache fails.
-    async fn advance(
-        &self,
-        namespace: &str,
-        name: &str,
-        candidates: &[Candidate],
-        now: SystemTime,
-    ) -> Result<(), LoopbackError> {
-        let lease = self.leases.get(namespace, name).map(|lease| lease.value());
-        match decision::next_step(candidates, lease.as_ref(), now) {
-            Step::Wait => Ok(()),
-            Step::Ping(candidates) => self.ping(namespace, &candidates, now).await,
-            Step::Write(spec) => self.write_lease(namespace, name, lease, spec).await,
-        }
+    /// Returns the candidates for a Lease, and their objects in the same order.
+    fn candidates_for(&self, namespace: &str, lease: &str) -> (Vec<Candidate>, Vec<Arc<Object>>) {
+        let objects = caches::objects_in(&self.candidates, namespace);
+        let parsed = objects.into_iter().map(|object| (Candidate::new(&object.value()), object));
+        parsed.filter(|(candidate, _)| candidate.lease == lease).unzip()
+    }
+
+    /// Puts the candidates' times on this front-end's clock, and returns when the Lease was renewed by that clock.
+    fn observe(&self, key: &str, lease: Option<&Value>, candidates: &mut [Candidate], now: Now) -> Option<SystemTime> {
+        let mut elections = self.observed.lock();
+        let election = elections.entry(key.to_owned()).or_default();
+        election.localize(candidates, now);
+
+        let written = lease.and_then(|lease| lease["spec"]["renewTime"].as_str()).and_then(parse_time);
+        election.lease_renewed(written, now)
     }
 
     async fn ping(&self, namespace: &str, candidates: &[&Candidate], now: SystemTime) -> Result<(), LoopbackError> {

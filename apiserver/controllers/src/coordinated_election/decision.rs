@@ -15,7 +15,7 @@ use kuorum_schema::value::{Name, ToValue};
 use semver::{BuildMetadata, Version};
 
 /// How long a candidate has to respond to a ping, and how long its response counts.
-const ELECTION_TIME: Duration = Duration::from_secs(5);
+pub const ELECTION_TIME: Duration = Duration::from_secs(5);
 /// A candidate expires if it is not renewed for this long. It is pinged after half of that.
 const CANDIDATE_LIFETIME: Duration = Duration::from_secs(30 * 60);
 /// How long a winner has to take over the Lease.
@@ -30,8 +30,8 @@ pub struct Candidate {
     binary: Option<Version>,
     emulation: Option<Version>,
     created: SystemTime,
-    pinged: Option<SystemTime>,
-    renewed: Option<SystemTime>,
+    pub pinged: Option<SystemTime>,
+    pub renewed: Option<SystemTime>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -42,7 +42,7 @@ pub enum Step<'a> {
     Write(Value),
 }
 
-fn parse_time(text: &str) -> Option<SystemTime> {
+pub fn parse_time(text: &str) -> Option<SystemTime> {
     let Timestamp { seconds, nanos } = Timestamp::parse(text).ok()?;
     Some(UNIX_EPOCH + Duration::new(seconds.try_into().unwrap_or(0), nanos))
 }
@@ -88,10 +88,17 @@ impl Candidate {
     }
 }
 
-pub fn next_step<'a>(candidates: &'a [Candidate], lease: Option<&Value>, now: SystemTime) -> Step<'a> {
-    let (all, spec): (Vec<&Candidate>, _) =
-        (candidates.iter().collect(), Lease::of(lease.unwrap_or(&Value::Null)).spec());
-    if all.is_empty() || !needs_election(&all, spec, now) {
+/// `renewed` is when the Lease was last renewed. It and the candidates' times are on the clock of `now`.
+pub fn next_step<'a>(
+    candidates: &'a [Candidate],
+    lease: Option<&Value>,
+    renewed: Option<SystemTime>,
+    now: SystemTime,
+) -> Step<'a> {
+    let all: Vec<&Candidate> = candidates.iter().collect();
+    let spec = Lease::of(lease.unwrap_or(&Value::Null)).spec();
+    let holder = holder(spec, renewed, now);
+    if all.is_empty() || !needs_election(&all, holder, now) {
         return Step::Wait;
     }
     let is_recent = |time| is_within(time, ELECTION_TIME, now);
@@ -102,21 +109,20 @@ pub fn next_step<'a>(candidates: &'a [Candidate], lease: Option<&Value>, now: Sy
         return Step::Ping(unasked);
     }
     let may_respond = all.iter().any(|candidate| !candidate.has_responded() && is_recent(candidate.pinged));
-    match strategy(&present).filter(|_| !may_respond).map(|strategy| decide(spec, strategy, &present, now)) {
+    match strategy(&present).filter(|_| !may_respond).map(|strategy| decide(spec, holder, strategy, &present, now)) {
         Some(decided) if decided != **spec => Step::Write(decided),
         _ => Step::Wait,
     }
 }
 
 /// Returns the holder, unless the Lease has expired.
-fn holder(spec: &LeaseSpec, now: SystemTime) -> Option<&str> {
+fn holder(spec: &LeaseSpec, renewed: Option<SystemTime>, now: SystemTime) -> Option<&str> {
     let duration = Duration::from_secs(spec.lease_duration_seconds()?.try_into().ok()?);
-    spec.holder_identity()
-        .filter(|holder| !holder.is_empty() && is_within(spec.renew_time().and_then(parse_time), duration, now))
+    spec.holder_identity().filter(|holder| !holder.is_empty() && is_within(renewed, duration, now))
 }
 
-fn needs_election(candidates: &[&Candidate], spec: &LeaseSpec, now: SystemTime) -> bool {
-    let Some(holder) = holder(spec, now) else { return true };
+fn needs_election(candidates: &[&Candidate], holder: Option<&str>, now: SystemTime) -> bool {
+    let Some(holder) = holder else { return true };
     let best = strategy(candidates).and_then(|strategy| winner(strategy, candidates));
     best.is_some_and(|best| best.name != holder)
         || candidates.iter().any(|candidate| !is_within(candidate.renewed, CANDIDATE_LIFETIME / 2, now))
@@ -136,14 +142,20 @@ fn winner<'a>(strategy: &str, candidates: &[&'a Candidate]) -> Option<&'a Candid
     eligible.min_by_key(|candidate| (&candidate.emulation, &candidate.binary, candidate.created)).copied()
 }
 
-fn decide(current: &LeaseSpec, strategy: &str, candidates: &[&Candidate], now: SystemTime) -> Value {
+fn decide(
+    current: &LeaseSpec,
+    holder: Option<&str>,
+    strategy: &str,
+    candidates: &[&Candidate],
+    now: SystemTime,
+) -> Value {
     let mut decided = current.to_value();
     let spec = LeaseSpec::of_mut(&mut decided);
     spec.strategy_mut().set(strategy);
     match winner(strategy, candidates).map(|winner| winner.name.as_str()) {
         Some(winner) if current.holder_identity() == Some(winner) => {}
         // The holder sees this when it renews the Lease, and steps down.
-        Some(winner) if holder(current, now).is_some() => spec.preferred_holder_mut().set(winner),
+        Some(winner) if holder.is_some() => spec.preferred_holder_mut().set(winner),
         Some(winner) => {
             spec.holder_identity_mut().set(winner);
             spec.renew_time_mut().set(format_time(now));
@@ -173,7 +185,7 @@ mod tests {
     }
 
     fn outcome(candidates: &[Candidate], lease: Option<&Value>, now: u64) -> String {
-        match next_step(candidates, lease, at(now)) {
+        match next_step(candidates, lease, Some(at(10)), at(now)) {
             Step::Wait => "wait".to_owned(),
             Step::Ping(pinged) => {
                 pinged.iter().fold("ping".to_owned(), |text, pinged| format!("{text} {}", pinged.name))
