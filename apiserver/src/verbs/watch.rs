@@ -8,7 +8,7 @@ mod gzip;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::Stream;
@@ -160,19 +160,20 @@ async fn fence(request: &ResourceRequest<'_>) -> Result<u64, ApiError> {
 /// Expires a resourceVersion from a restored history if the store has since been replaced by one with lower revisions.
 /// Like upstream, a watch otherwise waits for a future revision, but this one would never come.
 async fn check_same_history(request: &ResourceRequest<'_>, revision: u64) -> Result<(), ApiError> {
-    let is_unreachable = |current| is_from_later_history(revision, current, SystemTime::now());
+    let is_unreachable = |current| is_from_later_history(revision, current);
     if is_unreachable(request.app.store.revision()) && is_unreachable(fence(request).await?) {
         return Err(ApiError::expired(format!("resource version {revision} belongs to another history of the store")));
     }
     Ok(())
 }
 
-/// A restored history begins at the wall clock in microseconds; see `docs/decisions/histories.md`.
-fn is_from_later_history(revision: u64, current: u64, now: SystemTime) -> bool {
+/// A restored history begins at the wall clock in microseconds; see `docs/decisions/histories.md`. That clock may have
+/// been ahead of this one by any amount.
+fn is_from_later_history(revision: u64, current: u64) -> bool {
     const YEAR_2020: u64 = 1_577_836_800_000_000;
+    const REVISION_LIMIT: u64 = 1 << 53;
     const LEAD_MAX: u64 = 1_000_000;
-    let is_past_time = revision >= YEAR_2020 && UNIX_EPOCH + Duration::from_micros(revision) <= now;
-    is_past_time && revision.saturating_sub(current) > LEAD_MAX
+    (YEAR_2020..REVISION_LIMIT).contains(&revision) && revision.saturating_sub(current) > LEAD_MAX
 }
 
 /// Returns `timeoutSeconds`, or a random duration between one and two times `--min-request-timeout`, which spreads
@@ -397,4 +398,19 @@ fn error_event(error: &ApiError, format: negotiate::Format) -> Bytes {
         _ => out.extend_from_slice(&status),
     });
     Bytes::from(out)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_revision_of_a_history_that_began_in_the_future_is_unreachable() {
+        const YEAR_2100: u64 = 4_102_444_800_000_000;
+        assert!(is_from_later_history(YEAR_2100, 1_800_000_000_000_000));
+        assert!(!is_from_later_history(YEAR_2100 + 1000, YEAR_2100));
+        for never_issued in [999_999_999, u64::MAX] {
+            assert!(!is_from_later_history(never_issued, 5));
+        }
+    }
 }

@@ -44,7 +44,8 @@ pub enum Error {
     OtherWriter { location: String, name: Option<String> },
     #[error(
         "{location} has a backup of the cluster from which this store was restored, and that cluster went on until \
-         {until}, so this store is a copy. Choose another location, or let it replace that cluster with --take-over"
+         {until}, so this store is a copy, unless a clock was wrong at the restore. Choose another location, or \
+         let it replace that cluster with --take-over"
     )]
     Copy { location: String, until: Moment },
     /// It is not yet clear who writes to the location.

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
-use kuorum_backup::{Backup, Point, Restored, TempPath, When, format_time, parse_time};
+use kuorum_backup::{Backup, Point, Restored, TempPath, When, format_time, now_ms, parse_time};
+use kuorum_proto::clock::SKEW_MAX_MS;
 use kuorum_storage::snapshot::{RestoreOptions, SnapshotInfo};
 use serde_json::json;
 
@@ -65,8 +66,25 @@ impl MomentArgs {
         if let (When::Latest, Err(error)) = (self.when(), point.range.check_complete()) {
             bail!("{error}. To do without them, use --revision {}", point.moment.revision);
         }
+        if let Some(warning) = clock_warning(point.range.last.time_ms, now_ms()) {
+            eprintln!("Warning: {warning}");
+        }
         Ok((backup, point))
     }
+}
+
+/// A restored history begins at the present time. If that is before the end of the backup, the original seems to have
+/// outlived the restore.
+fn clock_warning(end_ms: u64, now_ms: u64) -> Option<String> {
+    (end_ms.saturating_sub(now_ms) > SKEW_MAX_MS).then(|| {
+        format!(
+            "the backup ends at {}, but this machine's clock shows {}. If this clock is wrong, correct it before you \
+             start a restored member. Otherwise the old leader's clock was ahead: `backup run` may then need \
+             --take-over, and later restores --chain.",
+            format_time(end_ms),
+            format_time(now_ms),
+        )
+    })
 }
 
 fn warn_of_damage(avoided: &[String]) {
@@ -106,4 +124,17 @@ pub async fn restore(location: &str, moment: &MomentArgs, options: &RestoreOptio
         );
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_that_ends_in_the_future_gets_a_warning() {
+        assert_eq!(clock_warning(1000, 7_200_000), None);
+        assert_eq!(clock_warning(1500, 1000), None);
+        let warning = clock_warning(7_200_000, 1000).unwrap();
+        assert!(warning.contains("02:00:00.000Z, but this machine's clock shows 1970-01-01T00:00:01"), "{warning}");
+    }
 }
