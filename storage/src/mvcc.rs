@@ -23,10 +23,10 @@ mod key_cache;
 mod range;
 pub mod row;
 mod state;
+mod time_search;
 
 #[cfg(test)]
 mod tests;
-mod time_search;
 
 pub use apply::{Applier, TxnEvents, validate_txn};
 pub use blob::{BLOB_BYTES_MIN, delete_keys_without_blob};

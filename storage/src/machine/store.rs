@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use kuorum_proto::v1;
-use kuorum_proto::v1::RevisionAtResponse;
 use kuorum_raft::ports;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -311,7 +310,7 @@ impl Store {
     ///
     /// # Errors
     /// Storage failures.
-    pub fn revision_at(&self, time_ms: u64) -> mvcc::Result<RevisionAtResponse> {
+    pub fn revision_at(&self, time_ms: u64) -> mvcc::Result<v1::RevisionAtResponse> {
         self.read(|view| {
             let (newest, compacted) = revisions(view)?;
             mvcc::revision_at(view, time_ms, newest, compacted)

@@ -192,6 +192,7 @@ impl Session {
                         | ResponseKind::FeatureLevel(_)
                         | ResponseKind::History(_)
                         | ResponseKind::Members(_)
+                        | ResponseKind::MedianTimeMs(_)
                         | ResponseKind::Compressed(_),
                     )
                     | None => {}
