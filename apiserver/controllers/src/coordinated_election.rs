@@ -106,10 +106,9 @@ impl Controller for Elections {
         Ok(Action::RecheckAfter(INTERVAL))
     }
 
-    /// Runs once in each term. Elections may have ended, and candidates died, while another front-end led.
-    async fn follow(&self, _queue: &Queue) {
+    /// Elections may have ended, and candidates died, while another front-end led.
+    async fn start(&self, _queue: &Queue) {
         self.observed.lock().clear();
-        std::future::pending().await
     }
 }
 
@@ -117,7 +116,7 @@ impl Elections {
     /// Returns the candidates for a Lease, and their objects in the same order.
     fn candidates_for(&self, namespace: &str, lease: &str) -> (Vec<Candidate>, Vec<Arc<Object>>) {
         let objects = caches::objects_in(&self.candidates, namespace);
-        let parsed = objects.into_iter().map(|object| (Candidate::new(&object.value()), object));
+        let parsed = objects.map(|object| (Candidate::new(&object.value()), object));
         parsed.filter(|(candidate, _)| candidate.lease == lease).unzip()
     }
 
