@@ -1,66 +1,55 @@
-//! Certificate revocation lists (CRLs).
+//! Certificate revocation lists (CRLs), which name certificates by issuer and serial number (RFC 5280, section 6.3.3).
+//!
+//! As in etcd, a file of lists is trusted like a CA file, so signatures and dates do not matter. A list that has
+//! expired thus neither locks everybody out nor lets a revoked certificate back in.
 
-use std::collections::BTreeMap;
+mod error;
+mod file;
+mod identifiers;
+mod issuer;
+mod list;
 
-use rustls_pki_types::CertificateRevocationListDer;
-use rustls_pki_types::pem::PemObject;
-use x509_parser::{parse_x509_certificate, parse_x509_crl};
+use x509_parser::parse_x509_certificate;
 
-/// A file that is damaged, or has something else.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not a revocation list")]
-pub struct RevocationListError;
+pub use error::RevocationListError;
+pub use identifiers::{Fingerprint, Serial};
+pub use list::Crl;
 
-/// A certificate's serial number, in big-endian order without leading zeros.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Serial(Vec<u8>);
-
-impl Serial {
-    pub fn new(bytes: &[u8]) -> Self {
-        Serial(bytes.iter().copied().skip_while(|byte| *byte == 0).collect())
-    }
-
-    /// Returns `None` for a malformed certificate.
-    pub fn of(certificate: &[u8]) -> Option<Self> {
-        Some(Serial::new(parse_x509_certificate(certificate).ok()?.1.raw_serial()))
-    }
-
-    pub fn as_bytes(&self) -> &[u8] {
-        &self.0
-    }
+/// All lists of a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct RevocationList {
+    pub lists: Vec<Crl>,
 }
 
-/// The revoked serial numbers of a file, each with the Unix time of its revocation.
-///
-/// As in etcd, the file is trusted like a CA file, so its signature, issuer and dates do not matter. A list that has
-/// expired thus neither locks everybody out nor lets a revoked certificate back in.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RevocationList(pub BTreeMap<Serial, i64>);
-
 impl RevocationList {
-    /// Reads lists in PEM, or one in DER.
+    /// Reads one or more lists, which are either all in PEM or all in DER.
     ///
     /// # Errors
     ///
-    /// Fails if any list is damaged, because skipping it would accept its certificates.
+    /// Fails if any part of the file may be a list that cannot be read, because skipping it would accept its
+    /// certificates.
     pub fn parse(content: &[u8]) -> Result<Self, RevocationListError> {
-        let pem: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(content).collect();
-        let mut lists = pem.map_err(|_| RevocationListError)?;
-        if lists.is_empty() {
-            lists.push(content.into());
-        }
-        let mut revoked = BTreeMap::new();
-        for der in &lists {
-            let (_, list) = parse_x509_crl(der).map_err(|_| RevocationListError)?;
-            for entry in list.iter_revoked_certificates() {
-                revoked.insert(Serial::new(entry.raw_serial()), entry.revocation_date.timestamp());
-            }
-        }
-        Ok(RevocationList(revoked))
+        Ok(Self { lists: file::parse(content)? })
     }
 
-    /// Whether a certificate of a chain is revoked. A malformed one is never part of a verified chain.
-    pub fn revokes_any(&self, chain: &[impl AsRef<[u8]>]) -> bool {
-        !self.0.is_empty() && chain.iter().filter_map(|der| Serial::of(der.as_ref())).any(|id| self.0.contains_key(&id))
+    /// Whether no list has an entry.
+    pub fn is_empty(&self) -> bool {
+        self.lists.iter().all(|list| list.entries().is_empty())
+    }
+
+    /// Whether this certificate is revoked. A malformed one is, unless nothing is.
+    pub fn revokes(&self, certificate_der: &[u8]) -> bool {
+        if self.is_empty() {
+            return false;
+        }
+        let Ok((_, certificate)) = parse_x509_certificate(certificate_der) else { return true };
+
+        let serial = Serial::new(certificate.raw_serial());
+        self.lists.iter().any(|list| list.entries().contains_key(&serial) && list.applies_to(certificate.issuer()))
+    }
+
+    /// Encodes the lists, each as its issuer has signed it.
+    pub fn to_pem(&self) -> String {
+        self.lists.iter().map(|list| crate::pem::encode(file::PEM_LABEL, list.der())).collect()
     }
 }
