@@ -185,6 +185,9 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
         service_cluster_ip_range: config.service_cluster_ip_range.join(","),
         days: CERTIFICATE_DAYS,
     };
+    for path in pki::renew::renew_invalid_cas(layout)? {
+        tracing::warn!(path = %path.display(), "CA had expired or was not yet valid; renewed it");
+    }
     pki::init(layout, &spec, false)?;
     renew(layout, &[])?;
     pki::ensure_serving_names(layout, &spec)?;
@@ -197,7 +200,7 @@ fn configure_certificates(layout: &Layout, config: &mut Config) -> Result<()> {
 
 fn renew(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
     for path in pki::renew::rotate(layout, kubeconfigs, Some(RENEW_DAYS), CERTIFICATE_DAYS)? {
-        tracing::info!(path = %path.display(), "certificate was about to expire; renewed it");
+        tracing::info!(path = %path.display(), "certificate was about to expire or not yet valid; renewed it");
     }
     Ok(())
 }

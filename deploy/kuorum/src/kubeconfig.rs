@@ -14,9 +14,10 @@ use kuorum_schema::{Map, Value, json};
 use crate::files::{create_private_dir, keep_copy};
 use crate::pki::bundle::Bundle;
 use crate::pki::ca::client_leaf;
-use crate::pki::directory::{load_ca, read};
+use crate::pki::directory::{load_ca, lock, read};
 use crate::pki::embedded::{User, key_data, users};
 use crate::pki::inspect::inspect;
+use crate::pki::issued::record;
 use crate::pki::layout::Layout;
 
 /// Arguments of `kuorum kubeconfig`.
@@ -65,11 +66,7 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
     let layout = Layout::new(&args.pki_dir);
     let ca_pem = read(&layout.ca().cert)?;
     let client = match &args.user {
-        Some(user) => {
-            let leaf = client_leaf(user, args.group.as_deref().unwrap_or_default());
-            let issued = load_ca(&layout.ca())?.issue(&leaf, args.days)?;
-            ClientCredentials { name: user.clone(), cert_pem: issued.cert_pem, key_pem: issued.key_pem }
-        }
+        Some(user) => issue(&layout, user, args.group.as_deref().unwrap_or_default(), args.days)?,
         None => admin(&layout, &args.name)?,
     };
     let info = inspect(&client.cert_pem).context("read the client certificate")?;
@@ -80,6 +77,9 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
         layout.admin().cert.display(),
         args.pki_dir.display()
     );
+    if info.is_not_yet_valid() {
+        eprintln!("Warning: the certificate is not yet valid: check the clock, or renew it with `kuorum pki rotate`.");
+    }
     let config = build(&args.name, &args.server, &ca_pem, &client);
     if args.merge {
         let path = match args.output {
@@ -98,6 +98,17 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
     }
     eprintln!("the certificate of {user:?} expires on {date}; `kuorum pki rotate --kubeconfig FILE` renews it");
     Ok(())
+}
+
+/// Issues and records a client certificate.
+pub fn issue(layout: &Layout, user: &str, group: &str, days: u32) -> Result<ClientCredentials> {
+    let issued = load_ca(&layout.ca())?.issue(&client_leaf(user, group), days)?;
+
+    // The directory may be read-only, as a mounted Secret is.
+    if let Err(error) = lock(layout).and_then(|_lock| record(layout.dir(), &[&issued.cert_pem])) {
+        eprintln!("Warning: the certificate is not recorded, so keep a copy to revoke it with: {error:#}");
+    }
+    Ok(ClientCredentials { name: user.to_owned(), cert_pem: issued.cert_pem, key_pem: issued.key_pem })
 }
 
 /// Reads the administrator's credentials from a PKI directory.

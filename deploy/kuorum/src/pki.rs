@@ -10,6 +10,7 @@ pub mod defaults;
 pub mod directory;
 pub mod embedded;
 pub mod inspect;
+pub mod issued;
 pub mod layout;
 mod list;
 pub mod renew;
@@ -25,14 +26,13 @@ use std::str::FromStr;
 
 use anyhow::{Context, Result, bail, ensure};
 use ca::{CertificateAuthority, Leaf, Usage, client_leaf};
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use directory::{load_ca, lock, pair_exists, read, write_leaf, write_signer};
-use kuorum_certificates::Serial;
 use kuorum_proto::Prefix;
 use kuorum_storage::subject;
 use layout::{FRONT_PROXY_CLIENT, Layout};
 use replace::Phase;
-use revoke::Audience;
+use revoke::{Audience, Selector};
 use signer::Signer;
 
 use crate::files::create_private_dir;
@@ -68,7 +68,8 @@ enum PkiCommand {
     Rotate(RotateArgs),
     /// Add certificates to the revocation list, and renew those that are files of the directory
     ///
-    /// Front-ends read ca.crl as their --client-ca-crl-file, and members read store/ca.crl.
+    /// Front-ends read ca.crl, and members read store/ca.crl. Users and fingerprints are looked up among the
+    /// certificates that were issued from this directory.
     Revoke(RevokeArgs),
     /// Replace a CA or the service account key while the cluster serves, in three phases
     ///
@@ -125,7 +126,7 @@ struct RotateArgs {
     /// Directory of certificates and keys
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
-    /// Renew only certificates that expire within this many days
+    /// Renew only certificates that expire within this many days, or are not yet valid
     #[arg(long, value_name = "DAYS")]
     expiring_within: Option<u32>,
     /// Validity in days of the renewed certificates
@@ -136,14 +137,29 @@ struct RotateArgs {
 }
 
 #[derive(Debug, Args)]
+#[command(group = ArgGroup::new("certificates").required(true).multiple(true))]
 struct RevokeArgs {
-    /// Certificate (PEM), or a kubeconfig that embeds one
-    #[arg(value_name = "FILE", required_unless_present = "command_line_only_serial")]
+    /// Certificate (PEM), or a kubeconfig that embeds the certificate of one user
+    #[arg(value_name = "FILE", group = "certificates")]
     files: Vec<PathBuf>,
-    /// Serial number of an API client's certificate, in hexadecimal. Can be repeated. This flag is never taken from the
-    /// environment
-    #[arg(long = "serial", id = "command_line_only_serial", value_name = "HEX", value_parser = revoke::parse_serial)]
-    serials: Vec<Serial>,
+    /// Revoke all recorded certificates of this user, including those from before a renewal. Can be repeated. This flag
+    /// is never taken from the environment
+    #[arg(long = "user", id = "command_line_only_user", value_name = "NAME", group = "certificates")]
+    users: Vec<String>,
+    /// SHA-256 fingerprint of a recorded certificate, which audit events show as X509SHA256. Can be repeated. This flag
+    /// is never taken from the environment
+    #[arg(long = "fingerprint", id = "command_line_only_fingerprint", value_name = "HEX", group = "certificates")]
+    #[arg(value_parser = Selector::parse_fingerprint)]
+    fingerprints: Vec<Selector>,
+    /// Serial number of a certificate, in hexadecimal. Begin it with 0x if it could be decimal. Can be repeated. This
+    /// flag is never taken from the environment
+    #[arg(long = "serial", id = "command_line_only_serial", value_name = "HEX", group = "certificates")]
+    #[arg(value_parser = Selector::parse_serial)]
+    serials: Vec<Selector>,
+    /// Apply --user, and a --serial that is not recorded, to the store instead of the API. This flag is never taken
+    /// from the environment
+    #[arg(long = "store", id = "command_line_only_store")]
+    store: bool,
     /// Directory of certificates and keys
     #[arg(long, value_name = "DIR", default_value = "pki")]
     dir: PathBuf,
@@ -251,18 +267,12 @@ pub fn run(args: PkiArgs) -> Result<()> {
         PkiCommand::Rotate(RotateArgs { dir, expiring_within, days, kubeconfigs }) => {
             print("renewed", renew::rotate(&Layout::new(dir), &kubeconfigs.paths, expiring_within, days)?);
         }
-        PkiCommand::Revoke(RevokeArgs { files, serials, dir, days }) => {
-            let layout = Layout::new(dir);
-            let mut revoked: Vec<_> = serials.into_iter().map(|serial| (Audience::FrontEnds, serial)).collect();
-            for file in &files {
-                revoked.extend(revoke::certificates_of(&layout, file)?);
-            }
-            print("wrote", revoke::revoke(&layout, &revoked, days)?);
-            for audience in [Audience::FrontEnds, Audience::Members] {
-                if revoked.iter().any(|(of_certificate, _)| *of_certificate == audience) {
-                    println!("{}", audience.advice(&layout));
-                }
-            }
+        PkiCommand::Revoke(args) => {
+            let files = args.files.into_iter().map(Selector::File);
+            let users = args.users.into_iter().map(Selector::User);
+            let selectors: Vec<_> = files.chain(users).chain(args.fingerprints).chain(args.serials).collect();
+            let audience = if args.store { Audience::Members } else { Audience::FrontEnds };
+            revoke::revoke(&Layout::new(args.dir), &selectors, audience, args.days)?.print();
         }
         PkiCommand::Replace(ReplaceArgs { signers, phase, dir, days, kubeconfigs }) => {
             for signer in signers {
@@ -319,7 +329,7 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
     if overwrite || !tokens.key.exists() {
         write_signer(&tokens, &Signer::ServiceAccountKey.create()?, &mut written)?;
     }
-    revoke::extend_list(layout, Audience::FrontEnds, None, &mut written)?;
+    revoke::create_lists(layout, &mut written)?;
     Ok(written)
 }
 
@@ -343,6 +353,7 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
 
 /// Reissues the serving certificate if it lacks a name in `spec`. Returns whether it did.
 pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
+    let _lock = lock(layout)?;
     let pair = layout.apiserver();
     let mut leaf = serving_leaf(spec)?;
     let info = inspect::inspect(&read(&pair.cert)?).with_context(|| format!("read {}", pair.cert.display()))?;

@@ -12,7 +12,7 @@ use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
 use crate::logging::{self, Format};
-use crate::pki::self_signed;
+use crate::pki::{defaults, self_signed};
 use crate::{drop_in, systemd};
 
 /// Arguments of `kuorum apiserver`.
@@ -51,6 +51,7 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
     if let (Some(dir), None, None) = (&args.cert_dir, &args.config.tls_cert_file, &args.config.tls_private_key_file) {
         self_signed::serve_from(dir, &mut args.config)?;
     }
+    defaults::front_end_list(&mut args.config);
     args.config.observability.process.is_replacement = args.replace_pid.is_some();
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("waiting for /readyz to pass");
@@ -67,8 +68,9 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
 }
 
 /// Runs a store member.
-pub async fn storage(args: StorageArgs, warnings: &[String]) -> Result<()> {
+pub async fn storage(mut args: StorageArgs, warnings: &[String]) -> Result<()> {
     logging::init(&args.config.log_level, args.log_format, warnings)?;
+    defaults::member_lists(&mut args.config);
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("joining the cluster");
     let report = move |readiness| match readiness {

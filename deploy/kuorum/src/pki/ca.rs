@@ -1,23 +1,43 @@
 //! An in-memory CA that issues X.509 certificates with ECDSA P-256 keys.
 
+use std::collections::BTreeMap;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use kuorum_certificates::{Purpose, RevocationList, Roots};
+use kuorum_certificates::{Crl, Purpose, RevocationList, Roots, Serial};
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, DistinguishedName, DnType,
     ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256,
     PKCS_RSA_SHA256, RevokedCertParams, RsaKeySize, SerialNumber,
 };
+use time::macros::datetime;
 use time::{Duration, OffsetDateTime};
 
 use super::bundle::{Bundle, PublicKey};
+use super::issued::Record;
 
 /// How far `notBefore` is backdated, so that a peer with a slow clock accepts a new certificate.
 const CLOCK_SKEW: Duration = Duration::minutes(5);
 
-/// Servers ignore the dates of a list, but the format needs them.
-const REVOCATION_LIST_VALIDITY: Duration = Duration::days(3650);
+/// A clock that shows an earlier time has not been set, as on a machine without a battery.
+const EARLIEST_PLAUSIBLE_TIME: OffsetDateTime = datetime!(2024-01-01 0:00 UTC);
+
+/// The certificates to which the serial numbers of a revocation list apply.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ListScope {
+    OwnCertificates,
+    AnyIssuer,
+}
+
+impl ListScope {
+    /// Servers do not let a list expire, but tell its scope from its validity.
+    fn validity(self) -> Duration {
+        match self {
+            Self::OwnCertificates => Crl::ANY_ISSUER_VALIDITY + Duration::DAY,
+            Self::AnyIssuer => Crl::ANY_ISSUER_VALIDITY,
+        }
+    }
+}
 
 /// The extended key usage of a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +92,7 @@ impl IssuedCertificate {
 /// A CA with its signing key.
 pub struct CertificateAuthority {
     issuer: Issuer<'static, KeyPair>,
+    common_name: String,
     public_key: PublicKey,
     /// The CA's own certificate, which verifies what it issues.
     roots: Roots,
@@ -80,12 +101,20 @@ pub struct CertificateAuthority {
 impl CertificateAuthority {
     /// Creates a self-signed CA certificate that is valid for `days`.
     pub fn create(common_name: &str, days: u32) -> Result<IssuedCertificate> {
-        let key = new_key()?;
+        Self::self_sign(common_name, &new_key()?, days)
+    }
+
+    /// Certifies the name and key of a CA from [`Self::create`] anew, so that what it has issued stays valid.
+    pub fn renew(&self, days: u32) -> Result<IssuedCertificate> {
+        Self::self_sign(&self.common_name, self.issuer.key(), days)
+    }
+
+    fn self_sign(common_name: &str, key: &KeyPair, days: u32) -> Result<IssuedCertificate> {
         let mut params = params_for(common_name, None, &[], days)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages =
             vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let cert = params.self_signed(&key).context("sign the CA certificate")?;
+        let cert = params.self_signed(key).context("sign the CA certificate")?;
         Ok(IssuedCertificate { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
     }
 
@@ -96,7 +125,8 @@ impl CertificateAuthority {
         ensure!(bundle.contains(&public_key), "no CA certificate matches the key");
         let own = bundle.only(&public_key).to_string();
         let issuer = Issuer::from_ca_cert_pem(&own, key).context("read the CA certificate")?;
-        Ok(Self { issuer, public_key, roots: Roots::from_pem(own.as_bytes())? })
+        let common_name = Record::parse(&own).context("read the CA certificate")?.user;
+        Ok(Self { issuer, common_name, public_key, roots: Roots::from_pem(own.as_bytes())? })
     }
 
     pub fn public_key(&self) -> &PublicKey {
@@ -116,16 +146,16 @@ impl CertificateAuthority {
         };
         let cert = params.signed_by(&key, &self.issuer).with_context(|| format!("sign {:?}", leaf.common_name))?;
         let purpose = if leaf.usage == Usage::Server { Purpose::Server } else { Purpose::Client };
-        let now = OffsetDateTime::from(SystemTime::now()).unix_timestamp();
+        let now = now().unix_timestamp();
         let verified = self.roots.verify(cert.der(), &[], purpose, now);
         verified.with_context(|| format!("the CA cannot issue a valid certificate for {:?}", leaf.common_name))?;
         Ok(IssuedCertificate { cert_pem: cert.pem(), key_pem: key.serialize_pem() })
     }
 
-    /// Signs a revocation list, and returns it in PEM.
-    pub fn sign_revocations(&self, list: &RevocationList) -> Result<String> {
-        let now = OffsetDateTime::from(SystemTime::now());
-        let entries = list.0.iter().map(|(serial, time)| RevokedCertParams {
+    /// Signs a revocation list of serial numbers, each with the Unix time of its revocation.
+    pub fn sign_revocations(&self, revoked: &BTreeMap<Serial, i64>, scope: ListScope) -> Result<Crl> {
+        let now = now();
+        let entries = revoked.iter().map(|(serial, time)| RevokedCertParams {
             serial_number: SerialNumber::from_slice(serial.as_bytes()),
             revocation_time: OffsetDateTime::from_unix_timestamp(*time).unwrap_or(now),
             reason_code: None,
@@ -133,9 +163,9 @@ impl CertificateAuthority {
         });
         let params = CertificateRevocationListParams {
             this_update: now,
-            next_update: now + REVOCATION_LIST_VALIDITY,
+            next_update: now + scope.validity(),
             // Each list has more entries than the one before.
-            crl_number: SerialNumber::from(list.0.len() as u64 + 1),
+            crl_number: SerialNumber::from(revoked.len() as u64 + 1),
             issuing_distribution_point: None,
             revoked_certs: entries.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
@@ -143,11 +173,12 @@ impl CertificateAuthority {
         let signed = match params.signed_by(&self.issuer) {
             // kubeadm's CAs lack that key usage. Servers do not check who has signed a list.
             Err(rcgen::Error::IssuerNotCrlSigner) => {
-                params.signed_by(&Issuer::new(params_for("kubernetes", None, &[], 1)?, self.issuer.key()))
+                params.signed_by(&Issuer::new(params_for(&self.common_name, None, &[], 1)?, self.issuer.key()))
             }
             signed => signed,
         };
-        signed.and_then(|list| list.pem()).context("sign the revocation list")
+        let signed = signed.context("sign the revocation list")?;
+        RevocationList::parse(signed.der())?.lists.pop().context("read the signed revocation list")
     }
 }
 
@@ -159,6 +190,16 @@ const TOKEN_KEY_SIZE: RsaKeySize = RsaKeySize::_2048;
 pub fn generate_token_key_pair() -> Result<(String, String)> {
     let key = KeyPair::generate_rsa_for(&PKCS_RSA_SHA256, TOKEN_KEY_SIZE).context("generate an RSA key")?;
     Ok((key.serialize_pem(), key.public_key_pem()))
+}
+
+pub fn now() -> OffsetDateTime {
+    OffsetDateTime::from(SystemTime::now())
+}
+
+/// Refuses a time at which a certificate would be issued only to have expired once the clock is set.
+pub fn ensure_plausible(now: OffsetDateTime) -> Result<()> {
+    ensure!(now >= EARLIEST_PLAUSIBLE_TIME, "the clock shows {}: set it before issuing certificates", now.date());
+    Ok(())
 }
 
 fn new_key() -> Result<KeyPair> {
@@ -174,7 +215,9 @@ fn params_for(common_name: &str, organization: Option<&str>, hosts: &[String], d
     }
     subject.push(DnType::CommonName, common_name);
     params.distinguished_name = subject;
-    let now = OffsetDateTime::from(SystemTime::now());
+
+    let now = now();
+    ensure_plausible(now)?;
     params.not_before = now - CLOCK_SKEW;
     params.not_after = now + Duration::days(i64::from(days));
     Ok(params)

@@ -1,6 +1,6 @@
-//! Takes the certificates and keys that a server's flags do not name from a PKI directory.
+//! Takes the certificates, keys and revocation lists that a server's flags do not name from a PKI directory.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Result, ensure};
 use kuorum_apiserver_options::Config;
@@ -11,10 +11,8 @@ use super::layout::{CertKeyPaths, FRONT_PROXY_CLIENT, Layout};
 pub fn front_end(layout: &Layout, config: &mut Config) {
     set_pair(&mut config.tls_cert_file, &mut config.tls_private_key_file, layout.apiserver());
     config.client_ca_file.get_or_insert(layout.ca().cert);
-    // A directory from before release 0.4 has no list until `pki init` or `pki revoke` runs.
-    if layout.revocation_list().try_exists().unwrap_or(true) {
-        config.authentication.client_ca_crl_file.get_or_insert(layout.revocation_list());
-    }
+    default_list(&mut config.authentication.client_ca_crl_file, Some(&layout.ca().cert));
+    front_end_list(config);
     let backends = &mut config.backends;
     backends.kubelet_client_certificate.get_or_insert(layout.kubelet_client().cert);
     backends.kubelet_client_key.get_or_insert(layout.kubelet_client().key);
@@ -57,7 +55,34 @@ pub fn member(layout: &Layout, config: &mut kuorum_storage::Config) -> Result<()
     set_pair(&mut config.peer_cert_file, &mut config.peer_key_file, pair);
     config.trusted_ca_file.get_or_insert(layout.store_ca().cert);
     config.peer_trusted_ca_file.get_or_insert(layout.store_ca().cert);
+    member_lists(config);
     Ok(())
+}
+
+/// Has a front-end read the revocation list beside its client CA.
+pub fn front_end_list(config: &mut Config) {
+    default_list(&mut config.authentication.client_ca_crl_file, config.client_ca_file.as_deref());
+}
+
+/// Has a member read the revocation lists beside its CAs.
+pub fn member_lists(config: &mut kuorum_storage::Config) {
+    // A member refuses to start with a list that a plaintext URL would bypass.
+    let is_tls_only = |urls: &[String]| urls.iter().all(|url| url.starts_with("https://"));
+    if is_tls_only(&config.listen_client_urls) {
+        default_list(&mut config.tls.client_crl_file, config.trusted_ca_file.as_deref());
+    }
+    if is_tls_only(&config.listen_peer_urls) {
+        default_list(&mut config.tls.peer_crl_file, config.peer_trusted_ca_file.as_deref());
+    }
+}
+
+/// Defaults to `NAME.crl` for the CA file `NAME.crt`, if it exists. Manifests cannot name it, because the directories
+/// of kubeadm and of earlier releases have none.
+fn default_list(list: &mut Option<PathBuf>, ca_file: Option<&Path>) {
+    if list.is_none() {
+        // The server reports any other problem with the file.
+        *list = ca_file.map(|ca| ca.with_extension("crl")).filter(|path| path.try_exists().unwrap_or(true));
+    }
 }
 
 /// Leaves half a pair as it is, for the server to reject.

@@ -5,10 +5,11 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET};
+use kuorum_platform::files::{MODE_PUBLIC, MODE_SECRET, parent_of};
 
 use super::bundle::Bundle;
 use super::ca::{CertificateAuthority, IssuedCertificate};
+use super::issued::record;
 use super::layout::{CertKeyPaths, Layout, replaced_dir};
 use crate::files::{keep_copy, write_keeping_access};
 
@@ -68,14 +69,18 @@ pub fn keep_pair(pair: &CertKeyPaths) -> Result<()> {
     Ok(())
 }
 
-/// Writes a certificate that `ca` has issued. The pair that it replaces is kept, unless `ca` has issued that too.
+/// Records and writes a certificate from `ca`. The pair that it replaces is kept, unless `ca` has issued that too.
 pub fn write_leaf(
     pair: &CertKeyPaths,
     issued: &IssuedCertificate,
     ca: &CertificateAuthority,
     written: &mut Vec<PathBuf>,
 ) -> Result<()> {
-    let old = read(&pair.cert).and_then(|cert_pem| Ok(IssuedCertificate { cert_pem, key_pem: read(&pair.key)? }));
+    // The old certificate stays valid, and may be from a release that recorded nothing.
+    let cert_pem = read(&pair.cert).unwrap_or_default();
+    record(&parent_of(&pair.cert), &[&cert_pem, &issued.cert_pem])?;
+
+    let old = read(&pair.key).map(|key_pem| IssuedCertificate { cert_pem, key_pem });
     if !old.is_ok_and(|old| old.key_matches() && ca.public_key().has_signed(&old.cert_pem)) {
         keep_pair(pair)?;
     }

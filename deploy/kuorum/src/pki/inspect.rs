@@ -1,7 +1,6 @@
 //! Reads a certificate's subject, SANs, usage and expiry, for renewal and listing.
 
 use std::net::IpAddr;
-use std::time::SystemTime;
 
 use anyhow::{Context, Result, bail};
 use kuorum_storage::subject;
@@ -11,7 +10,7 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::ca::{Leaf, Usage};
+use super::ca::{Leaf, Usage, now};
 
 /// Stands for organizations that members deny, and is denied too.
 const MALFORMED_ROLE: &str = "kuorum:malformed";
@@ -23,6 +22,8 @@ pub struct CertificateInfo {
     pub leaf: Leaf,
     /// The issuer's common name.
     pub issuer: String,
+    /// The start of the validity.
+    pub not_before: OffsetDateTime,
     /// The expiry time.
     pub not_after: OffsetDateTime,
     /// Whether `leaf` has every attribute of the subject.
@@ -32,7 +33,12 @@ pub struct CertificateInfo {
 impl CertificateInfo {
     /// Returns the time until the expiry, which is negative afterwards.
     pub fn time_left(&self) -> Duration {
-        self.not_after - OffsetDateTime::from(SystemTime::now())
+        self.not_after - now()
+    }
+
+    /// Whether the validity begins in the future, as when a clock that was ahead has issued the certificate.
+    pub fn is_not_yet_valid(&self) -> bool {
+        self.not_before > now()
     }
 }
 
@@ -80,6 +86,7 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
         is_subject_reproducible: cert.subject().iter_attributes().count() == 1 + usize::from(organization.is_some()),
         leaf: Leaf { common_name, organization, hosts, usage },
         issuer: first_text(cert.issuer().iter_common_name()).unwrap_or_default(),
+        not_before: cert.validity().not_before.to_datetime(),
         not_after: cert.validity().not_after.to_datetime(),
     })
 }

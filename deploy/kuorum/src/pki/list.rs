@@ -42,6 +42,7 @@ fn row(name: &str, pem: &str) -> Result<[String; 5]> {
         Some(organization) => format!("O={organization}, CN={}", info.leaf.common_name),
         None => format!("CN={}", info.leaf.common_name),
     };
-    let days = info.time_left().whole_days().to_string();
+    let days =
+        if info.is_not_yet_valid() { "not yet valid".to_owned() } else { info.time_left().whole_days().to_string() };
     Ok([name.to_owned(), subject, info.not_after.date().to_string(), days, info.issuer])
 }

@@ -3,13 +3,17 @@
 use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
+use kuorum_platform::files::MODE_PUBLIC;
 use time::Duration;
 
+use super::bundle::Bundle;
 use super::ca::{CertificateAuthority, IssuedCertificate};
-use super::directory::{certificates_in, load_ca, lock, read, read_bundle, write_leaf};
+use super::directory::{certificates_in, keep_pair, load_ca, lock, read, read_bundle, write, write_leaf};
 use super::embedded::{Kubeconfig, User};
 use super::inspect::{CertificateInfo, inspect, is_ca};
+use super::issued::record;
 use super::layout::{CertKeyPaths, Layout};
+use super::signer::CA_DAYS;
 
 /// A certificate in the directory that is not a CA's.
 pub struct LeafFile {
@@ -55,7 +59,7 @@ pub fn leaves(layout: &Layout) -> Result<Vec<LeafFile>> {
 }
 
 /// Renews the leaf certificates under `layout` and in `kubeconfigs`, or only those that expire within `expiring_within`
-/// days. Returns the paths written.
+/// days or are not yet valid. Returns the paths written.
 pub fn rotate(
     layout: &Layout,
     kubeconfigs: &[PathBuf],
@@ -63,8 +67,10 @@ pub fn rotate(
     days: u32,
 ) -> Result<Vec<PathBuf>> {
     let _lock = lock(layout)?;
-    let is_due =
-        |info: &CertificateInfo| expiring_within.is_none_or(|days| info.time_left() <= Duration::days(i64::from(days)));
+    let is_due = |info: &CertificateInfo| {
+        info.is_not_yet_valid()
+            || expiring_within.is_none_or(|days| info.time_left() <= Duration::days(i64::from(days)))
+    };
     // Nothing is written until every certificate is issued, so that an unusable CA changes nothing.
     let mut renewed = Vec::new();
     for leaf in leaves(layout)?.into_iter().filter(|leaf| is_due(&leaf.info)) {
@@ -87,7 +93,7 @@ pub fn rotate(
         let mut kubeconfig = Kubeconfig::open(path, &cas)?;
         for user in kubeconfig.users_of(&cas) {
             if is_due(&inspect(&user.credentials.cert_pem)?) {
-                renew_user(&mut kubeconfig, &user, &load_ca(&layout.ca())?, days)?;
+                renew_user(layout, &mut kubeconfig, &user, &load_ca(&layout.ca())?, days)?;
             }
         }
         kubeconfig.save(&mut written)?;
@@ -95,10 +101,44 @@ pub fn rotate(
     Ok(written)
 }
 
+/// Renews the self-signed CAs that have expired or are not yet valid, keeping their keys. Returns the paths written.
+///
+/// Clients need the new certificates, so this suits only a server that writes their kubeconfig itself.
+pub fn renew_invalid_cas(layout: &Layout) -> Result<Vec<PathBuf>> {
+    let mut written = Vec::new();
+    for pair in [layout.ca(), layout.front_proxy_ca(), layout.store_ca()].into_iter().filter(CertKeyPaths::exists) {
+        let _lock = lock(layout)?;
+        let pem = read(&pair.cert)?;
+        if is_invalid_own_ca(&pem) {
+            let renewed = load_ca(&pair)?.renew(CA_DAYS)?;
+            keep_pair(&pair)?;
+            write(&pair.cert, &renewed.cert_pem, MODE_PUBLIC, &mut written)?;
+        }
+    }
+    Ok(written)
+}
+
+/// Whether a file has a single CA like those that kuorum creates, which is not valid now.
+fn is_invalid_own_ca(pem: &str) -> bool {
+    let Ok(info) = inspect(pem) else { return false };
+    let bundle = Bundle::parse(pem);
+
+    let is_invalid = info.is_not_yet_valid() || info.time_left().is_negative();
+    let has_only_common_name = info.is_subject_reproducible && info.leaf.organization.is_none();
+    is_invalid && has_only_common_name && bundle.keys().count() == 1 && bundle.has_signed(pem)
+}
+
 /// Gives a user of a kubeconfig a new certificate from `ca`.
-pub fn renew_user(kubeconfig: &mut Kubeconfig, user: &User, ca: &CertificateAuthority, days: u32) -> Result<()> {
+pub fn renew_user(
+    layout: &Layout,
+    kubeconfig: &mut Kubeconfig,
+    user: &User,
+    ca: &CertificateAuthority,
+    days: u32,
+) -> Result<()> {
     let issued = reissue(&user.credentials, ca, days)
         .with_context(|| format!("renew the user {:?} of {}", user.name, kubeconfig.path.display()))?;
+    record(layout.dir(), &[&user.credentials.cert_pem, &issued.cert_pem])?;
     kubeconfig.set_credentials(user, &issued);
     Ok(())
 }

@@ -130,7 +130,10 @@ impl<'a> Replacement<'a> {
             write_leaf(&leaf.pair, &ca.issue(&leaf.info.leaf, days)?, &ca, &mut self.written)?;
         }
         for kubeconfig in &mut self.kubeconfigs {
-            kubeconfig.users_of(&old).iter().try_for_each(|user| renew_user(kubeconfig, user, &ca, days))?;
+            kubeconfig
+                .users_of(&old)
+                .iter()
+                .try_for_each(|user| renew_user(self.layout, kubeconfig, user, &ca, days))?;
         }
         Ok(())
     }

@@ -9,7 +9,7 @@ use super::ca::{self, CertificateAuthority, IssuedCertificate};
 use super::layout::{CertKeyPaths, Layout};
 
 /// Ten years, as in kubeadm.
-const CA_DAYS: u32 = 3650;
+pub const CA_DAYS: u32 = 3650;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Signer {

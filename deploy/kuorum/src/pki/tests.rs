@@ -1,5 +1,6 @@
 //! Tests the files that `pki init` and `pki rotate` write.
 
+mod clocks;
 mod replacement;
 mod revocation;
 
@@ -32,8 +33,8 @@ fn init_creates_everything_once() {
     let first = init(&layout, &spec(), false).unwrap();
     assert_eq!(
         first.len(),
-        27,
-        "three CAs, nine leaves, two files each, the service-account pair, and the revocation list"
+        28,
+        "three CAs, nine leaves, two files each, the service-account pair, and two revocation lists"
     );
     assert!(init(&layout, &spec(), false).unwrap().is_empty(), "a second run keeps everything");
 
