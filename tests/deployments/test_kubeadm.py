@@ -74,6 +74,11 @@ class Kubeadm(Case):
         annotations = self.manifest("cp-2", "etcd")["metadata"]["annotations"]
         self.assertIn("cp-3", ctl("apiserver-etcd-client", annotations["kubeadm.kubernetes.io/etcd.advertise-client-urls"]))
 
+        run(KUORUM, "pki", "revoke", "--dir", self.dir / "cp-2/etc/kubernetes/pki", pki / "scheduler.crt")
+        status = ("curl", "-s", "-o/dev/null", "-w%{http_code}", "--cacert", pki / "ca.crt", "--cert", pki / "scheduler.crt",
+                  "--key", pki / "scheduler.key", f"https://{NODES['cp-2']}:6443/api")
+        until("the revocation", lambda: run(*status) == "401")
+
         for process, _ in pods[:2]:
             process.kill()
             process.wait()

@@ -98,7 +98,7 @@ certificates:
   renewBeforeDays: 60
   # The arguments of `kuorum pki replace`, such as {signers: [store-ca], phase: trust}.
   replace: {}
-  # Serial numbers of client certificates that the front-ends reject, as quoted hexadecimal strings.
+  # Serial numbers or SHA-256 fingerprints of certificates that the servers reject, as quoted hexadecimal strings.
   revoke: []
 
 # The Jobs for setup and renewal.

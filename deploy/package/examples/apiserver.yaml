@@ -6,9 +6,8 @@ storage-keyfile: /etc/kuorum/pki/store/front-end.key
 
 tls-cert-file: /etc/kuorum/pki/apiserver.crt
 tls-private-key-file: /etc/kuorum/pki/apiserver.key
+# Copy ca.crl too: the revocation list beside this file is read if it exists.
 client-ca-file: /etc/kuorum/pki/ca.crt
-# For `kuorum pki revoke`, copy this file to each machine too.
-# client-ca-crl-file: /etc/kuorum/pki/ca.crl
 service-account-signing-key-file: /etc/kuorum/pki/sa.key
 kubelet-client-certificate: /etc/kuorum/pki/apiserver-kubelet-client.crt
 kubelet-client-key: /etc/kuorum/pki/apiserver-kubelet-client.key

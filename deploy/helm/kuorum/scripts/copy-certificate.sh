@@ -18,6 +18,7 @@ publish() {
 own=/kuorum/members/$KUORUM_NAME
 while true; do
     publish ca.crt "$own/ca.crt"
+    [ ! -e "$own/ca.crl" ] || publish ca.crl "$own/ca.crl"
     publish member.pem "$own/tls.crt" "$own/tls.key"
     sleep 10 &
     wait

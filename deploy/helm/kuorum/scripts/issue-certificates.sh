@@ -38,7 +38,12 @@ done
 
 kuorum pki rotate --dir . --days "$DAYS" --expiring-within "$RENEW_BEFORE_DAYS"
 for signer in $REPLACE_SIGNERS; do kuorum pki replace "$signer" --phase "$REPLACE_PHASE" --dir . --days "$DAYS"; done
-for serial in $REVOKE; do kuorum pki revoke --serial "$serial" --dir . --days "$DAYS"; done
+for serial in $REVOKE; do
+    # The value is hexadecimal even if it has no letter. With more than 40 digits, it is a fingerprint.
+    [ ${#serial} -gt 40 ] || serial=0x$serial
+    # An entry that is no longer known must not stop renewals.
+    kuorum pki revoke --serial "$serial" --dir . --days "$DAYS" || [ "$MODE" = renew ]
+done
 kuorum pki list --dir .
 kuorum kubeconfig --pki-dir . --name "$NAME" --server "$SERVER" >../kubeconfig
 tar -cf ../archive.tar -- *
@@ -60,6 +65,10 @@ tls_secret() {
     echo "type: kubernetes.io/tls"
 }
 
+# Images up to release 0.4 create no revocation list for the store.
+store_list=
+[ ! -e store/ca.crl ] || store_list=ca.crl=store/ca.crl
+
 {
     # The CAs come first, so that an interrupted run leaves no certificate without them.
     secret "$NAME-pki" archive.tar=../archive.tar
@@ -69,5 +78,5 @@ tls_secret() {
     tls_secret "$NAME-front-proxy" front-proxy-client front-proxy-ca
     tls_secret "$NAME-apiserver-metrics" metrics ca
     for client in front-end backup operator metrics; do tls_secret "$NAME-store-$client" "store/$client" store/ca; done
-    for member in $MEMBERS; do tls_secret "$member" "store/$member" store/ca; done
+    for member in $MEMBERS; do tls_secret "$member" "store/$member" store/ca "$store_list"; done
 } >../secrets.yaml

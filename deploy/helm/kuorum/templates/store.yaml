@@ -121,5 +121,10 @@ volumes:
               {{- range list "ca.crt" "tls.crt" "tls.key" }}
               - {key: {{ . }}, path: {{ $member }}/{{ . }}}
               {{- end }}
+        - secret:
+            name: {{ $member }}
+            optional: true
+            items:
+              - {key: ca.crl, path: {{ $member }}/ca.crl}
         {{- end }}
 {{- end }}
