@@ -219,7 +219,6 @@ pub fn assemble(
     authenticator: auth::Authenticator,
     external_address: String,
 ) -> Result<Arc<App>, AppError> {
-    config.backends.check_proxy_identity()?;
     store.register(services::ports::resource_spec());
     store.register(epoch_key::resource_spec());
     let admission = Arc::new(Chain::from_config(&config)?);
@@ -257,6 +256,6 @@ fn store_config(config: &Config) -> Result<kuorum_cache::Config, ServeError> {
     else {
         return Err(invalid("storage-cafile", "is required, together with --storage-certfile and --storage-keyfile"));
     };
-    let tls = kuorum_cache::TlsFiles { ca: ca.clone(), cert: cert.clone(), key: key.clone() };
+    let tls = kuorum_cache::TlsFiles::new(ca.clone(), cert.clone(), key.clone());
     Ok(kuorum_cache::Config::new(urls, tls))
 }

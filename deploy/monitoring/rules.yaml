@@ -60,6 +60,13 @@ groups:
     annotations:
       summary: A server's clock differs from the members' clocks.
       description: The clock of {{ $labels.instance }} is off by {{ $value | humanizeDuration }}. Check its time synchronization.
+  - alert: KuorumFileReloadFailed
+    expr: kuorum_file_reload_failed == 1
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: A server has not loaded a changed file, and may fail at its next start.
+      description: '{{ $labels.instance }} still uses the previous {{ $labels.file }} instead of {{ $labels.path }}. Its log has the reason.'
   - alert: KuorumFrontEndWithoutStore
     expr: kubernetes_healthcheck{name="etcd", type="readyz"} == 0
     for: 1m

@@ -44,7 +44,13 @@ pub fn connect(endpoint: Endpoint, dialer: Dialer) -> Connecting {
     Box::pin(async move { endpoint.connect_with_connector(dialer.0).await })
 }
 
-/// Like [`connect`], over TCP.
-pub fn connect_tcp(endpoint: Endpoint) -> Connecting {
-    Box::pin(async move { endpoint.connect().await })
+/// Returns the endpoint for a channel whose [`Dialer`] runs the TLS handshake, if there is one. Its scheme is `http`, or
+/// tonic would run another.
+pub fn endpoint(url: &str) -> Result<Endpoint, Error> {
+    let origin = Endpoint::from_shared(url.to_owned())?.uri().clone();
+    let Some(authority) = origin.authority().filter(|_| origin.scheme_str() == Some("https")) else {
+        return Ok(Endpoint::from(origin));
+    };
+    let port = authority.port_u16().unwrap_or(443);
+    Ok(Endpoint::from_shared(format!("http://{}:{port}", authority.host()))?.origin(origin))
 }

@@ -1,44 +1,41 @@
-//! Mutual TLS. Changed certificate files are reloaded for new connections.
+//! A member's mutual TLS: its certificates, which follow their files, and the verification of the other side.
 
 mod allowed;
 mod certificate_expiry;
 mod identity;
+mod revocable;
 pub mod subject;
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
+use futures_util::future::BoxFuture;
 use kuorum_certificates::ciphers::Protocols;
 use kuorum_certificates::expiry::Expiry;
-use kuorum_platform::reloading::Reloading;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::server::WebPkiClientVerifier;
-use rustls::{ClientConfig, RootCertStore, ServerConfig};
+use kuorum_certificates::tls::RequiredClient;
+use kuorum_certificates::{Purpose, RevocationList, Roots, VerifiedPath};
+use kuorum_platform::reloading::{ReadError, Reloading, WatchedFiles};
+use kuorum_tls::{GrpcClient, KeyPair, LoadError, pem_text};
+use rustls::pki_types::CertificateDer;
+use rustls::server::NoServerSessionStorage;
+use rustls::sign::SingleCertAndKey;
+use rustls::{CommonState, ServerConfig};
 
 pub use self::allowed::Allowed;
-use self::allowed::{Filter, FilteredClients};
 pub use self::certificate_expiry::Certificates;
 pub use self::identity::{Identity, Role};
-
-type BoxError = Box<dyn std::error::Error + Send + Sync>;
+pub use self::revocable::Revocable;
+use crate::timing::wall_clock_ms;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("read {}: {source}", path.display())]
-    File { path: PathBuf, source: BoxError },
-    #[error("certificate: {0}")]
-    Certificate(#[source] BoxError),
-    #[error("TLS settings: {0}")]
-    Settings(#[from] rustls::Error),
-}
-
-/// Paths of a PEM certificate and its private key.
-#[derive(Debug, Clone)]
-pub struct KeyPair {
-    pub certificate: PathBuf,
-    pub key: PathBuf,
+    #[error(transparent)]
+    Unreadable(#[from] ReadError),
+    #[error(transparent)]
+    KeyPair(#[from] LoadError),
+    #[error("{}: {reason}", path.display())]
+    Invalid { path: PathBuf, reason: String },
 }
 
 /// The TLS settings of a member's client connections, or of its peer connections.
@@ -55,20 +52,19 @@ pub struct Settings {
     pub default_role: Option<Role>,
 }
 
-/// Minimum interval between checks for changed files.
-const RELOAD_CHECK: Duration = Duration::from_secs(1);
-
-/// TLS configuration that reloads when its files change.
+/// The loaded [`Settings`]. Each file is reloaded by itself, so that a bad certificate does not hold up a revocation.
 pub struct Tls {
     settings: Settings,
-    loaded: Reloading<LoadedConfig>,
+    roots: Reloading<Roots>,
+    server: Reloading<kuorum_certificates::Identity>,
+    client: GrpcClient,
+    revocations: Option<Reloading<RevocationList>>,
 }
 
-struct LoadedConfig {
-    server: Arc<ServerConfig>,
-    client: Arc<ClientConfig>,
-    filter: Arc<Filter>,
-    expiries: [Expiry; 2],
+/// The verified other side of a connection.
+pub struct Remote {
+    pub identity: Identity,
+    path: VerifiedPath,
 }
 
 impl Tls {
@@ -77,128 +73,108 @@ impl Tls {
     /// # Errors
     /// If a file cannot be read, or the certificate and key do not match.
     pub fn new(settings: Settings) -> Result<Self, Error> {
-        let mut files = Files { mtimes: mtimes(&settings), invalid: None, settings: settings.clone() };
-        Ok(Self { loaded: Reloading::new(load(&settings)?, RELOAD_CHECK, move || files.reload()), settings })
+        let server = settings.server.load()?;
+        let roots = load("trusted CA", &settings.ca, |content| Roots::from_pem(&pem_text(content)))?;
+        let client = GrpcClient {
+            protocols: settings.protocols.clone(),
+            roots: roots.clone(),
+            identity: settings.client.load()?,
+        };
+        let revocations =
+            settings.allowed.crl.as_ref().map(|path| load("revocation list", path, RevocationList::parse));
+
+        Ok(Self { settings, roots, server, client, revocations: revocations.transpose()? })
     }
 
-    /// Checks a server's verified chain against the allowed names and the revocation list. A client's chain is checked
-    /// during the handshake.
-    ///
-    /// # Errors
-    /// If the certificate is not allowed.
-    pub fn check_server(
+    pub fn client(&self) -> &GrpcClient {
+        &self.client
+    }
+
+    /// Returns the configuration for one incoming connection.
+    pub fn server_config(self: &Arc<Self>) -> Result<ServerConfig, rustls::Error> {
+        let this = self.clone();
+        let verifier = RequiredClient {
+            ca_names: Roots::subjects([&*self.roots.current()]),
+            verify: move |leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>]| {
+                this.verify(leaf, intermediates, Purpose::Client).map(drop)
+            },
+        };
+        let certificate = SingleCertAndKey::from(Arc::unwrap_or_clone(self.server.current()));
+
+        let Protocols { provider, versions } = &self.settings.protocols;
+        let mut config = ServerConfig::builder_with_provider(provider.clone())
+            .with_protocol_versions(versions)?
+            .with_client_cert_verifier(Arc::new(verifier))
+            .with_cert_resolver(Arc::new(certificate));
+        config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+
+        // A resumed session skips the verifier, so it would outlive the client's certificate.
+        config.session_storage = Arc::new(NoServerSessionStorage {});
+        config.send_tls13_tickets = 0;
+        Ok(config)
+    }
+
+    /// Verifies and identifies the other side of a finished handshake, in which it was a client or a server.
+    pub fn identify(&self, session: &CommonState, side: Purpose) -> io::Result<Remote> {
+        let chain = session.peer_certificates().unwrap_or_default();
+        let (leaf, intermediates) = chain.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
+        self.verify(leaf, intermediates, side).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    }
+
+    fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-    ) -> Result<(), rustls::Error> {
-        self.loaded.current().filter.check(leaf, intermediates)
-    }
+        side: Purpose,
+    ) -> Result<Remote, rustls::Error> {
+        let path = self.roots.current().verify(leaf, intermediates, side, unix_now())?;
+        let identity = Identity::from_certificate(leaf, &path, self.settings.default_role)?;
 
-    /// Returns the identity in a verified certificate.
-    ///
-    /// # Errors
-    /// If the certificate cannot be parsed.
-    pub fn identify(&self, der: &[u8]) -> Result<Identity, Error> {
-        let identity = Identity::from_certificate(der)?;
-        Ok(Identity { role: identity.role.or(self.settings.default_role), ..identity })
-    }
-
-    pub fn server(&self) -> Arc<ServerConfig> {
-        self.loaded.current().server.clone()
-    }
-
-    pub fn client(&self) -> Arc<ClientConfig> {
-        self.loaded.current().client.clone()
-    }
-
-    /// Returns when the certificate and the CA bundle that are in use expire, in this order.
-    pub fn expiries(&self) -> [Expiry; 2] {
-        self.loaded.current().expiries.clone()
-    }
-}
-
-/// What is known of the files.
-struct Files {
-    settings: Settings,
-    mtimes: Vec<Option<SystemTime>>,
-    /// The modification times of the files that last failed to load, which are reported once.
-    invalid: Option<Vec<Option<SystemTime>>>,
-}
-
-impl Files {
-    /// Loads the files if they have changed. If that fails, the old configuration stays, because a rotation may be in
-    /// progress.
-    fn reload(&mut self) -> Option<LoadedConfig> {
-        let mtimes = Some(mtimes(&self.settings)).filter(|mtimes| *mtimes != self.mtimes)?;
-        let loaded = load(&self.settings);
-        match &loaded {
-            Ok(_) => {
-                tracing::info!(certificate = %self.settings.server.certificate.display(), "certificate reloaded");
-                (self.mtimes, self.invalid) = (mtimes, None);
-            }
-            // The attempt is repeated, because a change of the permissions leaves the times as they are.
-            Err(error) if self.invalid.replace(mtimes.clone()).as_ref() != Some(&mtimes) => {
-                tracing::warn!(%error, "failed to reload certificates; keeping the old ones");
-            }
-            Err(_) => {}
+        let rejection = |reason| rustls::Error::General(format!("certificate {:?} {reason}", identity.name));
+        self.settings.allowed.check_names(&identity.name, leaf).map_err(rejection)?;
+        if self.revocations.as_ref().is_some_and(|list| path.is_revoked_by(&list.current())) {
+            return Err(rejection("is revoked"));
         }
-        loaded.ok()
+        Ok(Remote { identity, path })
+    }
+
+    /// Makes the connection to `remote` fail once its certificate is revoked.
+    pub fn until_revoked<S>(&self, stream: S, remote: &Remote) -> Revocable<S> {
+        Revocable::new(stream, self.revocations.clone().map(|list| revoked(list, remote)))
+    }
+
+    /// Returns when the first of the member's own certificates expires.
+    fn own_expiry(&self) -> Option<Expiry> {
+        let server = Expiry::of(self.settings.server.path(), &self.server.current().cert);
+        let client = Expiry::of(self.settings.client.path(), &self.client.identity.current().cert);
+        server.into_iter().chain(client).min_by_key(Expiry::not_after)
+    }
+
+    fn ca_expiry(&self) -> Option<Expiry> {
+        Expiry::of(&self.settings.ca, self.roots.current().certificates())
     }
 }
 
-fn mtimes(Settings { server, client, ca, allowed, .. }: &Settings) -> Vec<Option<SystemTime>> {
-    let paths =
-        [&server.certificate, &server.key, &client.certificate, &client.key, ca].into_iter().chain(&allowed.crl);
-    paths.map(|p| std::fs::metadata(p).and_then(|m| m.modified()).ok()).collect()
+fn load<T, E>(subject: &'static str, path: &Path, parse: fn(&[u8]) -> Result<T, E>) -> Result<Reloading<T>, Error>
+where
+    T: Send + Sync + 'static,
+    E: ToString + 'static,
+{
+    let path = path.to_owned();
+    Reloading::load(WatchedFiles::new(subject, [&path]), move |contents, _| {
+        parse(contents.single()?).map_err(|reason| Error::Invalid { path: path.clone(), reason: reason.to_string() })
+    })
 }
 
-fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, Error> {
-    PrivateKeyDer::from_pem_file(path).map_err(|e| Error::File { path: path.into(), source: e.into() })
+fn revoked(list: Reloading<RevocationList>, remote: &Remote) -> BoxFuture<'static, ()> {
+    let path = remote.path.clone();
+    let name = remote.identity.name.clone();
+    Box::pin(async move {
+        list.wait_for(|list| path.is_revoked_by(list)).await;
+        tracing::warn!(name, "certificate is revoked; closing its connection");
+    })
 }
 
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Error> {
-    let pem = std::fs::read(path).map_err(|e| Error::File { path: path.into(), source: e.into() })?;
-    let chain = kuorum_certificates::pem::certificates(&pem);
-    if chain.is_empty() {
-        return Err(Error::File { path: path.into(), source: "no certificate".into() });
-    }
-    Ok(chain)
-}
-
-fn first_expiry(path: &Path, certificates: &[CertificateDer<'_>]) -> Result<Expiry, Error> {
-    Expiry::of(path, certificates)
-        .ok_or_else(|| Error::File { path: path.into(), source: "no valid certificate".into() })
-}
-
-fn load(settings: &Settings) -> Result<LoadedConfig, Error> {
-    let Protocols { provider, versions } = &settings.protocols;
-    let server_chain = certificates(&settings.server.certificate)?;
-    let client_chain = certificates(&settings.client.certificate)?;
-    let cas = certificates(&settings.ca)?;
-    let own_expiry = std::cmp::min_by_key(
-        first_expiry(&settings.server.certificate, &server_chain)?,
-        first_expiry(&settings.client.certificate, &client_chain)?,
-        Expiry::not_after,
-    );
-    let expiries = [own_expiry, first_expiry(&settings.ca, &cas)?];
-    let filter = Arc::new(Filter::load(&settings.allowed)?);
-    let mut roots = RootCertStore::empty();
-    for root in cas {
-        roots.add(root)?;
-    }
-    let roots = Arc::new(roots);
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots.clone(), provider.clone())
-        .build()
-        .map_err(|e| Error::Certificate(e.into()))?;
-    let mut server = ServerConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(versions)?
-        .with_client_cert_verifier(Arc::new(FilteredClients { verifier, filter: filter.clone() }))
-        .with_single_cert(server_chain, private_key(&settings.server.key)?)?;
-    server.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    let mut client = ClientConfig::builder_with_provider(provider.clone())
-        .with_protocol_versions(versions)?
-        .with_root_certificates(roots)
-        .with_client_auth_cert(client_chain, private_key(&settings.client.key)?)?;
-    client.alpn_protocols = vec![b"h2".to_vec()];
-    Ok(LoadedConfig { server: Arc::new(server), client: Arc::new(client), filter, expiries })
+fn unix_now() -> i64 {
+    (wall_clock_ms() / 1000) as i64
 }

@@ -16,7 +16,7 @@ SELECTED = """apiserver_request_total{verb="POST",code="201"} apiserver_request_
     etcd_server_proposals_failed_total etcd_disk_wal_fsync_duration_seconds_bucket etcd_disk_backend_commit_duration_seconds_bucket
     etcd_network_peer_round_trip_time_seconds_bucket{To!=""} grpc_server_handled_total{grpc_code="OK"} grpc_server_handling_seconds_bucket
     etcd_mvcc_db_total_size_in_bytes>=etcd_mvcc_db_total_size_in_use_in_bytes etcd_server_quota_backend_bytes""".split()
-OWN_SERIES = ["kuorum_stands_still", "kuorum_member_clock_skew_seconds", "kuorum_front_end_clock_skew_seconds"]
+OWN_SERIES = ["kuorum_stands_still", "kuorum_file_reload_failed", "kuorum_member_clock_skew_seconds", "kuorum_front_end_clock_skew_seconds"]
 # About programs that do not run here, and a forecast of hours from seconds.
 BESIDE_THE_POINT = {"KubeletDown", "KubeSchedulerDown", "KubeControllerManagerDown", "KubeProxyDown", "etcdExcessiveDatabaseGrowth"}
 
@@ -73,10 +73,20 @@ class Alerts(Case):
             'kuorum_front_end_clock_skew_seconds{instance="ahead"}': "7200+0x10",
             'kuorum_front_end_clock_skew_seconds{instance="briefly"}': "0+0x8 7200 7200",
         }
+        self.assert_fires("KuorumClockSkew", series, ["ahead", "behind"])
+
+    def test_only_a_reload_that_keeps_failing_fires(self) -> None:
+        series = {
+            'kuorum_file_reload_failed{instance="broken"}': "1+0x10",
+            'kuorum_file_reload_failed{instance="being-renewed"}': "0+0x9 1",
+        }
+        self.assert_fires("KuorumFileReloadFailed", series, ["broken"])
+
+    def assert_fires(self, alert: str, series: dict[str, str], instances: list[str]) -> None:
         firing = {
-            "expr": 'count by (instance) (ALERTS{alertname="KuorumClockSkew", alertstate="firing"})',
+            "expr": f'count by (instance) (ALERTS{{alertname="{alert}", alertstate="firing"}})',
             "eval_time": "10m",
-            "exp_samples": [{"labels": f'{{instance="{name}"}}', "value": 1} for name in ("ahead", "behind")],
+            "exp_samples": [{"labels": f'{{instance="{name}"}}', "value": 1} for name in instances],
         }
         inputs = [{"series": name, "values": values} for name, values in series.items()]
         test = {"interval": "1m", "input_series": inputs, "promql_expr_test": [firing]}

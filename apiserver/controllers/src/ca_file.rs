@@ -3,66 +3,66 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use kuorum_apiserver_core::app::App;
+use kuorum_apiserver_core::status::ApiError;
 use kuorum_certificates::Roots;
-use parking_lot::Mutex;
+use kuorum_platform::reloading::{Contents, ReloadError, Reloading, SharedValues, WatchedFiles};
 
 use crate::runtime::Queue;
 
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// The last content that had a certificate. Any other would cut every pod off.
+type Bundle = Option<Arc<str>>;
 
 /// The PEM file of the CA that signed the serving certificates.
 pub struct CaFile {
     path: PathBuf,
-    /// The last content that had a certificate.
-    content: Mutex<Option<Arc<str>>>,
-    /// Whether the last read has failed. Only the first of several failures is logged.
-    is_invalid: AtomicBool,
+    bundle: Reloading<Bundle>,
 }
 
 impl CaFile {
     /// Returns `None` if no CA is configured.
-    pub fn new(app: &App) -> Option<Self> {
-        let path = app.config.root_ca_file.clone().or_else(|| app.config.client_ca_file.clone())?;
-        Some(Self { path, content: Mutex::default(), is_invalid: AtomicBool::new(false) })
+    pub fn load(app: &App) -> Result<Option<Self>, ApiError> {
+        static LOADED: SharedValues<PathBuf, Bundle> = SharedValues::empty();
+
+        let Some(path) = app.config.root_ca_file.as_ref().or(app.config.client_ca_file.as_ref()) else {
+            return Ok(None);
+        };
+        let bundle =
+            LOADED.get_or_load(path.clone(), || Reloading::load(WatchedFiles::new("root CA", [path]), load_bundle));
+        Ok(Some(Self { path: path.clone(), bundle: bundle.map_err(ApiError::internal)? }))
     }
 
     /// Returns the bundle, and fails until the file has had one.
     pub fn content(&self) -> io::Result<Arc<str>> {
-        self.content.lock().clone().ok_or_else(|| io::Error::other(format!("{} is not loaded", self.path.display())))
+        let bundle = Bundle::clone(&self.bundle.current());
+        bundle.ok_or_else(|| io::Error::other(format!("{} is not loaded", self.path.display())))
     }
 
     /// Resyncs `queue` whenever the bundle changes.
     pub async fn follow(&self, queue: &Queue) {
+        let mut known = self.bundle.current();
         loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            if self.reload().await {
-                queue.request_resync();
-            }
+            self.bundle.wait_for(|bundle| *bundle != *known).await;
+            known = self.bundle.current();
+            queue.request_resync();
         }
     }
+}
 
-    /// Returns whether the bundle has changed. An invalid file, which may be half written, would cut every pod off, and
-    /// is ignored.
-    pub async fn reload(&self) -> bool {
-        let read = self.read().await;
-        let was_invalid = self.is_invalid.swap(read.is_err(), Ordering::Relaxed);
-        match read {
-            Ok(new) => self.content.lock().replace(new.clone()) != Some(new),
-            Err(_) if was_invalid => false,
-            Err(error) => {
-                tracing::error!(path = %self.path.display(), %error, "root CA failed to load; not publishing it");
-                false
-            }
+/// An invalid file does not prevent the start.
+fn load_bundle(contents: &Contents, current: Option<&Bundle>) -> Result<Bundle, ReloadError> {
+    match parse(contents) {
+        Err(error) if current.is_none() => {
+            tracing::error!(%error, "root CA failed to load; not publishing it");
+            Ok(None)
         }
+        result => result.map(Some),
     }
+}
 
-    async fn read(&self) -> io::Result<Arc<str>> {
-        let text = tokio::fs::read_to_string(&self.path).await?;
-        Roots::from_pem_lossy(text.as_bytes()).map_err(io::Error::other)?;
-        Ok(text.into())
-    }
+fn parse(contents: &Contents) -> Result<Arc<str>, ReloadError> {
+    let text = std::str::from_utf8(contents.single()?).map_err(ReloadError::invalid)?;
+    Roots::from_pem_lossy(text.as_bytes()).map_err(ReloadError::invalid)?;
+    Ok(text.into())
 }

@@ -27,7 +27,7 @@ struct RootCaPublisher {
 }
 
 pub fn build(context: &Context) -> Built {
-    let Some(ca) = CaFile::new(&context.app) else { return Ok(Vec::new()) };
+    let Some(ca) = CaFile::load(&context.app)? else { return Ok(Vec::new()) };
     let client = context.client("root-ca-cert-publisher");
     let namespaces = context.resource("", "namespaces")?;
     let config_maps = context.resource("", "configmaps")?;
@@ -63,11 +63,6 @@ impl Controller for RootCaPublisher {
             self.client.put(&format!("{path}/{CONFIG_MAP}"), &current).await?;
         }
         Ok(Action::Done)
-    }
-
-    /// A front-end that becomes the leader again must not publish what it read in its last term.
-    async fn start(&self, _: &Queue) {
-        self.ca.reload().await;
     }
 
     async fn follow(&self, queue: &Queue) {

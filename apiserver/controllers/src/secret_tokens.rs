@@ -51,7 +51,7 @@ pub fn build(context: &Context) -> Built {
 
     // Upstream's token controller has no service account: it uses kube-controller-manager's own credentials.
     let client = context.client_as(User { name: "system:kube-controller-manager".to_owned(), ..User::loopback() });
-    let ca = CaFile::new(&app);
+    let ca = CaFile::load(&app)?;
     Ok(vec![Runner::new(queue.clone(), TokenController { app, client, queue, secrets, accounts, ca })])
 }
 
@@ -81,12 +81,6 @@ impl Controller for TokenController {
             _ => self.add_secrets_of(key).await?,
         }
         Ok(Action::Done)
-    }
-
-    async fn start(&self, _: &Queue) {
-        if let Some(ca) = &self.ca {
-            ca.reload().await;
-        }
     }
 
     async fn follow(&self, queue: &Queue) {

@@ -28,6 +28,7 @@ use kuorum_encryption::Encryption;
 use kuorum_kinds::descriptor::Scope;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::registry::{Registry, UnknownKind};
+use kuorum_platform::reloading::Reloading;
 use kuorum_schema::features::{Features, Release};
 use tokio::sync::SetOnce;
 use tokio::time::Instant;
@@ -84,6 +85,8 @@ pub struct App {
     pub extensions: Arc<Extensions>,
     pub identity_leases: Arc<IdentityLeases>,
     pub node_clients: NodeClients,
+    /// Stays loaded, because the clients of extension API servers are built on worker threads, which must not block.
+    _proxy_identity: Option<Reloading<kuorum_certificates::Identity>>,
     /// Responses that are waiting for their clients to read them.
     pub deliveries: Deliveries,
     /// Queues concurrent writers of the same object.
@@ -204,6 +207,7 @@ impl App {
             extensions,
             identity_leases,
             node_clients: NodeClients::new(&config.backends)?,
+            _proxy_identity: crate::tls::load_proxy_identity(&config.backends)?,
             deliveries: Deliveries::default(),
             key_locks: KeyLocks::default(),
             charges: Arc::default(),

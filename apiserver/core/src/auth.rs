@@ -10,10 +10,10 @@ pub mod client_cas;
 mod client_expiry;
 mod configuration;
 pub mod credentials;
+mod rejections;
 mod revocation;
 pub mod setup;
 mod verification;
-mod watched_file;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -34,7 +34,8 @@ use auth_metrics::{Attempt, AuthenticationMetrics};
 use certificate::Subject;
 use configuration::AuthenticationFile;
 use credentials::Credentials;
-use revocation::{LastCheck, Revocations};
+use rejections::{RejectionLog, without_token};
+use revocation::Revocations;
 use verification::CachedVerification;
 
 pub use kuorum_schema::request::user::{AUTHENTICATED, MASTERS, UNAUTHENTICATED, User};
@@ -55,13 +56,22 @@ enum PeerCredentials {
     None,
     /// An in-process client.
     Internal(Arc<Authenticated>),
-    /// A client certificate chain, with its cached verification as a user and as the front proxy.
-    Certificate {
-        chain: Vec<CertificateDer<'static>>,
-        user: CachedVerification<CertificateUser>,
-        proxy: CachedVerification<()>,
-        revocation: LastCheck,
-    },
+    Certificate(Box<ClientCertificate>),
+}
+
+/// A client certificate chain, with its cached verification as a user and as the front proxy.
+struct ClientCertificate {
+    chain: Vec<CertificateDer<'static>>,
+    user: CachedVerification<CertificateUser>,
+    proxy: CachedVerification<()>,
+}
+
+impl ClientCertificate {
+    /// Names the certificate in the reason for its rejection.
+    fn describe(&self, reason: &str) -> String {
+        let subject = self.chain.first().and_then(|leaf| Subject::parse(leaf).ok());
+        format!("certificate of {:?}: {reason}", subject.map(|subject| subject.common_name).unwrap_or_default())
+    }
 }
 
 #[derive(Clone)]
@@ -77,12 +87,8 @@ impl Peer {
         let credentials = if chain.is_empty() {
             PeerCredentials::None
         } else {
-            PeerCredentials::Certificate {
-                chain,
-                user: CachedVerification::default(),
-                proxy: CachedVerification::default(),
-                revocation: LastCheck::default(),
-            }
+            let certificate = ClientCertificate { chain, user: Default::default(), proxy: Default::default() };
+            PeerCredentials::Certificate(Box::new(certificate))
         };
         Self::with_credentials(address, credentials)
     }
@@ -136,6 +142,10 @@ pub struct FrontProxy {
 }
 
 impl FrontProxy {
+    fn verify(&self, certificate: &ClientCertificate) -> Result<(), String> {
+        certificate.proxy.verify(&certificate.chain, &self.ca, unix_now(), |subject| self.check_name(subject))
+    }
+
     fn check_name(&self, subject: Subject) -> Result<(), String> {
         let name = &subject.common_name;
         if !self.allowed_names.is_empty() && !self.allowed_names.contains(name) {
@@ -180,6 +190,7 @@ pub struct Authenticator {
     /// The keys that verify service account tokens, as published by OIDC discovery.
     pub service_account_keys: Arc<Keys>,
     pub metrics: AuthenticationMetrics,
+    rejections: RejectionLog,
 }
 
 impl Authenticator {
@@ -217,17 +228,20 @@ impl Authenticator {
 
     /// Returns `None` without a certificate, or without a revocation list.
     pub fn is_revoked(&self, peer: &Peer) -> Option<bool> {
-        let PeerCredentials::Certificate { chain, revocation, .. } = &peer.credentials else { return None };
-        Some(self.revocations.as_ref()?.revokes(chain, revocation))
+        let PeerCredentials::Certificate(certificate) = &peer.credentials else { return None };
+        let revocations = self.revocations.as_ref()?;
+
+        // Only a verification finds the paths. Its failure is reported when the request is authenticated.
+        drop(self.verify_user(certificate));
+        drop(self.front_proxy.as_ref().map(|proxy| proxy.verify(certificate)));
+        Some(certificate.user.is_revoked(revocations) || certificate.proxy.is_revoked(revocations))
     }
 
     /// Resolves once the peer's certificate is revoked.
     pub async fn revoked(&self, peer: &Peer) {
-        match (&self.revocations, &peer.credentials) {
-            (Some(list), PeerCredentials::Certificate { chain, revocation, .. }) => {
-                list.revoked(chain, revocation).await
-            }
-            _ => std::future::pending().await,
+        match &self.revocations {
+            Some(revocations) => revocations.until(|| self.is_revoked(peer) == Some(true)).await,
+            None => std::future::pending().await,
         }
     }
 
@@ -238,34 +252,21 @@ impl Authenticator {
         credentials: &Credentials,
         path: &str,
     ) -> Result<Option<Arc<Authenticated>>, ApiError> {
-        let mut has_invalid_credentials = false;
-        let mut reject = |reason: &str| {
-            tracing::debug!(address = %peer.address, reason, "credentials rejected");
-            has_invalid_credentials = true;
-        };
+        let mut rejections = Vec::new();
         match &peer.credentials {
             PeerCredentials::Internal(user) => return Ok(Some(user.clone())),
             PeerCredentials::None => {}
-            PeerCredentials::Certificate { .. } if self.is_revoked(peer) == Some(true) => {
-                reject("the certificate is revoked");
-            }
-            PeerCredentials::Certificate { chain, user, proxy, .. } => {
-                match self.proxied_user(chain, proxy, credentials) {
-                    Ok(Some(user)) => return Ok(Some(user)),
-                    Ok(None) => {}
-                    Err(reason) => reject(&reason),
-                }
-                match self.certificate_user(chain, user) {
-                    Ok(Some(user)) => return Ok(Some(user)),
-                    Ok(None) => {}
-                    Err(reason) => reject(&reason),
-                }
-            }
+            PeerCredentials::Certificate(certificate) => match self.identify_by_certificate(certificate, credentials) {
+                Ok(Some(user)) => return Ok(Some(user)),
+                Ok(None) => {}
+                Err(reason) => rejections.push(certificate.describe(&reason)),
+            },
         }
+
         let websocket = match &credentials.websocket {
             Some(Ok(token)) => Some(token.as_str()),
             Some(Err(reason)) => {
-                reject(reason);
+                rejections.push(reason.to_string());
                 None
             }
             None => None,
@@ -275,25 +276,47 @@ impl Authenticator {
             let Some(token) = token else { continue };
             match self.tokens.authenticate(token, peer.address.ip()).await {
                 Ok(user) => return Ok(Some(user)),
-                Err(AuthnError::Invalid(reason)) => reject(&reason),
+                Err(AuthnError::Invalid(reason)) => rejections.push(without_token(&reason, token)),
                 Err(AuthnError::Undecided(undecided)) => return Err(undecided.into()),
             }
         }
-        if has_invalid_credentials {
-            return Err(ApiError::unauthorized());
+
+        if rejections.is_empty() {
+            return Ok(self.anonymous.user(path));
         }
-        Ok(self.anonymous.user(path))
+        self.rejections.log(peer.address, &rejections.join("; "));
+        Err(ApiError::unauthorized())
+    }
+
+    /// Tries a certificate as the front proxy's, and then as a user's.
+    fn identify_by_certificate(
+        &self,
+        certificate: &ClientCertificate,
+        credentials: &Credentials,
+    ) -> Result<Option<Arc<Authenticated>>, String> {
+        let as_proxy = match self.proxied_user(certificate, credentials) {
+            Ok(Some(user)) => return Ok(Some(user)),
+            result => result.err(),
+        };
+        match (self.certificate_user(certificate), as_proxy) {
+            (Err(as_user), Some(as_proxy)) if as_user != as_proxy => {
+                Err(format!("{as_user} (as a front proxy: {as_proxy})"))
+            }
+            (Ok(None), Some(as_proxy)) => Err(as_proxy),
+            (as_user, _) => as_user,
+        }
     }
 
     /// Returns the user that a front proxy asserts in its headers.
     fn proxied_user(
         &self,
-        chain: &[CertificateDer<'static>],
-        verification: &CachedVerification<()>,
+        certificate: &ClientCertificate,
         credentials: &Credentials,
     ) -> Result<Option<Arc<Authenticated>>, String> {
         let Some(proxy) = &self.front_proxy else { return Ok(None) };
-        verification.verify(chain, &proxy.ca, unix_now(), |subject| proxy.check_name(subject))?;
+        proxy.verify(certificate)?;
+        self.check_revocation(&certificate.proxy)?;
+
         let headers = credentials.proxy_headers();
         let all = |names: &[String]| -> Vec<String> {
             names
@@ -314,21 +337,30 @@ impl Authenticator {
         Ok(Some(Arc::new(Authenticated::new(user.authenticated()))))
     }
 
-    fn certificate_user(
-        &self,
-        chain: &[CertificateDer<'static>],
-        verification: &CachedVerification<CertificateUser>,
-    ) -> Result<Option<Arc<Authenticated>>, String> {
-        let Some(ca) = self.client_ca.as_ref().filter(|ca| ca.is_set()) else { return Ok(None) };
-        let now = unix_now();
-        let verified = verification.verify(chain, ca, now, |subject| {
+    fn certificate_user(&self, certificate: &ClientCertificate) -> Result<Option<Arc<Authenticated>>, String> {
+        let Some(verified) = self.verify_user(certificate).transpose()? else { return Ok(None) };
+        self.check_revocation(&certificate.user)?;
+
+        self.metrics.record_certificate(verified.expires - unix_now());
+        Ok(verified.user)
+    }
+
+    /// Returns `None` without a client CA.
+    fn verify_user(&self, certificate: &ClientCertificate) -> Option<Result<CertificateUser, String>> {
+        let ca = self.client_ca.as_ref().filter(|ca| ca.is_set())?;
+        Some(certificate.user.verify(&certificate.chain, ca, unix_now(), |subject| {
             let expires = subject.expires;
             let subject = if self.reads_certificate_uids { subject } else { subject.without_uid() };
             let user = subject.user()?.map(|user| Arc::new(Authenticated::new(user.authenticated())));
             Ok(CertificateUser { user, expires })
-        })?;
-        self.metrics.record_certificate(verified.expires - now);
-        Ok(verified.user)
+        }))
+    }
+
+    fn check_revocation<T: Clone>(&self, verification: &CachedVerification<T>) -> Result<(), String> {
+        match &self.revocations {
+            Some(revocations) if verification.is_revoked(revocations) => Err("it or its CA is revoked".to_owned()),
+            _ => Ok(()),
+        }
     }
 }
 

@@ -10,16 +10,17 @@ mod handshakes;
 pub mod sni;
 
 use std::collections::HashSet;
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 use arc_swap::ArcSwap;
+use kuorum_apiserver_options::ConfigError;
+use kuorum_apiserver_options::backends::BackendOptions;
 use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_certificates::expiry::Expiry;
-use kuorum_certificates::{BundleError, Identity, IdentityError};
-use kuorum_schema::text::to_utf8_bytes;
+use kuorum_certificates::{BundleError, Identity};
+use kuorum_platform::reloading::{ReadError, Reloading};
+use kuorum_tls::{KeyPair, LoadError};
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
@@ -29,10 +30,10 @@ pub use handshakes::{TlsAcceptor, TlsAcceptors};
 /// An error in loading the TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    #[error("cannot read {}: {source}", path.display())]
-    Unreadable { path: PathBuf, source: std::io::Error },
-    #[error("{} with the key {}: {source}", cert.display(), key.display())]
-    Unusable { cert: PathBuf, key: PathBuf, source: IdentityError },
+    #[error(transparent)]
+    Unreadable(#[from] ReadError),
+    #[error(transparent)]
+    Unusable(#[from] LoadError),
     #[error("client CA {}: {source}", path.display())]
     BadCa { path: PathBuf, source: BundleError },
     #[error(
@@ -44,102 +45,68 @@ pub enum TlsError {
     Protocol(#[from] rustls::Error),
 }
 
-/// How often the files are checked for changes.
-pub(crate) const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+/// Loads the certificate for extension API servers, so that an unusable one fails at startup rather than on first use.
+pub(crate) fn load_proxy_identity(options: &BackendOptions) -> Result<Option<Reloading<Identity>>, ConfigError> {
+    options.proxy_identity().map(|pair| pair.load()).transpose().map_err(ConfigError::load("proxy-client-cert-file"))
+}
 
-/// The serving certificates, shared by the connections and the reload task.
+/// The serving certificates.
 #[derive(Debug)]
 pub struct Certificates {
     cert: PathBuf,
-    key: PathBuf,
-    sni: Vec<SniCertKey>,
-    current: ArcSwap<Keys>,
+    default: Reloading<Identity>,
+    sni: Vec<(SniCertKey, Reloading<Identity>)>,
+    index: ArcSwap<NameIndex>,
+}
+
+/// The names in the certificates, which are parsed once for each reload.
+#[derive(Debug, Default)]
+struct NameIndex {
+    /// The certificates that it was built from.
+    sources: Vec<Arc<Identity>>,
+    sni: sni::SniCertificates,
+    /// The DNS names of all certificates.
+    names: HashSet<String>,
 }
 
 impl Certificates {
-    /// Reads the files once.
     pub fn load(cert: &Path, key: &Path, sni: Vec<SniCertKey>) -> Result<Self, TlsError> {
-        let current = ArcSwap::from_pointee(Keys::read(cert, key, &sni)?);
-        Ok(Certificates { cert: cert.to_owned(), key: key.to_owned(), sni, current })
-    }
-
-    /// Reloads the files whenever they change. If they are invalid, logs the error and keeps the old certificates.
-    pub async fn watch_files(&self) {
-        let mut last = self.file_stamps();
-        loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            let now = self.file_stamps();
-            if now == last {
-                continue;
-            }
-            match Keys::read(&self.cert, &self.key, &self.sni) {
-                Ok(keys) => {
-                    self.current.store(Arc::new(keys));
-                    tracing::info!(path = %self.cert.display(), "serving certificates reloaded");
-                }
-                Err(error) => tracing::error!(%error, "serving certificates failed to reload; keeping the old ones"),
-            }
-            last = now;
-        }
+        let default = KeyPair::from_files(cert, key).load()?;
+        let load = |spec: SniCertKey| KeyPair::from_files(&spec.cert, &spec.key).load().map(|loaded| (spec, loaded));
+        let sni = sni.into_iter().map(load).collect::<Result<_, _>>()?;
+        Ok(Certificates { cert: cert.to_owned(), default, sni, index: ArcSwap::default() })
     }
 
     /// Returns when the certificates that are in use expire, by label.
     fn expiries(&self) -> [(&'static str, Option<Expiry>); 2] {
-        let keys = self.current.load();
-        [("serving", Expiry::of(&self.cert, &keys.default.cert)), ("serving-sni", keys.sni_expiry.clone())]
+        let sni = self.sni.iter().filter_map(|(spec, identity)| Expiry::of(&spec.cert, &identity.current().cert));
+        [
+            ("serving", Expiry::of(&self.cert, &self.default.current().cert)),
+            ("serving-sni", sni.min_by_key(Expiry::not_after)),
+        ]
     }
 
-    fn file_stamps(&self) -> Vec<Option<(SystemTime, u64)>> {
-        let sni = self.sni.iter().flat_map(|spec| [&spec.cert, &spec.key]);
-        [&self.cert, &self.key].into_iter().chain(sni).map(|file| file_stamp(file)).collect()
-    }
-}
-
-/// Returns a file's modification time and length, for detecting changes.
-fn file_stamp(path: &Path) -> Option<(SystemTime, u64)> {
-    let metadata = fs::metadata(path).ok()?;
-    Some((metadata.modified().ok()?, metadata.len()))
-}
-
-fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
-    let read = fs::read(path).map_err(|source| TlsError::Unreadable { path: path.to_owned(), source })?;
-    Ok(to_utf8_bytes(&read).into_owned())
-}
-
-fn read_pair(cert: &Path, key: &Path) -> Result<Identity, TlsError> {
-    let unusable = |source| TlsError::Unusable { cert: cert.to_owned(), key: key.to_owned(), source };
-    kuorum_certificates::identity(&read(cert)?, &read(key)?).map_err(unusable)
-}
-
-/// The default and SNI certificates.
-#[derive(Debug)]
-struct Keys {
-    default: Identity,
-    by_name: sni::SniCertificates,
-    /// The DNS names of all certificates.
-    names: HashSet<String>,
-    /// Of the SNI certificate that expires first.
-    sni_expiry: Option<Expiry>,
-}
-
-impl Keys {
-    fn read(cert: &Path, key: &Path, sni: &[SniCertKey]) -> Result<Self, TlsError> {
-        let mut pairs = Vec::with_capacity(sni.len());
-        for spec in sni {
-            pairs.push((spec.clone(), read_pair(&spec.cert, &spec.key)?));
+    fn index(&self) -> Arc<NameIndex> {
+        let all = self.sni.iter().map(|(_, identity)| identity).chain([&self.default]);
+        let sources: Vec<_> = all.map(Reloading::current).collect();
+        let index = self.index.load_full();
+        if sources.iter().map(Arc::as_ptr).eq(index.sources.iter().map(Arc::as_ptr)) {
+            return index;
         }
-        let expiries = pairs.iter().filter_map(|(spec, identity)| Expiry::of(&spec.cert, &identity.cert));
-        let sni_expiry = expiries.min_by_key(Expiry::not_after);
-        let (default, by_name) = (read_pair(cert, key)?, sni::SniCertificates::new(&pairs));
-        let names = by_name.names().cloned().chain(sni::certificate_names(&default)).collect();
-        Ok(Keys { default, by_name, names, sni_expiry })
+
+        let pairs = self.sni.iter().map(|(spec, identity)| (spec.clone(), Identity::clone(&identity.current())));
+        let sni = sni::SniCertificates::new(&pairs.collect::<Vec<_>>());
+        let names = sni.names().cloned().chain(sni::certificate_names(&self.default.current())).collect();
+
+        let index = Arc::new(NameIndex { sources, sni, names });
+        self.index.store(index.clone());
+        index
     }
 }
 
 impl ResolvesServerCert for Certificates {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        let keys = self.current.load();
-        let sni = hello.server_name().and_then(|name| keys.by_name.get(name));
-        Some(sni.unwrap_or(&keys.default).clone())
+        let named = hello.server_name().and_then(|name| self.index().sni.get(name).cloned());
+        named.or_else(|| Some(Identity::clone(&self.default.current())))
     }
 }

@@ -1,13 +1,14 @@
 //! The active encryption configuration, loaded at startup and optionally reloaded when its file changes.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use aws_lc_rs::digest::{self, SHA256};
 use bytes::Bytes;
+use futures_util::FutureExt;
 use futures_util::future::{BoxFuture, join_all};
+use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -17,51 +18,41 @@ use crate::key_tag::{KeyTag, KeyTags};
 use crate::transformers::{Decrypted, Provider, Transformers};
 use crate::write_keys::WriteKeys;
 
-/// How often the file is checked. Kubernetes checks once a minute, so operators wait at least that long.
-const RELOAD_INTERVAL: Duration = Duration::from_secs(5);
-
 /// Encryption at rest of one front-end.
 pub struct Encryption {
-    path: PathBuf,
-    reload: bool,
+    /// `None` unless the file is reloaded.
+    file: Option<WatchedFiles>,
     key_tags: Arc<KeyTags>,
     current: ArcSwap<Transformers>,
     /// Notified when values that failed to decrypt may have become decryptable.
     changed: watch::Sender<()>,
-    /// The hash of the file content that was last loaded, or rejected as invalid.
-    last_digest: parking_lot::Mutex<[u8; 32]>,
 }
 
 impl Encryption {
     /// Loads the file and polls its KMS plugins once. With `reload`, later changes to the file are applied.
     pub async fn load(path: &Path, reload: bool) -> Result<Self, ConfigError> {
         let key_tags = Arc::new(KeyTags::default());
+        let file = reload.then(|| WatchedFiles::new("encryption configuration", [path]));
         let text = read(path)?;
         let changed = watch::Sender::new(());
         let transformers = Transformers::new(Config::parse(&text)?, &key_tags, &changed);
         // An unreachable plugin fails the health check but does not prevent startup.
         join_all(transformers.kms.iter().map(|kms| kms.poll())).await;
-        Ok(Encryption {
-            path: path.to_owned(),
-            reload,
-            key_tags,
-            current: ArcSwap::from_pointee(transformers),
-            changed,
-            last_digest: parking_lot::Mutex::new(digest(&text)),
-        })
+        Ok(Encryption { file, key_tags, current: ArcSwap::from_pointee(transformers), changed })
     }
 
     /// Monitors the KMS plugins and the file until the future is dropped.
     pub async fn run(self: Arc<Self>) {
-        let mut plugins = self.watch_plugins();
-        let mut ticks = tokio::time::interval(RELOAD_INTERVAL);
-        loop {
-            ticks.tick().await;
-            if self.reload && self.reload_once().await {
-                plugins.abort_all();
-                plugins = self.watch_plugins();
-            }
-        }
+        let this = &self;
+        let plugins = &parking_lot::Mutex::new(self.watch_plugins());
+        let Some(file) = &self.file else { return std::future::pending().await };
+
+        let reload = |contents: Contents| async move {
+            this.reload(contents.single()?).await?;
+            *plugins.lock() = this.watch_plugins();
+            Ok(())
+        };
+        file.watch(|contents| reload(contents).inspect(record_reload)).await;
     }
 
     fn watch_plugins(self: &Arc<Self>) -> JoinSet<()> {
@@ -73,45 +64,14 @@ impl Encryption {
         tasks
     }
 
-    /// Reloads the file if it has changed and is valid. Returns whether it was applied.
-    pub async fn reload_once(&self) -> bool {
-        let text = match read(&self.path) {
-            Ok(text) => text,
-            Err(error) => {
-                tracing::error!(%error, "encryption configuration failed to reload; keeping the old one");
-                return false;
-            }
-        };
-        let content = digest(&text);
-        if *self.last_digest.lock() == content {
-            return false;
-        }
-        let config = Config::parse(&text);
-        let is_valid = config.is_ok();
-        let result: Result<_, Box<dyn std::error::Error + Send + Sync>> =
-            async { Ok(self.build_transformers(config?).await?) }.await;
-        // A valid file whose KMS plugin is down is tried again.
-        if result.is_ok() || !is_valid {
-            *self.last_digest.lock() = content;
-        }
-        let status = if result.is_ok() { "success" } else { "failure" };
-        metrics::counter!("apiserver_encryption_config_controller_automatic_reloads_total", "status" => status)
-            .increment(1);
-        let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
-        metrics::gauge!("apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds", "status" => status)
-            .set(now.as_secs_f64());
-        match result {
-            Ok(transformers) => {
-                self.current.store(Arc::new(transformers));
-                self.changed.send_replace(());
-                tracing::info!(path = %self.path.display(), "encryption configuration reloaded");
-                true
-            }
-            Err(reason) => {
-                tracing::error!(%reason, "encryption configuration failed to reload; keeping the old one");
-                false
-            }
-        }
+    /// Applies a new content of the file, if it is valid and its KMS plugins are healthy.
+    pub async fn reload(&self, text: &[u8]) -> Result<(), ReloadError> {
+        let config = Config::parse(text).map_err(ReloadError::invalid)?;
+        let transformers = self.build_transformers(config).await.map_err(ReloadError::transient)?;
+
+        self.current.store(Arc::new(transformers));
+        self.changed.send_replace(());
+        Ok(())
     }
 
     async fn build_transformers(&self, config: Config) -> Result<Transformers, TransformError> {
@@ -130,7 +90,7 @@ impl Encryption {
     /// Returns the result of the `kms-providers` check, or `None` if there is no KMS plugin and reloading is disabled.
     pub fn is_healthy(&self) -> Option<bool> {
         let current = self.current.load();
-        if current.kms.is_empty() && !self.reload {
+        if current.kms.is_empty() && self.file.is_none() {
             return None;
         }
         Some(current.kms.iter().all(|kms| kms.health().is_ok()))
@@ -178,7 +138,11 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, ConfigError> {
     std::fs::read(path).map_err(|source| ConfigError::Unreadable { path: path.to_owned(), source })
 }
 
-fn digest(text: &[u8]) -> [u8; 32] {
-    let hash = digest::digest(&SHA256, text);
-    std::array::from_fn(|index| hash.as_ref()[index])
+fn record_reload(result: &Result<(), ReloadError>) {
+    let labels = [("status", if result.is_ok() { "success" } else { "failure" })];
+    metrics::counter!("apiserver_encryption_config_controller_automatic_reloads_total", &labels).increment(1);
+
+    let now = std::time::UNIX_EPOCH.elapsed().unwrap_or_default();
+    metrics::gauge!("apiserver_encryption_config_controller_automatic_reload_last_timestamp_seconds", &labels)
+        .set(now.as_secs_f64());
 }

@@ -13,7 +13,8 @@ use crate::{ConfigError, parse_duration};
 #[command(next_help_heading = "Authentication")]
 pub struct AuthenticationOptions {
     /// Certificate revocation lists (PEM) for --client-ca-file and --requestheader-client-ca-file. Reloaded when the
-    /// file changes. A revoked certificate gets 401, and its watches and streams end.
+    /// file changes. A revoked certificate gets 401, and its watches and streams end. Defaults to NAME.crl beside the
+    /// client CA file NAME.crt, if it exists.
     #[arg(long, value_name = "FILE")]
     pub client_ca_crl_file: Option<PathBuf>,
     /// Maximum lifetime of a token issued through TokenRequest, at least 1h; 0 grants the requested lifetime.

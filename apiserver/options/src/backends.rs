@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use kuorum_outbound::{Kubeconfig, Pem};
+use kuorum_outbound::KeyPair;
 
-use super::{ConfigError, parse_duration};
+use super::parse_duration;
 
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Outbound connections")]
@@ -49,28 +49,15 @@ pub struct BackendOptions {
 }
 
 impl BackendOptions {
-    pub fn proxy_identity(&self) -> Option<(Pem, Pem)> {
+    pub fn proxy_identity(&self) -> Option<KeyPair> {
         certificate_and_key(&self.proxy_client_cert_file, &self.proxy_client_key_file)
     }
 
-    pub fn kubelet_identity(&self) -> Option<(Pem, Pem)> {
+    pub fn kubelet_identity(&self) -> Option<KeyPair> {
         certificate_and_key(&self.kubelet_client_certificate, &self.kubelet_client_key)
-    }
-
-    /// Loads the proxy client certificate, so that an unusable one fails at startup rather than on first use.
-    pub fn check_proxy_identity(&self) -> Result<(), ConfigError> {
-        let settings = Kubeconfig {
-            server: "https://extension".to_owned(),
-            client_certificate: self.proxy_identity(),
-            insecure_skip_tls_verify: true,
-            ..Kubeconfig::default()
-        };
-        kuorum_outbound::Client::from_kubeconfig(&settings)
-            .map(drop)
-            .map_err(ConfigError::load("proxy-client-cert-file"))
     }
 }
 
-fn certificate_and_key(certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Option<(Pem, Pem)> {
-    Some((Pem::File(certificate.clone()?), Pem::File(key.clone()?)))
+fn certificate_and_key(certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Option<KeyPair> {
+    Some(KeyPair::from_files(certificate.as_ref()?, key.as_ref()?))
 }

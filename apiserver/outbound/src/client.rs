@@ -15,7 +15,6 @@ use kuorum_certificates::Roots;
 use kuorum_schema::Value;
 use kuorum_schema::messages::with_causes;
 use kuorum_schema::request::{GuardError, Undecided};
-use kuorum_schema::text::to_utf8_bytes;
 use kuorum_schema::url::clean_path;
 use rustls_pki_types::ServerName;
 use tokio::task::JoinSet;
@@ -23,8 +22,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::exec::{self, Plugin};
 use super::kubeconfig::{Kubeconfig, Token};
-use super::tls::TrustError;
-use super::trust::TrustSource;
+use super::token_file::TokenFile;
+use super::trust::{TrustError, TrustSource};
 use crate::backoff::Backoff;
 use crate::document;
 use crate::error::CallError;
@@ -79,7 +78,7 @@ pub struct Client {
 enum Credentials {
     None,
     Fixed(HeaderValue),
-    File(std::path::PathBuf),
+    File(TokenFile),
     ExecPlugin(Arc<Plugin>),
 }
 
@@ -91,11 +90,12 @@ impl Client {
 
     /// Creates a client for a kubeconfig's server, reached through `route`.
     pub fn with_route(route: Route, kubeconfig: &Kubeconfig) -> Result<Self, TrustError> {
-        let source = TrustSource::Pem {
-            ca: kubeconfig.certificate_authority.clone(),
-            identity: kubeconfig.client_certificate.clone(),
-            skip_verify: kubeconfig.insecure_skip_tls_verify,
+        let source = if kubeconfig.insecure_skip_tls_verify {
+            TrustSource::fixed(None)
+        } else {
+            TrustSource::verifying(kubeconfig.certificate_authority.as_ref())?
         };
+        let source = source.presenting(kubeconfig.client_certificate.as_ref())?;
         let server_name = match &kubeconfig.tls_server_name {
             Some(name) => {
                 let name = ServerName::try_from(name.to_owned());
@@ -111,7 +111,7 @@ impl Client {
         };
         let credentials = match (&kubeconfig.token, &kubeconfig.basic, &kubeconfig.exec) {
             (Some(Token::Text(token)), ..) => Credentials::Fixed(sensitive_header(format!("Bearer {token}"))?),
-            (Some(Token::File(path)), ..) => Credentials::File(path.clone()),
+            (Some(Token::File(file)), ..) => Credentials::File(file.clone()),
             (None, Some((user, password)), _) => Credentials::Fixed(sensitive_header(format!(
                 "Basic {}",
                 STANDARD.encode(format!("{user}:{password}"))
@@ -126,7 +126,7 @@ impl Client {
             let name = http::HeaderName::try_from(name).map_err(|_| TrustError::BadCredentials)?;
             headers.append(name, HeaderValue::from_str(value).map_err(|_| TrustError::BadCredentials)?);
         }
-        let transport = Transport::new(source, server_name, proxies, route)?;
+        let transport = Transport::new(source, server_name, proxies, route);
         let base = parse_base_url(&kubeconfig.url())?;
         Ok(Client { transport: Arc::new(transport), queue: Arc::default(), base, credentials, headers })
     }
@@ -139,7 +139,7 @@ impl Client {
 
     /// Like [`Client::new`], but reaches the server through `route`.
     pub fn anonymous(route: Route, server: &str, roots: Option<Arc<Roots>>) -> Result<Self, TrustError> {
-        let transport = Transport::new(TrustSource::Fixed(roots), None, Proxies::from_env(), route)?;
+        let transport = Transport::new(TrustSource::fixed(roots), None, Proxies::from_env(), route);
         let base = parse_base_url(server)?;
         Ok(Client {
             transport: Arc::new(transport),
@@ -449,10 +449,8 @@ impl Client {
         match &self.credentials {
             Credentials::None => Ok((None, None)),
             Credentials::Fixed(value) => Ok((Some(value.clone()), None)),
-            Credentials::File(path) => {
-                let unreadable = |e| CallError::Transport(format!("cannot read {}: {e}", path.display()));
-                let token = kuorum_platform::single_flight::read(path).await.map_err(unreadable)?;
-                let token = String::from_utf8_lossy(&to_utf8_bytes(&token)).trim().to_owned();
+            Credentials::File(file) => {
+                let token = file.current().map_err(|error| CallError::Transport(error.to_string()))?;
                 Ok((bearer(&token)?, None))
             }
             Credentials::ExecPlugin(plugin) => {

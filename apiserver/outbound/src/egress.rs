@@ -7,11 +7,13 @@ use std::time::Duration;
 
 use anyhow::{Context, anyhow, bail};
 use http::Uri;
+use hyper_rustls::{FixedServerNameResolver, HttpsConnectorBuilder};
 use hyper_util::client::legacy::connect::proxy::Tunnel as Connect;
 use hyper_util::rt::TokioIo;
 use kuorum_proto::channel::{self, Dialer};
 use kuorum_schema::{Value, configuration, json};
-use rustls::ClientConfig;
+use kuorum_tls::{KeyPair, Pem};
+use rustls_pki_types::ServerName;
 use tokio::net::UnixStream;
 use tonic::transport::{Channel, Endpoint};
 use tower::ServiceExt;
@@ -22,17 +24,47 @@ use crate::route::Route;
 use crate::shape::Ignored;
 use crate::stream::Stream;
 use crate::tcp::tcp_connector;
-use crate::tls::client_config;
-use crate::trust::{Pem, TrustSource};
+use crate::trust::TrustSource;
 
 /// A tunnel to a network.
 #[derive(Clone)]
 pub(crate) enum Tunnel {
-    Connect(Uri, Arc<ClientConfig>),
+    Connect(Arc<ConnectProxy>),
     ConnectOverSocket(String),
     Konnectivity(String),
     /// Leads nowhere.
     Closed,
+}
+
+/// A proxy that is reached over TCP, and opens tunnels with HTTP CONNECT.
+pub(crate) struct ConnectProxy {
+    url: Uri,
+    certificates: TrustSource,
+    /// Is sent and verified in place of the URL's host.
+    server_name: Option<ServerName<'static>>,
+}
+
+impl ConnectProxy {
+    fn from_config(url: &str, tls: &Value) -> anyhow::Result<Self> {
+        let field = |name: &str| tls[name].as_str().filter(|text| !text.is_empty());
+
+        let ca = field("caBundle").map(|path| Pem::File(PathBuf::from(path)));
+        let pair = field("clientCert").zip(field("clientKey")).map(|(cert, key)| KeyPair::from_files(cert, key));
+        let certificates = TrustSource::verifying(ca.as_ref())?.presenting(pair.as_ref())?;
+
+        let server_name = field("tlsServerName").map(|name| ServerName::try_from(name.to_owned())).transpose();
+        Ok(ConnectProxy { url: url.parse()?, certificates, server_name: server_name.context("tlsServerName")? })
+    }
+
+    async fn dial(&self, to: Uri) -> Result<Stream, BoxError> {
+        let tls = self.certificates.current().client_config()?;
+        let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+        if let Some(name) = &self.server_name {
+            builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name.clone()));
+        }
+        let connector = builder.enable_http1().wrap_connector(tcp_connector(Route::DIRECT));
+        Ok(Stream::new(Connect::new(self.url.clone(), connector).oneshot(to).await?, false))
+    }
 }
 
 /// Tunnels apply to the whole process, like proxies from the environment.
@@ -99,7 +131,8 @@ pub(crate) fn parse(text: &[u8]) -> anyhow::Result<Vec<(Network, Tunnel)>> {
 
 /// The fields that [`parse`] reads.
 fn shape() -> Value {
-    let tcp = json!({"url": "", "tlsConfig": {"caBundle": "", "clientCert": "", "clientKey": ""}});
+    let tls = json!({"caBundle": "", "clientCert": "", "clientKey": "", "tlsServerName": ""});
+    let tcp = json!({"url": "", "tlsConfig": tls});
     let connection = json!({"proxyProtocol": "", "transport": {"tcp": tcp, "uds": {"udsName": ""}}});
     json!({"apiVersion": "", "kind": "", "egressSelections": [{"name": "", "connection": connection}]})
 }
@@ -151,14 +184,7 @@ impl Tunnel {
             ("GRPC", Some(socket), None) => Tunnel::Konnectivity(socket.to_owned()),
             ("HTTPConnect", Some(socket), None) => Tunnel::ConnectOverSocket(socket.to_owned()),
             ("HTTPConnect", None, Some(url)) => {
-                let file = |key: &str| tcp["tlsConfig"][key].as_str().map(|path| Pem::File(PathBuf::from(path)));
-                let source = TrustSource::Pem {
-                    ca: file("caBundle"),
-                    identity: file("clientCert").zip(file("clientKey")),
-                    skip_verify: false,
-                };
-                let trust = source.read()?;
-                Tunnel::Connect(url.parse()?, Arc::new(client_config(trust.roots.clone(), trust.identity.clone())?))
+                Tunnel::Connect(Arc::new(ConnectProxy::from_config(url, &tcp["tlsConfig"])?))
             }
             _ => bail!("needs proxyProtocol Direct without a transport, GRPC with uds, or HTTPConnect with uds or tcp"),
         }))
@@ -168,11 +194,7 @@ impl Tunnel {
     pub async fn dial(self, to: Uri) -> Result<Stream, BoxError> {
         Ok(match self {
             Tunnel::Closed => return Err("a read-only copy of a cluster connects to no other server".into()),
-            Tunnel::Connect(proxy, tls) => {
-                let builder = hyper_rustls::HttpsConnectorBuilder::new().with_tls_config((*tls).clone());
-                let connector = builder.https_or_http().enable_http1().wrap_connector(tcp_connector(Route::DIRECT));
-                Stream::new(Connect::new(proxy, connector).oneshot(to).await?, false)
-            }
+            Tunnel::Connect(proxy) => proxy.dial(to).await?,
             Tunnel::ConnectOverSocket(socket) => {
                 let connector = tower::service_fn(move |_: Uri| {
                     let socket = socket.clone();

@@ -7,13 +7,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use kuorum_certificates::Identity;
+use kuorum_platform::reloading::Reloading;
 use kuorum_schema::configuration;
 use kuorum_schema::messages::with_causes;
 use kuorum_schema::text::{decode_base64, to_utf8_bytes};
 use kuorum_schema::{Value, json};
+use kuorum_tls::{KeyPair, Pem};
 
 use super::exec::ExecConfig;
-use super::trust::Pem;
+use super::token_file::TokenFile;
 
 /// The name of the cluster extension that is passed to exec plugins.
 const EXEC_EXTENSION: &str = "client.authentication.k8s.io/exec";
@@ -39,8 +42,7 @@ pub struct Kubeconfig {
     pub insecure_skip_tls_verify: bool,
     /// `http://`, `https://` or `socks5://`. If unset, the proxies from the environment apply.
     pub proxy_url: Option<String>,
-    /// The certificate chain and its key.
-    pub client_certificate: Option<(Pem, Pem)>,
+    pub client_certificate: Option<KeyPair>,
     pub token: Option<Token>,
     /// User and password.
     pub basic: Option<(String, String)>,
@@ -54,15 +56,14 @@ pub struct Kubeconfig {
 #[derive(Clone)]
 pub enum Token {
     Text(String),
-    /// Read on every call, because the token may be rotated.
-    File(PathBuf),
+    File(TokenFile),
 }
 
 impl std::fmt::Debug for Token {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Token::Text(_) => f.write_str("Text(…)"),
-            Token::File(path) => f.debug_tuple("File").field(path).finish(),
+            Token::File(_) => f.write_str("File(…)"),
         }
     }
 }
@@ -108,13 +109,13 @@ impl Kubeconfig {
         let certificate = pem_field(user, "client-certificate", directory)?;
         let key = pem_field(user, "client-key", directory)?;
         let client_certificate = match (certificate, key) {
-            (Some(certificate), Some(key)) => Some((certificate, key)),
+            (Some(certificate), Some(key)) => Some(KeyPair { certificate, key }),
             (None, None) => None,
             _ => bail!("client-certificate and client-key must be given together"),
         };
         // The token file takes precedence, because it may be rotated.
         let token = match (string_field(user, "token"), string_field(user, "tokenFile")) {
-            (_, Some(file)) => Some(Token::File(directory.join(file))),
+            (_, Some(file)) => Some(Token::File(TokenFile::load(&directory.join(file))?)),
             (Some(token), None) => Some(Token::Text(token.to_owned())),
             (None, None) => None,
         };
@@ -176,7 +177,7 @@ fn exec_cluster_info(cluster: &Value, ca: Option<&Pem>) -> Value {
         }
     }
     // An unreadable CA file fails startup later, when the client is created.
-    if let Some(ca) = ca.and_then(|pem| pem.read().ok()) {
+    if let Some(ca) = ca.and_then(read_pem) {
         info["certificate-authority-data"] = STANDARD.encode(ca).into();
     }
     let extensions = cluster["extensions"].as_array().into_iter().flatten();
@@ -208,6 +209,13 @@ fn escape_extra_key(key: &str) -> String {
     kuorum_go_syntax::percent_encode(key, b"!#$&'*+-.^_`|~")
 }
 
+fn read_pem(pem: &Pem) -> Option<Vec<u8>> {
+    match pem {
+        Pem::Text(text) => Some(text.clone()),
+        Pem::File(path) => Some(to_utf8_bytes(&read(path).ok()?).into_owned()),
+    }
+}
+
 /// Returns the PEM from `<key>-data` (Base64), or else the file named by `<key>`.
 fn pem_field(value: &Value, key: &str, directory: &Path) -> anyhow::Result<Option<Pem>> {
     let inline = format!("{key}-data");
@@ -224,6 +232,8 @@ pub struct HostCredentials {
     by_host: std::collections::HashMap<String, Kubeconfig>,
     /// The user of the current context, used for all other hosts.
     fallback: Option<String>,
+    /// Keeps the users' certificates loaded, because their clients are built on worker threads, which must not block.
+    identities: Vec<Reloading<Identity>>,
 }
 
 impl HostCredentials {
@@ -243,10 +253,8 @@ impl HostCredentials {
         for entry in document["users"].as_array().into_iter().flatten() {
             let name = string_field(entry, "name").unwrap_or_default();
             let user = Kubeconfig::from_entries(name, &Value::Null, &entry["user"], directory)?;
-            // This is the read that may block. As upstream, a missing file fails only the calls that need it.
-            for pem in user.client_certificate.iter().flat_map(|(chain, key)| [chain, key]) {
-                let _ = pem.inlined_or_last();
-            }
+            // As upstream, a missing file fails only the calls that need it.
+            users.identities.extend(user.client_certificate.as_ref().and_then(|pair| pair.load().ok()));
             users.by_host.insert(name.to_owned(), user);
         }
         let entries = document["users"].as_array().into_iter().flatten();

@@ -13,7 +13,7 @@ mod redirect;
 mod exec;
 mod kubeconfig;
 mod shape;
-mod tls;
+mod token_file;
 mod trust;
 
 // Sockets and tunnels.
@@ -38,8 +38,8 @@ pub use backoff::Backoff;
 pub use client::{Client, Endpoint};
 pub use error::{CallError, status_text};
 pub use kubeconfig::{HostCredentials, Kubeconfig, KubeconfigError};
+pub use kuorum_tls::{KeyPair, LoadError, Pem};
 pub use redirect::redirect_target;
 pub use route::{Protocols, Route};
-pub use tls::TrustError;
 pub use transport::{Body, LongRunning};
-pub use trust::Pem;
+pub use trust::TrustError;

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, copy_bidirectional};
 use tokio::net::{TcpListener, TcpStream};
 
-use super::trust::Pem;
+use super::Pem;
 use super::*;
 use kuorum_apiserver_testing::https::{MockResponses, TestServer};
 

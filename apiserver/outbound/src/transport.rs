@@ -11,7 +11,6 @@ use http::Uri;
 use hyper_rustls::{FixedServerNameResolver, HttpsConnector, HttpsConnectorBuilder};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use kuorum_certificates::Identity;
-use kuorum_platform::reloading::Reloading;
 use rustls_pki_types::ServerName;
 use tower::Service;
 
@@ -20,8 +19,7 @@ use crate::error::BoxError;
 use crate::proxy::Proxies;
 use crate::route::{Protocols, Route};
 use crate::stream::Stream;
-use crate::tls::{TrustError, client_config};
-use crate::trust::{self, Trust, TrustSource};
+use crate::trust::{Trust, TrustError, TrustSource};
 
 /// Idle connections are closed after this time.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
@@ -49,7 +47,7 @@ type Pool = hyper_util::client::legacy::Client<TimeoutConnector, Body>;
 
 /// The connection pools of one client, with the settings needed to rebuild them.
 pub struct Transport {
-    certificates: Reloading<Trust>,
+    certificates: TrustSource,
     server_name: Option<ServerName<'static>>,
     pub proxies: Proxies,
     route: Route,
@@ -58,9 +56,7 @@ pub struct Transport {
 
 /// Connection pools and the certificates that they were created with.
 pub struct Connections {
-    trust: Arc<Trust>,
-    /// The client certificate from an exec plugin.
-    plugin_identity: Option<Identity>,
+    trust: Trust,
     pub calls: Pool,
     /// An HTTP/1.1 pool for connection upgrades, which HTTP/2 does not support.
     pub upgrades: Pool,
@@ -70,36 +66,29 @@ pub struct Connections {
 
 impl Transport {
     pub fn new(
-        source: TrustSource,
+        certificates: TrustSource,
         server_name: Option<ServerName<'static>>,
         proxies: Proxies,
         route: Route,
-    ) -> Result<Self, TrustError> {
-        Ok(Transport {
-            certificates: trust::follow(source)?,
-            server_name,
-            proxies,
-            route,
-            current: ArcSwapOption::empty(),
-        })
+    ) -> Self {
+        Transport { certificates, server_name, proxies, route, current: ArcSwapOption::empty() }
     }
 
     /// Returns the pools for the current certificates and the exec plugin's certificate, rebuilding them if either has
     /// changed.
     pub fn connections(&self, plugin_identity: Option<&Identity>) -> Result<Arc<Connections>, TrustError> {
-        let trust = self.certificates.current();
+        let mut trust = self.certificates.current();
+        trust.identity = trust.identity.or_else(|| plugin_identity.cloned());
         if let Some(current) = self.current.load_full()
-            && Arc::ptr_eq(&trust, &current.trust)
-            && plugin_identity.map(Arc::as_ptr) == current.plugin_identity.as_ref().map(Arc::as_ptr)
+            && trust.is_same(&current.trust)
         {
             return Ok(current);
         }
-        let pool = |protocols, idle_max| self.build_pool(&trust, plugin_identity, protocols, idle_max);
+        let pool = |protocols, idle_max| self.build_pool(&trust, protocols, idle_max);
         let connections = Arc::new(Connections {
             calls: pool(self.route.protocols, IDLE_PER_HOST_MAX)?,
             upgrades: pool(Protocols::Http1, IDLE_PER_HOST_MAX)?,
             dedicated: pool(self.route.protocols, 0)?,
-            plugin_identity: plugin_identity.cloned(),
             trust,
         });
         self.current.store(Some(connections.clone()));
@@ -110,16 +99,10 @@ impl Transport {
         self.current.store(None);
     }
 
-    fn build_pool(
-        &self,
-        trust: &Trust,
-        plugin_identity: Option<&Identity>,
-        protocols: Protocols,
-        idle_max: usize,
-    ) -> Result<Pool, TrustError> {
-        let connector = Connector::new(client_config(trust.roots.clone(), None)?, self.proxies.clone(), self.route);
-        let tls = client_config(trust.roots.clone(), trust.identity.as_ref().or(plugin_identity).cloned())?;
-        let mut builder = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http();
+    fn build_pool(&self, trust: &Trust, protocols: Protocols, idle_max: usize) -> Result<Pool, TrustError> {
+        let proxy_trust = Trust { roots: trust.roots.clone(), identity: None };
+        let connector = Connector::new(proxy_trust.client_config()?, self.proxies.clone(), self.route);
+        let mut builder = HttpsConnectorBuilder::new().with_tls_config(trust.client_config()?).https_or_http();
         if let Some(name) = &self.server_name {
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name.clone()));
         }

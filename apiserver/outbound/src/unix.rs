@@ -7,15 +7,10 @@ use tonic::transport::{Channel, Endpoint};
 
 /// Returns a channel that connects lazily and reconnects after failures. `@name` denotes a Linux abstract socket.
 pub fn channel(socket: &str) -> Channel {
-    channel_with(&Endpoint::from_static("http://localhost"), socket)
-}
-
-/// Like [`channel()`], with the TLS settings and timeouts of `endpoint`.
-pub fn channel_with(endpoint: &Endpoint, socket: &str) -> Channel {
     let socket = socket.to_owned();
     let dialer = Dialer::new(move |_| {
         let address = kuorum_platform::unix_address(&socket);
         async move { UnixStream::connect_addr(&address?.into()).await.map(TokioIo::new) }
     });
-    channel::lazy(endpoint, dialer)
+    channel::lazy(&Endpoint::from_static("http://localhost"), dialer)
 }

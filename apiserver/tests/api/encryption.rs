@@ -5,6 +5,7 @@ use kuorum_apiserver_core::encryption;
 use kuorum_apiserver_options::{Config, ServingOptions};
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
+use kuorum_platform::reloading::ReloadError;
 use kuorum_schema::features::Release;
 use kuorum_schema::{Value, json};
 
@@ -17,7 +18,6 @@ pub const B: &str = "YWJjZGVmZ2hpamtsbW5vcHFyc3R1dnd4eXphYmNkZWY=";
 pub struct EncryptedServer {
     pub server: Server,
     transformer: std::sync::Arc<kuorum_encryption::Encryption>,
-    file: tempfile::NamedTempFile,
 }
 
 fn configuration(providers: &str) -> String {
@@ -57,13 +57,12 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
     let server = Server::on_store(config, store);
     assert!(server.app.encryption.set(transformer.clone()).is_ok());
     kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
-    EncryptedServer { server, transformer, file }
+    EncryptedServer { server, transformer }
 }
 
 impl EncryptedServer {
     pub async fn reload(&self, providers: &str) {
-        std::fs::write(self.file.path(), configuration(providers)).unwrap();
-        assert!(self.transformer.reload_once().await, "the configuration is reloaded");
+        self.transformer.reload(configuration(providers).as_bytes()).await.unwrap();
         self.server.store.retry_unreadable();
     }
 
@@ -173,8 +172,7 @@ async fn lost_key_is_an_internal_error_not_a_404() {
 #[tokio::test]
 async fn invalid_config_file_keeps_the_current_keys() {
     let s = start_encrypted(&key("one", A)).await;
-    std::fs::write(s.file.path(), "nonsense").unwrap();
-    assert!(!s.transformer.reload_once().await);
+    assert!(matches!(s.transformer.reload(b"nonsense").await, Err(ReloadError::Invalid(_))));
     s.server.post(SECRETS, &secret("s")).await.is(201);
     assert!(contains(&s.stored("secrets"), "k8s:enc:aesgcm:v1:one:"));
     // With automatic reload, the health check exists even without a KMS.

@@ -122,7 +122,7 @@ async fn sni_selects_the_certificate() {
 
     let bad = serving(&pki, ServingOptions { tls_sni_cert_key: vec![pair("absent", "")], ..ServingOptions::default() });
     let error = run_embedded(bad, Store::memory(), CancellationToken::new(), Box::new(drop)).await.unwrap_err();
-    assert!(error.to_string().contains("absent.pem"), "{error}");
+    assert!(error.to_string().contains("absent.key: No such file"), "{error}");
 }
 
 #[tokio::test]

@@ -9,14 +9,15 @@ use anyhow::{Context, Result, bail};
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use kuorum_outbound::unix;
 use kuorum_proto::channel;
 use kuorum_proto::error::root_cause;
 use kuorum_proto::v1::cluster_client::ClusterClient;
 use kuorum_proto::v1::{Member, MemberListRequest, StatusRequest, StatusResponse};
-use tonic::transport::{Channel, ClientTlsConfig, Endpoint};
+use kuorum_tls::GrpcClient;
+use tonic::transport::{Channel, Endpoint};
 
 use super::connection::ConnectionArgs;
+use super::dial::Route;
 pub use super::failure::rpc_error;
 use super::failure::{MemberError, StreamTimeout};
 use super::target::Target;
@@ -33,7 +34,7 @@ const ELECTION_POLL: Duration = Duration::from_millis(100);
 /// A client of the store cluster.
 pub struct Client {
     pub(super) target: Target,
-    tls: Option<ClientTlsConfig>,
+    tls: Option<GrpcClient>,
     timeout: Duration,
     pub(super) stream_timeout: StreamTimeout,
     /// The endpoints at which a call has failed.
@@ -48,7 +49,7 @@ impl Client {
     pub fn new(args: &ConnectionArgs) -> Result<Self> {
         let target = args.target()?;
         let (timeout, stream_timeout) = (args.command_timeout, StreamTimeout(args.stream_timeout));
-        Ok(Self { tls: target.tls_config()?, target, timeout, stream_timeout, failed: Mutex::default() })
+        Ok(Self { tls: target.load_tls()?, target, timeout, stream_timeout, failed: Mutex::default() })
     }
 
     /// Connects to a member, applying the command timeout to each request.
@@ -66,25 +67,28 @@ impl Client {
         let mut transport = match &self.tls {
             None => Endpoint::from_static("http://localhost"),
             Some(_) if !endpoint.starts_with("https://") => bail!("{endpoint}: members accept only TLS, use https://"),
-            Some(tls) => Endpoint::from_shared(endpoint.to_owned())
-                .with_context(|| format!("{endpoint} is not a URL"))?
-                // The channel also needs this limit when it reconnects by itself.
-                .tls_config(tls.clone().timeout(self.timeout))
-                .context("invalid TLS certificates")?,
+            Some(_) => channel::endpoint(endpoint).with_context(|| format!("{endpoint} is not a URL"))?,
         };
         transport = transport
-            .connect_timeout(CONNECT_TIMEOUT)
             .http2_keep_alive_interval(self.timeout)
             .keep_alive_timeout(self.timeout)
             .keep_alive_while_idle(true);
         if let Some(timeout) = timeout {
             transport = transport.timeout(timeout);
         }
-        if let Some(socket) = self.target.socket(endpoint) {
-            return Ok(unix::channel_with(&transport, &socket.to_string_lossy()));
+
+        let route = Route {
+            socket: self.target.socket(endpoint),
+            tls: self.tls.clone(),
+            connect_timeout: CONNECT_TIMEOUT,
+            handshake_timeout: self.timeout,
+        };
+        if route.socket.is_some() {
+            return Ok(channel::lazy(&transport, route.dialer()));
         }
+
         // Resolving the name has no timeout of its own.
-        let connecting = channel::connect_tcp(transport);
+        let connecting = channel::connect(transport, route.dialer());
         let reason = match tokio::time::timeout(CONNECT_TIMEOUT.saturating_add(self.timeout), connecting).await {
             Ok(Ok(channel)) => return Ok(channel),
             Ok(Err(error)) => root_cause(&error),

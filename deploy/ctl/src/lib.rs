@@ -7,6 +7,7 @@ mod client;
 mod cluster;
 mod confirmation;
 mod connection;
+mod dial;
 mod failure;
 mod feature_level;
 mod history;
@@ -174,7 +175,7 @@ enum AlarmCommand {
     Disarm,
 }
 
-/// Runs `kuorum ctl`, on a runtime of its own. The process must have installed a crypto provider for rustls.
+/// Runs `kuorum ctl`, on a runtime of its own.
 pub fn run(args: CtlArgs) -> Result<()> {
     // `ctl` mostly waits for responses, so a single thread is enough.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();

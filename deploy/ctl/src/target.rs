@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
-use tonic::transport::{Certificate, ClientTlsConfig, Identity, Uri};
+use anyhow::{Result, anyhow, ensure};
+use kuorum_tls::{GrpcClient, KeyPair};
+use tonic::transport::Uri;
 
 /// The members to ask first, and the way to reach any member.
 #[derive(Clone, Debug)]
@@ -42,7 +43,7 @@ impl Target {
         }
     }
 
-    pub fn tls_config(&self) -> Result<Option<ClientTlsConfig>> {
+    pub fn load_tls(&self) -> Result<Option<GrpcClient>> {
         match &self.transport {
             Transport::Tcp(credentials) | Transport::Sockets(credentials, _) => credentials.load().map(Some),
             Transport::Dev(_) => Ok(None),
@@ -66,12 +67,8 @@ impl Credentials {
         Self { cacert, cert, key }
     }
 
-    pub fn load(&self) -> Result<ClientTlsConfig> {
-        let read = |path: &Path| {
-            std::fs::read(path).with_context(|| format!("read {} (see --cacert, --cert, --key)", path.display()))
-        };
-        Ok(ClientTlsConfig::new()
-            .ca_certificate(Certificate::from_pem(kuorum_certificates::pem::clean_bundle(&read(&self.cacert)?)))
-            .identity(Identity::from_pem(read(&self.cert)?, read(&self.key)?)))
+    pub fn load(&self) -> Result<GrpcClient> {
+        let pair = KeyPair::from_files(&self.cert, &self.key);
+        GrpcClient::load(&self.cacert, &pair).map_err(|error| anyhow!("{error} (see --cacert, --cert, --key)"))
     }
 }

@@ -10,10 +10,9 @@ use http::header::HOST;
 use http::{Request, Response, StatusCode, Uri};
 use http_body_util::BodyExt;
 use hyper_util::rt::TokioIo;
-use kuorum_certificates::Roots;
-use kuorum_certificates::tls::{AnyServer, TrustedServers};
+use kuorum_certificates::ciphers::Protocols;
+use kuorum_tls::{Pem, client_config, load_server_ca};
 use rustls::ClientConfig;
-use rustls::client::danger::ServerCertVerifier;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -129,17 +128,13 @@ impl Target {
 }
 
 fn tls(trust: &Trust) -> Result<ClientConfig> {
-    let verifier: Arc<dyn ServerCertVerifier> = match trust {
-        Trust::CaFile(path) => {
-            let read = || anyhow::Ok(Roots::from_pem(&std::fs::read(path)?)?);
-            let roots = read().with_context(|| format!("read {}", path.display()))?;
-            Arc::new(TrustedServers(Arc::new(roots)))
-        }
+    let roots = match trust {
+        Trust::CaFile(path) => Some(load_server_ca(&Pem::File(path.into()))?.current()),
         // The request contains no secrets, and the response is only a health status.
-        Trust::SkipVerify => Arc::new(AnyServer),
+        Trust::SkipVerify => None,
         Trust::PlainHttp => bail!("an https:// URL needs --cacert or --insecure-skip-tls-verify"),
     };
-    Ok(ClientConfig::builder().dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth())
+    Ok(client_config(&Protocols::default(), roots, None)?)
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Parses the parts of a certificate that verification needs, and implements the per-certificate checks.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
 use x509_parser::error::X509Error;
@@ -34,7 +35,7 @@ pub enum Purpose {
 /// A parsed certificate.
 #[derive(Debug)]
 pub struct Certificate {
-    pub der: Vec<u8>,
+    pub der: Arc<[u8]>,
     /// The DER-encoded subject and issuer. Names are compared in this form.
     pub subject: Vec<u8>,
     pub issuer: Vec<u8>,
@@ -128,7 +129,7 @@ impl Certificate {
         let extensions = Extensions::parse(&parsed).map_err(malformed)?;
         let key = parsed.public_key();
         Ok(Certificate {
-            der: der.to_vec(),
+            der: der.into(),
             subject: parsed.subject().as_raw().to_vec(),
             issuer: parsed.issuer().as_raw().to_vec(),
             subject_text: parsed.subject().to_string(),
@@ -196,6 +197,10 @@ impl Certificate {
             }
         }
         Ok(())
+    }
+
+    pub fn has_ignored_constraints(&self) -> bool {
+        self.extensions.constraints.as_ref().is_some_and(|constraints| !constraints.are_supported())
     }
 
     /// Whether the extended key usage allows `purpose`. A certificate without that extension allows any.

@@ -7,6 +7,7 @@ use rustls_pki_types::CertificateDer;
 
 use crate::certificate::{Certificate, Purpose};
 use crate::error::VerificationError;
+use crate::path::VerifiedPath;
 use crate::policies;
 use crate::roots::Roots;
 
@@ -17,7 +18,7 @@ const COMPARISONS_MAX: usize = 250_000;
 
 impl Roots {
     /// Verifies that a certificate is trusted for `purpose` at the Unix time `now`, using the `intermediates` sent with
-    /// it. The host name is not checked. Returns the earliest expiry in the chain.
+    /// it. Neither the host name nor revocation is checked.
     ///
     /// # Errors
     ///
@@ -28,7 +29,7 @@ impl Roots {
         intermediates: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
-    ) -> Result<i64, VerificationError> {
+    ) -> Result<VerifiedPath, VerificationError> {
         self.verify_parsed(&Certificate::parse(leaf)?, intermediates, purpose, now)
     }
 
@@ -38,16 +39,9 @@ impl Roots {
         intermediates: &[CertificateDer<'_>],
         purpose: Purpose,
         now: i64,
-    ) -> Result<i64, VerificationError> {
+    ) -> Result<VerifiedPath, VerificationError> {
         leaf.check_validity(now)?;
-        // A certificate in the bundle is trusted directly, whether or not it is a CA.
-        if self.contains(leaf) {
-            return if leaf.allows_usage(purpose) {
-                Ok(leaf.not_after)
-            } else {
-                Err(VerificationError::IncompatibleUsage)
-            };
-        }
+
         let intermediates: Vec<Certificate> =
             intermediates.iter().filter_map(|der| Certificate::parse(der).ok()).collect();
         let mut builder = ChainBuilder {
@@ -60,8 +54,14 @@ impl Roots {
             hint: None,
             rejection: None,
         };
-        let expires = builder.extend(&mut vec![leaf])?;
-        expires.ok_or_else(|| builder.rejection.unwrap_or(VerificationError::UnknownAuthority { hint: builder.hint }))
+
+        let chain = builder.build(leaf)?;
+        Ok(VerifiedPath {
+            expires: chain.iter().map(|certificate| certificate.not_after).fold(i64::MAX, i64::min),
+            is_pinned: chain.len() == 1,
+            has_ignored_constraints: chain.iter().any(|certificate| certificate.has_ignored_constraints()),
+            certificates: builder.with_issuers(chain)?.iter().map(|certificate| certificate.der.clone()).collect(),
+        })
     }
 }
 
@@ -77,31 +77,77 @@ struct ChainBuilder<'a> {
     rejection: Option<VerificationError>,
 }
 
+/// A certificate that may have issued another.
+struct Candidate<'a> {
+    parent: &'a Certificate,
+    is_root: bool,
+}
+
 impl<'a> ChainBuilder<'a> {
-    /// Extends `path` to a root and returns that chain's expiry. The depth is bounded by [`SIGNATURES_MAX`], because
-    /// each step checks a signature.
-    fn extend(&mut self, path: &mut Vec<&'a Certificate>) -> Result<Option<i64>, VerificationError> {
-        let Some(last) = path.last().copied() else { return Ok(None) };
-        let (roots, intermediates) = (self.roots, self.intermediates);
-        let roots = roots.iter().map(|root| (root, true));
-        let parents = roots.chain(intermediates.iter().map(|other| (other, false)));
-        for (parent, is_root) in parents.filter(|(parent, _)| parent.subject == last.issuer) {
-            if path.iter().any(|certificate| certificate.is_same_entity(parent)) {
-                continue;
-            }
-            self.signatures_left = self.signatures_left.checked_sub(1).ok_or(VerificationError::TooManySignatures)?;
+    /// Returns a chain from `leaf` to a certificate in the bundle.
+    fn build(&mut self, leaf: &'a Certificate) -> Result<Vec<&'a Certificate>, VerificationError> {
+        let mut chain = vec![leaf];
+        // A certificate in the bundle is trusted directly, whether or not it is a CA.
+        if self.roots.contains(leaf) {
+            return leaf.allows_usage(self.purpose).then_some(chain).ok_or(VerificationError::IncompatibleUsage);
+        }
+        if self.extend(&mut chain)? {
+            return Ok(chain);
+        }
+        Err(self.rejection.take().unwrap_or(VerificationError::UnknownAuthority { hint: self.hint.take() }))
+    }
+
+    /// Extends `path` to a root, or returns false and leaves it as it was. The depth is bounded by [`SIGNATURES_MAX`],
+    /// because each step checks a signature.
+    fn extend(&mut self, path: &mut Vec<&'a Certificate>) -> Result<bool, VerificationError> {
+        let Some(last) = path.last().copied() else { return Ok(false) };
+        for Candidate { parent, is_root } in self.candidates(last, path) {
+            self.count_signature()?;
             if let Err(reason) = self.check_parent(parent, is_root, last, path) {
                 self.hint.get_or_insert_with(|| Box::new((reason, parent.subject_text.clone())));
                 continue;
             }
+
             path.push(parent);
-            let expires = if is_root { self.accept(path) } else { self.extend(path)? };
+            let is_complete = if is_root { self.accept(path) } else { self.extend(path)? };
+            if is_complete {
+                return Ok(true);
+            }
             path.pop();
-            if expires.is_some() {
-                return Ok(expires);
+        }
+        Ok(false)
+    }
+
+    /// Continues a chain beyond its trusted CA. That may be an intermediate, whose own issuer can be revoked.
+    fn with_issuers(&mut self, mut path: Vec<&'a Certificate>) -> Result<Vec<&'a Certificate>, VerificationError> {
+        while let Some(issuer) = self.next_issuer(&path)? {
+            path.push(issuer);
+        }
+        Ok(path)
+    }
+
+    fn next_issuer(&mut self, path: &[&'a Certificate]) -> Result<Option<&'a Certificate>, VerificationError> {
+        let Some(last) = path.last().copied() else { return Ok(None) };
+        for Candidate { parent, .. } in self.candidates(last, path) {
+            self.count_signature()?;
+            if parent.check_signature_of(last).is_ok() {
+                return Ok(Some(parent));
             }
         }
         Ok(None)
+    }
+
+    /// Returns the certificates outside `path` that have the name of `child`'s issuer, those of the bundle first.
+    fn candidates(&self, child: &Certificate, path: &[&Certificate]) -> Vec<Candidate<'a>> {
+        let roots = self.roots.iter().map(|parent| Candidate { parent, is_root: true });
+        let intermediates = self.intermediates.iter().map(|parent| Candidate { parent, is_root: false });
+        let named = roots.chain(intermediates).filter(|candidate| candidate.parent.subject == child.issuer);
+        named.filter(|candidate| !path.iter().any(|known| known.is_same_entity(candidate.parent))).collect()
+    }
+
+    fn count_signature(&mut self) -> Result<(), VerificationError> {
+        self.signatures_left = self.signatures_left.checked_sub(1).ok_or(VerificationError::TooManySignatures)?;
+        Ok(())
     }
 
     fn check_parent(
@@ -116,17 +162,17 @@ impl<'a> ChainBuilder<'a> {
         parent.check_constraints(path, is_root, &mut self.comparisons_left)
     }
 
-    /// Returns the earliest expiry in a complete chain, if its key usages and policies are valid.
-    fn accept(&mut self, chain: &[&Certificate]) -> Option<i64> {
+    /// Returns whether the key usages and policies of a complete chain are valid.
+    fn accept(&mut self, chain: &[&Certificate]) -> bool {
         if !chain.iter().all(|certificate| certificate.allows_usage(self.purpose)) {
             self.rejection = Some(VerificationError::IncompatibleUsage);
-            return None;
+            return false;
         }
         let links: Vec<_> = chain.iter().map(|certificate| certificate.policy_link()).collect();
         if !policies::are_valid(&links) {
             self.rejection = Some(VerificationError::InvalidPolicies);
-            return None;
+            return false;
         }
-        chain.iter().map(|certificate| certificate.not_after).min()
+        true
     }
 }

@@ -53,11 +53,17 @@ const WEAK: &[&str] = &[
     "TLS_RSA_WITH_RC4_128_SHA",
 ];
 
-/// The TLS versions and cipher suites that a server offers.
+/// The TLS versions and cipher suites that a server or client offers.
 #[derive(Debug, Clone)]
 pub struct Protocols {
     pub provider: Arc<CryptoProvider>,
     pub versions: Vec<&'static SupportedProtocolVersion>,
+}
+
+impl Default for Protocols {
+    fn default() -> Self {
+        Protocols { provider: Arc::new(provider()), versions: rustls::DEFAULT_VERSIONS.to_vec() }
+    }
 }
 
 impl Protocols {

@@ -32,14 +32,16 @@ mod roots;
 
 // Verification.
 mod chain;
+mod path;
 pub mod tls;
 
 pub use certificate::{Purpose, Summary, check_syntax, summarize};
 pub use error::VerificationError;
 pub use identity::{Identity, IdentityError, identity};
+pub use path::VerifiedPath;
 pub use provider::provider;
 pub use request::{RequestError, request_key, verify_request};
-pub use revocation::{RevocationList, RevocationListError, Serial};
+pub use revocation::{Crl, Fingerprint, RevocationList, RevocationListError, Serial};
 pub use roots::{BundleError, Roots};
 pub use sec1::to_sec1;
 pub use subject_key::{KeyError, SubjectKey};

@@ -38,11 +38,6 @@ pub(crate) fn encode(label: &str, der: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{lines}-----END {label}-----\n")
 }
 
-/// Returns a bundle without its malformed blocks, for libraries that would reject all of it.
-pub fn clean_bundle(pem: &[u8]) -> String {
-    encode_certificates(&certificates(pem))
-}
-
 /// Whether `pem` has an `ENCRYPTED PRIVATE KEY` or the legacy `Proc-Type` header.
 pub(crate) fn is_encrypted(pem: &[u8]) -> bool {
     const ENCRYPTED: &[u8] = b"ENCRYPTED";
@@ -153,7 +148,7 @@ mod tests {
             format!("{one}\n-----BEGIN EC PARAMETERS-----\nCCCC\n-----END EC PARAMETERS-----\n{other}"),
         ] {
             let found = certificates(text.as_bytes());
-            assert_eq!(clean_bundle(text.as_bytes()), format!("{one}\n{}\n", other.replace("B\nB", "BB")));
+            assert_eq!(encode_certificates(&found), format!("{one}\n{}\n", other.replace("B\nB", "BB")));
             assert_eq!(found, [CertificateDer::from(vec![0; 3]), vec![4, 16, 65].into()], "{text:?}");
         }
         assert!(certificates(b"").is_empty());

@@ -91,6 +91,11 @@ impl Roots {
         })
     }
 
+    /// Returns the certificates in DER.
+    pub fn certificates(&self) -> impl Iterator<Item = &[u8]> {
+        self.0.iter().map(|root| &*root.der)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = &Certificate> {
         self.0.iter()
     }

@@ -1,5 +1,6 @@
 //! The rustls verifiers for peer certificates.
 
+use std::fmt;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -27,6 +28,24 @@ pub struct AnyServer;
 pub struct AnyClient {
     /// The CA names sent to clients, so that a client with several certificates can choose one.
     pub ca_names: Vec<DistinguishedName>,
+}
+
+/// Requires a client certificate, and verifies it during the handshake, so that a rejected client gets a TLS alert.
+pub struct RequiredClient<F> {
+    pub ca_names: Vec<DistinguishedName>,
+    /// Is called with the leaf and the intermediates.
+    pub verify: F,
+}
+
+impl<F> fmt::Debug for RequiredClient<F> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("RequiredClient").finish_non_exhaustive()
+    }
+}
+
+/// Whether a certificate names `host`. That alone does not make it valid.
+pub fn names_host(certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> bool {
+    Certificate::parse(certificate).is_ok_and(|parsed| host_name::verify(parsed.names(), &host.to_str()).is_ok())
 }
 
 impl From<VerificationError> for rustls::Error {
@@ -136,6 +155,26 @@ impl ClientCertVerifier for AnyClient {
         _now: UnixTime,
     ) -> Result<ClientCertVerified, rustls::Error> {
         Ok(ClientCertVerified::assertion())
+    }
+
+    check_handshakes!();
+}
+
+impl<F> ClientCertVerifier for RequiredClient<F>
+where
+    F: Fn(&CertificateDer<'_>, &[CertificateDer<'_>]) -> Result<(), rustls::Error> + Send + Sync,
+{
+    fn root_hint_subjects(&self) -> &[DistinguishedName] {
+        &self.ca_names
+    }
+
+    fn verify_client_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _now: UnixTime,
+    ) -> Result<ClientCertVerified, rustls::Error> {
+        (self.verify)(leaf, intermediates).map(|()| ClientCertVerified::assertion())
     }
 
     check_handshakes!();

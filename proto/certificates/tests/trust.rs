@@ -3,6 +3,7 @@
 mod builder;
 mod policies;
 mod requests;
+mod revocation;
 
 use std::slice::from_ref;
 use std::sync::Arc;
@@ -220,7 +221,8 @@ fn a_chain_expires_with_its_earliest_expiring_certificate() {
             ..template("middle", "root", &intermediate_key).with(&[ca_constraints(None)])
         };
         let leaf = Template { not_after: leaf_expiry, ..template("leaf", "middle", &key()) }.sign(&intermediate_key);
-        assert_eq!(roots.verify(&leaf, &[intermediate.sign(&root_key)], Purpose::Client, NOW), Ok(NOW + 2 * DAY));
+        let path = roots.verify(&leaf, &[intermediate.sign(&root_key)], Purpose::Client, NOW).unwrap();
+        assert_eq!(path.expires, NOW + 2 * DAY);
     }
 }
 

@@ -14,7 +14,7 @@ mod linux;
 pub mod listener;
 pub mod reloading;
 pub mod silence;
-pub mod single_flight;
+mod single_flight;
 pub mod ttl_cache;
 
 use std::env::consts::{ARCH, OS};

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeMap;
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use parking_lot::Mutex;
@@ -43,17 +42,17 @@ impl<K: Ord + Clone + Send, T: Clone + Send + Sync> SingleFlight<K, T> {
     }
 }
 
-/// Reads a small file that is needed again and again.
-pub async fn read(path: &Path) -> io::Result<Vec<u8>> {
-    static READS: SingleFlight<PathBuf, Vec<u8>> = SingleFlight::new();
-    READS.run(path.to_owned(), |path| std::fs::read(path)).await
-}
-
 #[cfg(test)]
 mod tests {
+    use std::path::{Path, PathBuf};
     use std::time::Duration;
 
     use super::*;
+
+    async fn read(path: &Path) -> io::Result<Vec<u8>> {
+        static READS: SingleFlight<PathBuf, Vec<u8>> = SingleFlight::new();
+        READS.run(path.to_owned(), |path| std::fs::read(path)).await
+    }
 
     #[tokio::test]
     async fn callers_share_a_read_that_hangs() {

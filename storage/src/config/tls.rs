@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 
 use kuorum_certificates::ciphers::{self, Protocols};
+use kuorum_tls::KeyPair;
 use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 
 use super::{Config, Error, flag_error};
-use crate::tls::{Allowed, KeyPair, Role, Settings};
+use crate::tls::{Allowed, Role, Settings};
 
 /// The TLS flags besides the certificates that every member needs.
 #[derive(Debug, Clone, clap::Args)]
@@ -35,7 +36,8 @@ pub struct TlsOptions {
     /// Accept only client certificates that are valid for one of these host names or IP addresses
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = parse_host)]
     pub client_cert_allowed_hostname: Vec<ServerName<'static>>,
-    /// Revocation list (PEM or DER) of client certificates. Reloaded when it changes
+    /// Revocation list (PEM or DER) of client certificates. Reloaded when it changes. Defaults to NAME.crl beside the
+    /// CA file NAME.crt, if it exists
     #[arg(long, value_name = "FILE")]
     pub client_crl_file: Option<PathBuf>,
     /// Accept only peer certificates with one of these common names
@@ -44,7 +46,8 @@ pub struct TlsOptions {
     /// Accept only peer certificates that are valid for one of these host names or IP addresses
     #[arg(long, value_name = "HOSTS", value_delimiter = ',', value_parser = parse_host)]
     pub peer_cert_allowed_hostname: Vec<ServerName<'static>>,
-    /// Revocation list (PEM or DER) of peer certificates. Reloaded when it changes
+    /// Revocation list (PEM or DER) of peer certificates. Reloaded when it changes. Defaults to NAME.crl beside the
+    /// CA file NAME.crt, if it exists
     #[arg(long, value_name = "FILE")]
     pub peer_crl_file: Option<PathBuf>,
 }
@@ -109,7 +112,7 @@ impl Config {
         if let (Some(settings), Some(certificate), Some(key)) =
             (&mut settings, &self.tls.peer_client_cert_file, &self.tls.peer_client_key_file)
         {
-            settings.client = KeyPair { certificate: certificate.clone(), key: key.clone() };
+            settings.client = KeyPair::from_files(certificate, key);
         }
         Ok(settings)
     }
@@ -124,7 +127,7 @@ impl Config {
         match files.map(Option::clone) {
             [None, None, None] => Ok(None),
             [Some(certificate), Some(key), Some(ca)] => {
-                let server = KeyPair { certificate, key };
+                let server = KeyPair::from_files(certificate, key);
                 let default_role = (!self.require_certificate_roles).then_some(default_role);
                 let protocols = self.tls.protocols()?;
                 Ok(Some(Settings { client: server.clone(), server, ca, protocols, allowed, default_role }))

@@ -161,6 +161,7 @@ impl ClusterService {
             alarms: counters.alarms.iter().map(|a| format!("{}:{}", a.member_id, a.kind)).collect(),
             errors,
             certificates: self.certificates.to_wire(),
+            failed_reloads: kuorum_platform::reloading::failures(),
             backups: self.backups.list(),
             wall_time_ms: wall_clock_ms(),
             clock_skew_ms: self.clock_skew.get().ms,

@@ -80,7 +80,8 @@ async fn calls_are_authorized_by_role() {
     cluster.shutdown().await;
 }
 
-#[tokio::test(start_paused = true)]
+// Files are reloaded by the real clock.
+#[tokio::test]
 async fn a_new_certificate_is_used_without_a_restart() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;

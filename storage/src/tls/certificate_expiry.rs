@@ -7,8 +7,8 @@ use std::time::Duration;
 use kuorum_certificates::expiry::Expiry;
 use kuorum_proto::v1;
 
-use super::Tls;
-use crate::timing::{ticks, wall_clock_ms};
+use super::{Tls, unix_now};
+use crate::timing::ticks;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -22,16 +22,20 @@ pub struct Certificates {
 impl Certificates {
     /// Returns the expiry of each certificate and CA bundle in use, with its label.
     fn expiries(&self) -> Vec<(&'static str, Expiry)> {
-        let sides = [(["client", "client-ca"], &self.client), (["peer", "peer-ca"], &self.peer)];
-        let loaded = sides.into_iter().filter_map(|(labels, tls)| Some((labels, tls.as_ref()?.expiries())));
-        loaded.flat_map(|(labels, expiries)| labels.into_iter().zip(expiries)).collect()
+        let expiries = [
+            ("client", self.client.as_deref().and_then(Tls::own_expiry)),
+            ("client-ca", self.client.as_deref().and_then(Tls::ca_expiry)),
+            ("peer", self.peer.as_deref().and_then(Tls::own_expiry)),
+            ("peer-ca", self.peer.as_deref().and_then(Tls::ca_expiry)),
+        ];
+        expiries.into_iter().filter_map(|(label, expiry)| Some((label, expiry?))).collect()
     }
 
     /// Returns a line for each expired certificate. A CA does not count, because a bundle may still hold the old CA
     /// after a rotation.
     pub fn problems(&self) -> Vec<String> {
         let now = unix_now();
-        let own = [&self.client, &self.peer].into_iter().flatten().map(|tls| tls.expiries()).map(|[own, _]| own);
+        let own = [&self.client, &self.peer].into_iter().flatten().filter_map(|tls| tls.own_expiry());
         let mut problems: Vec<_> = own.filter(|own| own.has_passed(now)).map(|own| own.describe(now)).collect();
         problems.dedup();
         problems
@@ -70,8 +74,4 @@ impl Certificates {
             }
         }
     }
-}
-
-fn unix_now() -> i64 {
-    (wall_clock_ms() / 1000) as i64
 }

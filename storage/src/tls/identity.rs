@@ -1,9 +1,10 @@
 //! Who a certificate stands for. Its organization gives the role, and its common name the member name.
 
+use kuorum_certificates::VerifiedPath;
 use kuorum_proto::Prefix;
+use rustls::CertificateError;
 use x509_parser::certificate::X509Certificate;
 
-use super::Error;
 use super::subject::{self, Malformed};
 
 /// The role that a certificate grants.
@@ -47,14 +48,31 @@ impl Identity {
         Self { role: Some(Role::Local), name: "local".into(), prefix: None }
     }
 
-    /// Reads role and name from a certificate's subject.
-    ///
-    /// # Errors
-    /// A certificate that does not parse.
-    pub(super) fn from_certificate(der: &[u8]) -> Result<Self, Error> {
-        let (_, certificate) = x509_parser::parse_x509_certificate(der).map_err(|e| Error::Certificate(e.into()))?;
+    /// Identifies the leaf of `path`. It gets `default_role` if its subject specifies none.
+    pub(super) fn from_certificate(
+        der: &[u8],
+        path: &VerifiedPath,
+        default_role: Option<Role>,
+    ) -> Result<Self, rustls::Error> {
+        let (_, certificate) = x509_parser::parse_x509_certificate(der).map_err(|_| CertificateError::BadEncoding)?;
+        let claimed = Self::from_subject(&certificate);
+        let reject = |reason| Err(rustls::Error::General(format!("certificate {:?} {reason}", claimed.name)));
+
+        // Such a constraint may be all that keeps a tenant's CA from issuing other roles.
+        if path.has_ignored_constraints {
+            return reject("has a CA with name constraints that cannot be enforced");
+        }
+        // `openssl req -x509` marks every certificate as a CA, and some clusters of etcd use one of these for everything.
+        let is_self_trusted = path.is_pinned && claimed.role.is_none() && default_role.is_some();
+        if certificate.is_ca() && !is_self_trusted {
+            return reject("belongs to a CA, and has no role");
+        }
+        Ok(Self { role: claimed.role.or(default_role), ..claimed })
+    }
+
+    fn from_subject(certificate: &X509Certificate<'_>) -> Self {
         let organizations = || certificate.subject().iter_organization();
-        let name = common_name(&certificate);
+        let name = common_name(certificate);
         let role = organizations().filter_map(|a| a.as_str().ok()).find_map(|o| match o {
             "kuorum:front-end" => Some(Role::FrontEnd),
             "kuorum:peer" => Some(Role::Peer),
@@ -67,10 +85,10 @@ impl Identity {
             Ok(prefix) => (Some(Role::Confined), prefix),
             Err(Malformed) => (Some(Role::Malformed), None),
         };
-        Ok(Self { role, name: name.to_string(), prefix })
+        Self { role, name: name.to_string(), prefix }
     }
 }
 
-pub(super) fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
+fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
     certificate.subject().iter_common_name().next().and_then(|a| a.as_str().ok()).unwrap_or_default()
 }

@@ -5,11 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use kuorum_certificates::Purpose;
 use kuorum_proto::channel::{self, Dialer};
 use kuorum_raft::network::{tune, tune_without_pings};
 use kuorum_raft::ports::{Connector, Member, NodeId};
-use rustls::pki_types::ServerName;
-use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use super::platform::{Platform, Stream};
@@ -104,14 +103,13 @@ async fn connect(
         }
         return Ok(stream);
     };
-    let server = ServerName::try_from(host.to_string()).map_err(io::Error::other)?;
-    let mut stream = TlsConnector::from(tls.client()).connect(server, stream).await?;
+    let mut stream = tls.client().handshake(target, stream).await?;
     stream.get_mut().1.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
-    let chain = stream.get_ref().1.peer_certificates().and_then(<[_]>::split_first);
-    let (leaf, intermediates) = chain.ok_or_else(|| io::Error::other(format!("{target}: no certificate")))?;
-    tls.check_server(leaf, intermediates).map_err(|error| io::Error::other(format!("{target}: {error}")))?;
+
+    let server = tls.identify(stream.get_ref().1, Purpose::Server);
+    let server = server.map_err(|error| io::Error::other(format!("{target}: {error}")))?;
     if let Some(name) = name {
-        let identity = tls.identify(leaf).map_err(io::Error::other)?;
+        let identity = &server.identity;
         let is_named = identity.role == Some(Role::Peer) && identity.name == name;
         if !is_named && identity.role != Some(Role::AnyPeer) {
             return Err(io::Error::other(format!(
@@ -120,5 +118,5 @@ async fn connect(
             )));
         }
     }
-    Ok(Box::new(stream))
+    Ok(Box::new(tls.until_revoked(stream, &server)))
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use kuorum_certificates::Purpose;
 use kuorum_proto::Prefix;
 use tokio::io::{AsyncRead, AsyncWrite, BufReader, DuplexStream, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
@@ -192,10 +193,10 @@ async fn handshake_connection(stream: Box<dyn Stream>, tls: Option<Arc<Tls>>) ->
         return Ok(Connection::new(Coalesced::new(stream), Identity::local()));
     };
     let stream = BufReader::with_capacity(kuorum_proto::TRANSFER_BYTES as usize, stream);
-    let mut stream = TlsAcceptor::from(tls.server()).accept(stream).await?;
+    let config = tls.server_config().map_err(io::Error::other)?;
+    let mut stream = TlsAcceptor::from(Arc::new(config)).accept(stream).await?;
     stream.get_mut().1.set_buffer_limit(Some(super::TLS_BUFFER_BYTES));
-    let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    let leaf = certificates.first().ok_or_else(|| io::Error::other("no client certificate"))?;
-    let identity = tls.identify(leaf).map_err(io::Error::other)?;
-    Ok(Connection::new(Coalesced::new(stream), identity))
+
+    let client = tls.identify(stream.get_ref().1, Purpose::Client)?;
+    Ok(Connection::new(Coalesced::new(tls.until_revoked(stream, &client)), client.identity))
 }

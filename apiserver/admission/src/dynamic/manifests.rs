@@ -8,7 +8,6 @@ mod objects;
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use arc_swap::ArcSwap;
@@ -18,14 +17,13 @@ use kuorum_apiserver_core::overload::cpu_isolation;
 use kuorum_apiserver_core::tasks::supervise;
 use kuorum_apiserver_options::ConfigError;
 use kuorum_kinds::kind::Kind;
+use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
 use kuorum_schema::Value;
 use kuorum_schema::features::Gate;
 use kuorum_schema::messages::with_causes;
 
 use crate::settings::FLAG;
 use files::Files;
-
-const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The manifests of one plugin.
 pub struct Manifests {
@@ -76,9 +74,11 @@ impl Manifests {
             let reason = format!("{plugin}: staticManifestsDir requires the {gate} feature gate to be enabled");
             return Err(ConfigError::Invalid { flag: FLAG, reason });
         }
-        self.load(app, Files::read(&self.directory)).context(plugin).map_err(ConfigError::load(FLAG))?;
+
+        let files = Arc::new(Files::watch(&self.directory));
+        self.load(app, &files.contents()).context(plugin).map_err(ConfigError::load(FLAG))?;
         let (this, shared) = (self.clone(), app.clone());
-        let task = supervise("admission-manifests", move || this.clone().watch(shared.clone()));
+        let task = supervise("admission-manifests", move || this.clone().watch(shared.clone(), files.clone()));
         tokio::spawn(app.drain.clone().run_until_cancelled_owned(cpu_isolation::blocking(task)));
         Ok(())
     }
@@ -88,33 +88,19 @@ impl Manifests {
         gates.find(|gate| !app.features().enabled(*gate))
     }
 
-    async fn watch(self: Arc<Self>, app: Arc<App>) {
+    async fn watch(self: Arc<Self>, app: Arc<App>, files: Arc<WatchedFiles>) {
         // Without `--emulated-version`, the gates are known only now. Dropping a guard would be worse than keeping it.
         app.wait_loaded().await;
         if let Some(gate) = self.missing_gate(&app) {
             tracing::warn!(plugin = self.source.plugin, %gate, "admission manifests are in force although the cluster's Kubernetes version has this feature gate off; turn it on");
         }
-        let mut seen = Ok(self.current().hash.clone());
-        let mut handled = seen.clone();
-        loop {
-            tokio::time::sleep(RELOAD_INTERVAL).await;
-            let files = Files::read(&self.directory);
-            let state = files.as_ref().map(Files::hash).map_err(with_causes);
-            // A file that is being rewritten is briefly empty, which is valid and would switch its policies off. So a
-            // change counts only once it has been seen twice.
-            if state == seen && state != handled {
-                handled.clone_from(&state);
-                if let Err(error) = self.load(&app, files) {
-                    let (plugin, error) = (self.source.plugin, with_causes(&error));
-                    tracing::error!(plugin, error, "admission manifests failed to reload; keeping the old ones");
-                }
-            }
-            seen = state;
-        }
+
+        let invalid = |error: anyhow::Error| ReloadError::Invalid(with_causes(&error));
+        files.watch(|contents| std::future::ready(self.load(&app, &contents).map_err(invalid))).await;
     }
 
-    fn load(&self, app: &App, files: anyhow::Result<Files>) -> anyhow::Result<()> {
-        let result = files.and_then(|files| self.replace(app, &files));
+    fn load(&self, app: &App, contents: &Contents) -> anyhow::Result<()> {
+        let result = self.replace(app, contents);
         let labels = [("plugin", self.source.plugin), ("status", if result.is_ok() { "success" } else { "failure" })];
         metrics::counter!("apiserver_manifest_admission_config_controller_automatic_reloads_total", &labels)
             .increment(1);
@@ -126,8 +112,9 @@ impl Manifests {
         result
     }
 
-    fn replace(&self, app: &App, files: &Files) -> anyhow::Result<()> {
-        let objects = objects::decode(files, &self.kinds(app)?, app.features())?;
+    fn replace(&self, app: &App, contents: &Contents) -> anyhow::Result<()> {
+        let files = Files::from_contents(contents)?;
+        let objects = objects::decode(&files, &self.kinds(app)?, app.features())?;
         let (plugin, previous, count) = (self.source.plugin, self.current(), objects.len());
         let set = Arc::new(ManifestSet { generation: previous.generation + 1, objects, hash: files.hash() });
         self.current.store(set.clone());

@@ -11,7 +11,7 @@ use kuorum_schema::request::user::User;
 use serde::Deserialize;
 
 use super::objects::{Kind, Objects};
-use super::{Authenticated, AuthnResult, constant_time_eq};
+use super::{Authenticated, AuthnError, AuthnResult, constant_time_eq};
 
 const NAMESPACE: &str = "kube-system";
 const SECRET_NAME_PREFIX: &str = "bootstrap-token-";
@@ -50,50 +50,49 @@ fn parse(token: &str) -> Option<(&str, &str)> {
 }
 
 impl BootstrapAuthenticator {
-    /// Authenticates a token. An invalid one yields `Ok(None)`, as for a token of another kind.
+    /// Authenticates a token. The error names its ID, which is public.
     pub async fn authenticate(&self, token: &str, now: i64) -> AuthnResult {
         let Some((id, presented)) = parse(token) else { return Ok(None) };
         let name = format!("{SECRET_NAME_PREFIX}{id}");
         let secret = self.objects.read(Kind::Secret, NAMESPACE, &name).await?;
-        Ok(secret.and_then(|object| validate_secret(&object, id, presented, now)))
+
+        let user =
+            secret.ok_or("its secret does not exist").and_then(|object| validate_secret(&object, id, presented, now));
+        user.map(Some).map_err(|reason| AuthnError::invalid(format!("bootstrap token {id}: {reason}")))
     }
 }
 
-fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Option<Authenticated> {
-    let reject = |reason: &str| {
-        tracing::debug!(secret = object.name(), reason, "bootstrap token rejected");
-        None
-    };
+fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Result<Authenticated, &'static str> {
     if object.deleting() {
-        return reject("the secret is being deleted");
+        return Err("the secret is being deleted");
     }
-    let secret: Secret = serde_json::from_slice(&object.json()).ok()?;
+    let secret: Secret = serde_json::from_slice(&object.json()).map_err(|_| "the secret is malformed")?;
     if secret.kind != SECRET_TYPE {
-        return reject("the secret has the wrong type");
+        return Err("the secret has the wrong type");
     }
     let stored = secret.text("token-secret");
     if stored.is_empty() || !constant_time_eq(stored.as_bytes(), presented.as_bytes()) {
-        return reject("token-secret does not match");
+        return Err("token-secret does not match");
     }
     if secret.text("token-id") != id {
-        return reject("token-id does not match");
+        return Err("token-id does not match");
     }
     let expiration = secret.text("expiration");
     let expires = match expiration.as_str() {
         "" => None,
         text => match kuorum_schema::time::Timestamp::parse(text) {
-            Ok(timestamp) if crate::jwt::has_passed(timestamp.seconds, now) => return reject("expired"),
+            Ok(timestamp) if crate::jwt::has_passed(timestamp.seconds, now) => return Err("expired"),
             Ok(timestamp) => Some(timestamp.seconds),
-            Err(_) => return reject("malformed expiration"),
+            Err(_) => return Err("malformed expiration"),
         },
     };
     if secret.text("usage-bootstrap-authentication") != "true" {
-        return reject("usage-bootstrap-authentication is not true");
+        return Err("usage-bootstrap-authentication is not true");
     }
     let mut groups = vec![GROUP.to_owned()];
     for group in secret.text("auth-extra-groups").split(',').filter(|g| !g.is_empty()) {
         if !is_bootstrap_group(group) {
-            return reject("invalid group in auth-extra-groups");
+            return Err("invalid group in auth-extra-groups");
         }
         if !groups.iter().any(|g| g == group) {
             groups.push(group.to_owned());
@@ -101,7 +100,7 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Opti
     }
     groups.sort();
     let user = User { name: format!("{USER_PREFIX}{id}"), groups, ..User::default() };
-    Some(Authenticated { expires, ..Authenticated::new(user.authenticated()) })
+    Ok(Authenticated { expires, ..Authenticated::new(user.authenticated()) })
 }
 
 /// Whether a group is `system:bootstrappers:` followed by up to 256 lowercase letters, digits, `:` and `-`, ending in a

@@ -44,7 +44,9 @@ impl TokenChain {
         }
         // Boxed so that the rarely used slow path does not enlarge every request's future.
         let (authenticated, dependencies) =
-            Box::pin(self.run_authenticators(token, &self.audiences, &client.to_string())).await?;
+            Box::pin(self.run_authenticators(token, &self.audiences, &client.to_string()))
+                .await
+                .map_err(Errors::for_log)?;
         let authenticated = Arc::new(authenticated);
         self.cache.put(token, authenticated.clone(), dependencies);
         Ok(authenticated)
@@ -52,7 +54,9 @@ impl TokenChain {
 
     /// Authenticates a token for the TokenReview of `reviewer`. The result lists the `requested` audiences for which it is valid.
     pub async fn review(&self, token: &str, requested: &[String], reviewer: &str) -> Result<Authenticated, AuthnError> {
-        self.run_authenticators(token, requested, reviewer).await.map(|(authenticated, _)| authenticated)
+        let (authenticated, _) =
+            self.run_authenticators(token, requested, reviewer).await.map_err(Errors::for_review)?;
+        Ok(authenticated)
     }
 
     /// Calls to the webhook count against the share of `owner`.
@@ -61,7 +65,7 @@ impl TokenChain {
         token: &str,
         requested: &[String],
         owner: &str,
-    ) -> Result<(Authenticated, ObjectDependencies), AuthnError> {
+    ) -> Result<(Authenticated, ObjectDependencies), Errors> {
         let now = unix_now();
         // Most authenticators are audience-agnostic: their tokens are valid only for the API audiences.
         let api_audiences: Vec<String> = requested.iter().filter(|a| self.audiences.contains(a)).cloned().collect();
@@ -89,16 +93,19 @@ impl TokenChain {
         {
             return Ok((authenticated, ObjectDependencies::default()));
         }
-        Err(errors.into_error())
+        Err(errors)
     }
 
     /// Runs the audience-agnostic authenticators. OIDC runs after service accounts, because it may have to fetch keys
     /// for a token that is not its own.
     async fn run_audience_agnostic(&self, token: &str, now: i64, errors: &mut Errors) -> Option<Authenticated> {
-        if let Some(bootstrap) = &self.bootstrap
-            && let Some(authenticated) = errors.record(bootstrap.authenticate(token, now).await)
-        {
-            return Some(authenticated);
+        if let Some(bootstrap) = &self.bootstrap {
+            match bootstrap.authenticate(token, now).await {
+                Ok(Some(authenticated)) => return Some(authenticated),
+                Ok(None) => {}
+                Err(AuthnError::Invalid(reason)) => errors.of_bootstrap_token = Some(reason),
+                Err(undecided) => errors.add(undecided),
+            }
         }
         let issuers = self.oidc.load_full();
         for issuer in issuers.iter() {
@@ -114,6 +121,8 @@ impl TokenChain {
 #[derive(Default)]
 struct Errors {
     texts: Vec<String>,
+    /// As upstream, a TokenReview does not tell which bootstrap tokens exist.
+    of_bootstrap_token: Option<String>,
     undecided: Option<Undecided>,
 }
 
@@ -132,7 +141,12 @@ impl Errors {
         })
     }
 
-    fn into_error(self) -> AuthnError {
+    fn for_log(mut self) -> AuthnError {
+        self.texts.extend(self.of_bootstrap_token.take());
+        self.for_review()
+    }
+
+    fn for_review(self) -> AuthnError {
         match self.undecided {
             Some(undecided) => undecided.into(),
             None => AuthnError::Invalid(aggregate(&[vec![INVALID.to_owned()], self.texts].concat())),

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::path::PathBuf;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::TryFutureExt;
@@ -11,14 +11,15 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::rt::TokioIo;
 use kuorum_go_syntax::is_loopback_host;
+use kuorum_platform::dns;
 use kuorum_platform::silence::{NO_PING_TIMEOUT, SilenceTimeout};
-use kuorum_platform::{dns, single_flight};
 use kuorum_proto::channel::{self, Dialer};
 use kuorum_proto::error::root_cause;
 use kuorum_proto::{Prefix, TRANSFER_BYTES};
-use tokio::io::BufReader;
+use kuorum_tls::{GrpcClient, KeyPair, LoadError};
+use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
-use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
+use tonic::transport::{Channel, Endpoint, Uri};
 use tower::{BoxError, ServiceExt};
 
 /// How long a member may take to accept a connection before another one is tried.
@@ -58,8 +59,8 @@ impl Config {
 pub enum ConnectError {
     #[error("{url}: {}", root_cause(source))]
     Transport { url: String, source: tonic::transport::Error },
-    #[error("cannot read {path}: {source}")]
-    File { path: PathBuf, source: std::io::Error },
+    #[error(transparent)]
+    Certificates(#[from] LoadError),
     #[error("{0}")]
     Other(String),
 }
@@ -79,36 +80,48 @@ where
     }
 }
 
-/// Mutual TLS from PEM files. They are reloaded for every connection, so rotation needs no restart.
-#[derive(Clone, Debug)]
+/// Mutual TLS from PEM files, which are reloaded when they change.
+#[derive(Debug)]
 pub struct TlsFiles {
     /// Verifies the members.
-    pub ca: PathBuf,
+    ca: PathBuf,
     /// This front-end's certificate (role `front-end`) and key.
-    pub cert: PathBuf,
-    pub key: PathBuf,
+    pair: KeyPair,
+    /// Loaded for the first connection, so that a front-end can start before its certificate is issued.
+    client: OnceLock<GrpcClient>,
+}
+
+impl TlsFiles {
+    pub fn new(ca: PathBuf, certificate: PathBuf, key: PathBuf) -> Self {
+        TlsFiles { ca, pair: KeyPair::from_files(certificate, key), client: OnceLock::new() }
+    }
+
+    fn client(&self) -> Result<&GrpcClient, LoadError> {
+        if let Some(client) = self.client.get() {
+            return Ok(client);
+        }
+        let client = GrpcClient::load(&self.ca, &self.pair)?;
+        Ok(self.client.get_or_init(|| client))
+    }
 }
 
 impl Connect for TlsFiles {
     fn connect(&self, url: String) -> Pin<Box<dyn Future<Output = Result<Channel, ConnectError>> + Send + '_>> {
         Box::pin(async move {
-            let read = async |path: &PathBuf| {
-                single_flight::read(path).await.map_err(|source| ConnectError::File { path: path.clone(), source })
-            };
-            let ca = kuorum_certificates::pem::clean_bundle(&read(&self.ca).await?);
-            let identity = Identity::from_pem(read(&self.cert).await?, read(&self.key).await?);
-            let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(ca)).identity(identity);
-            let buffered = Dialer::new(|url| {
-                dial(url).map_ok(|stream| TokioIo::new(BufReader::with_capacity(TRANSFER_BYTES as usize, stream)))
-            });
-            let transport = |source| ConnectError::Transport { url: url.clone(), source };
-            // Each step needs its own timeout. A channel also reconnects by itself, and nothing else would abort a
-            // handshake with a member that died during it.
+            let client = self.client()?.clone();
+            let dialer = Dialer::new(move |url| dial_tls(client.clone(), url).map_ok(TokioIo::new));
             let endpoint = endpoint(&url)?.connect_timeout(2 * CONNECT_TIMEOUT);
-            let endpoint = endpoint.tls_config(tls.timeout(CONNECT_TIMEOUT)).map_err(transport)?;
-            channel::connect(endpoint, buffered).await.map_err(transport)
+            channel::connect(endpoint, dialer).await.map_err(|source| ConnectError::Transport { url, source })
         })
     }
+}
+
+/// Each step needs its own timeout. A channel also reconnects by itself, and nothing else would abort a handshake with a
+/// member that died during it.
+async fn dial_tls(client: GrpcClient, url: Uri) -> Result<impl AsyncRead + AsyncWrite + Send + Unpin, BoxError> {
+    let stream = BufReader::with_capacity(TRANSFER_BYTES as usize, dial(url.clone()).await?);
+    let handshake = tokio::time::timeout(CONNECT_TIMEOUT, client.handshake(&url, stream));
+    Ok(handshake.await.map_err(|_| "TLS handshake timed out")??)
 }
 
 /// No TLS, for members on this machine.
@@ -118,9 +131,8 @@ pub struct PlainText;
 impl PlainText {
     /// Rejects a URL that is not plaintext HTTP on loopback.
     pub fn check(url: &str) -> Result<(), ConnectError> {
-        let endpoint = endpoint(url)?;
-        let loopback = is_loopback_host(endpoint.uri().host().unwrap_or_default());
-        if loopback && endpoint.uri().scheme_str() == Some("http") {
+        let parsed: Uri = url.parse().map_err(|error| ConnectError::Other(format!("{url}: {error}")))?;
+        if parsed.host().is_some_and(is_loopback_host) && parsed.scheme_str() == Some("http") {
             return Ok(());
         }
         Err(ConnectError::Other(format!("{url}: members are either all https://, or all http:// on loopback")))
@@ -155,8 +167,7 @@ pub fn until_silent<S>(stream: S) -> SilenceTimeout<S> {
 /// Returns an endpoint with the transport settings for a member, without TLS. Custom connectors call
 /// `endpoint(url)?.connect_with_connector(…)`, and pass their streams through [`until_silent`].
 pub fn endpoint(url: &str) -> Result<Endpoint, ConnectError> {
-    let endpoint = Endpoint::from_shared(url.to_owned())
-        .map_err(|source| ConnectError::Transport { url: url.to_owned(), source })?;
+    let endpoint = channel::endpoint(url).map_err(|source| ConnectError::Transport { url: url.to_owned(), source })?;
     Ok(endpoint
         .executor(crate::repoll::Executor)
         .connect_timeout(CONNECT_TIMEOUT)
@@ -200,12 +211,12 @@ mod tests {
         std::fs::write(&cert, pair.cert.pem()).unwrap();
         std::fs::write(&key, pair.signing_key.serialize_pem()).unwrap();
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let files = TlsFiles { ca: cert.clone(), cert, key };
+        let files = TlsFiles::new(cert.clone(), cert, key);
         let connecting = files.connect(format!("https://{}", silent.local_addr().unwrap()));
         let error = tokio::time::timeout(10 * CONNECT_TIMEOUT, connecting)
             .await
             .expect("the handshake did not time out")
             .unwrap_err();
-        assert!(format!("{error:?}").contains("HandshakeTimeout"), "{error:?}");
+        assert!(error.to_string().contains("TLS handshake timed out"), "{error:?}");
     }
 }

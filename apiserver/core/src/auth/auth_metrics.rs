@@ -105,12 +105,13 @@ impl AuthorizationMetrics {
     }
 }
 
-/// Records a successful or failed reload of the `authentication` or `authorization` configuration, and its time.
-pub fn record_reload(subject: &str, succeeded: bool) {
+/// Records the result and time of a reload of the `authentication`, `authorization` or `revocation` configuration.
+pub fn record_reload<E>(subject: &str, result: Result<(), E>) -> Result<(), E> {
     let prefix = format!("apiserver_{subject}_config_controller_automatic");
-    let labels = [("status", if succeeded { "success" } else { "failure" })];
+    let labels = [("status", if result.is_ok() { "success" } else { "failure" })];
     metrics::counter!(format!("{prefix}_reloads_total"), &labels).increment(1);
     metrics::gauge!(format!("{prefix}_reload_last_timestamp_seconds"), &labels).set(crate::clock::unix_now() as f64);
+    result
 }
 
 #[cfg(test)]
@@ -120,7 +121,7 @@ mod tests {
     #[test]
     fn a_failed_reload_is_counted_and_dated() {
         let before = crate::clock::unix_now() as f64;
-        let text = crate::monitoring::sample(|| record_reload("authorization", false));
+        let text = crate::monitoring::sample(|| record_reload("authorization", Err(())).unwrap_err());
         let value = |name: &str| {
             let series = format!("apiserver_authorization_config_controller_automatic_{name}{{status=\"failure\"}} ");
             text.lines().find_map(|line| line.strip_prefix(&series)?.parse::<f64>().ok())

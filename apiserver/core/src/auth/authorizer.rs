@@ -12,16 +12,17 @@ use kuorum_auth::authz::config::{self, AuthorizerState, Mode};
 use kuorum_auth::authz::node::{Graph, PodReferences, Referenced, VolumeReferences};
 use kuorum_auth::authz::rbac::{GROUP, Kind, Rbac};
 use kuorum_cache::{Object, Observer, Resource};
+use kuorum_platform::reloading::{Contents, ReloadError, WatchedFiles};
 use kuorum_schema::Value;
 use kuorum_schema::api::certificates_v1::PodCertificateRequest;
 use kuorum_schema::api::resource_v1::ResourceSlice;
 use kuorum_schema::api::storage_v1::VolumeAttachment;
 use kuorum_schema::features::Features;
+use kuorum_schema::messages::with_causes;
 use kuorum_schema::request::Undecided;
 
 use super::User;
-use super::auth_metrics::AuthorizationMetrics;
-use super::watched_file::WatchedFile;
+use super::auth_metrics::{AuthorizationMetrics, record_reload};
 
 pub use kuorum_auth::authz::{Attributes, Chain, Decision, Denial, Reason, Selector};
 
@@ -37,7 +38,7 @@ pub struct Authorization {
     features: Arc<OnceLock<Features>>,
     /// The non-webhook modes, which cannot change after startup.
     static_modes: Vec<&'static str>,
-    file: Option<WatchedFile>,
+    file: WatchedFiles,
     pub metrics: AuthorizationMetrics,
 }
 
@@ -52,7 +53,7 @@ impl Authorization {
     /// Builds the authorizers from `--authorization-mode` or `--authorization-config`.
     pub fn from_config(config: &Config) -> Result<Self, ConfigError> {
         let path = config.authorization.authorization_config.as_deref();
-        let file = path.map(|path| WatchedFile::new("authorization", path));
+        let file = WatchedFiles::new("authorization configuration", path);
         let modes = config.authorization.modes(&config.authorization_mode)?;
         let shared = AuthorizerState::default();
         let chain = config::chain(&modes, &shared).map_err(ConfigError::load("authorization-mode"))?;
@@ -75,13 +76,15 @@ impl Authorization {
 
     /// Reloads the configuration file whenever it changes. An invalid file leaves the current configuration in place.
     pub async fn watch_file(&self, options: &AuthorizationOptions) {
-        if let Some(file) = &self.file {
-            file.watch(|text| std::future::ready(self.reload(options, &text))).await;
-        }
+        let apply = |contents: Contents| {
+            let result = self.reload(options, &contents).map_err(|error| ReloadError::Invalid(with_causes(&error)));
+            std::future::ready(record_reload("authorization", result))
+        };
+        self.file.watch(apply).await;
     }
 
-    fn reload(&self, options: &AuthorizationOptions, text: &[u8]) -> anyhow::Result<()> {
-        let modes = config::parse(text, options.authorization_policy_file.as_deref());
+    fn reload(&self, options: &AuthorizationOptions, contents: &Contents) -> anyhow::Result<()> {
+        let modes = config::parse(contents.single()?, options.authorization_policy_file.as_deref());
         let modes = modes.map_err(|errors| anyhow!(errors.join("; ")))?;
         if static_modes(&modes) != self.static_modes {
             bail!("only webhook authorizers can be added or removed without a restart");

@@ -1,7 +1,7 @@
 //! Derives a user from an X.509 client certificate.
 
-use aws_lc_rs::digest::{SHA256, digest};
 use kuorum_auth::authn::CREDENTIAL_ID;
+use kuorum_certificates::Fingerprint;
 use rustls_pki_types::CertificateDer;
 use x509_parser::asn1_rs::Tag;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -28,17 +28,11 @@ impl Subject {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|e| e.to_string())?;
         let subject = parsed.subject();
         let uids = subject.iter_attributes().filter(|a| a.attr_type().to_id_string() == UID_OID).map(decode_string);
-        let digest = digest(&SHA256, certificate);
         Ok(Subject {
             common_name: decode_all(subject.iter_common_name())?.pop().unwrap_or_default(),
             organizations: decode_all(subject.iter_organization())?,
             uids: uids.collect(),
-            credential_id: digest.as_ref().iter().fold("X509SHA256=".to_owned(), |mut id, byte| {
-                use std::fmt::Write;
-                // Writing to a string cannot fail.
-                let _ = write!(id, "{byte:02x}");
-                id
-            }),
+            credential_id: Fingerprint::of(certificate).to_string(),
             expires: parsed.validity().not_after.timestamp(),
         })
     }

@@ -1,11 +1,12 @@
 //! Keeps the CAs of clients and of the front proxy apart, at startup and whenever either file is reloaded.
 
-use std::path::Path;
+use std::future::ready;
 
 use kuorum_certificates::Roots;
+use kuorum_platform::reloading::ReloadError;
 
 use super::Authenticator;
-use crate::tls::{ClientCa, RELOAD_INTERVAL, TlsError};
+use crate::tls::{ClientCa, TlsError};
 
 /// Fails if an ordinary client certificate would pass as the front proxy's.
 pub(super) fn validate(authenticator: &Authenticator) -> Result<(), TlsError> {
@@ -15,32 +16,19 @@ pub(super) fn validate(authenticator: &Authenticator) -> Result<(), TlsError> {
 
 /// Reloads both files whenever they change. One task does both, so that each is checked against the other's CAs in use.
 pub async fn watch_files(authenticator: &Authenticator) {
-    let mut last_rejections = [None, None];
-    loop {
-        tokio::time::sleep(RELOAD_INTERVAL).await;
-        let contents = cas(authenticator).map(|ca| std::fs::read(ca?.file()?).ok());
-        for ((result, content), last) in reload(authenticator).into_iter().zip(contents).zip(&mut last_rejections) {
-            let rejection = result.as_ref().err().map(|error| (content, error.to_string()));
-            match result {
-                Ok(Some(path)) => tracing::info!(path = %path.display(), "client CA reloaded"),
-                Err(error) if rejection != *last => {
-                    tracing::error!(%error, "client CA failed to reload; keeping the old one")
-                }
-                _ => {}
-            }
-            *last = rejection;
-        }
-    }
-}
-
-/// Reloads each file that differs from the CAs in use. A rejected file is thus tried again, and is accepted once the
-/// other file has dropped the shared CA.
-pub(super) fn reload(authenticator: &Authenticator) -> [Result<Option<&Path>, TlsError>; 2] {
     let [clients, proxy] = cas(authenticator);
     let roots = |ca: Option<&ClientCa>| ca.and_then(ClientCa::roots);
-    let check_clients = |new: &Roots| check_separate(authenticator, Some(new), roots(proxy).as_deref());
-    let check_proxy = |new: &Roots| check_separate(authenticator, roots(clients).as_deref(), Some(new));
-    [clients.map_or(Ok(None), |ca| ca.reload(check_clients)), proxy.map_or(Ok(None), |ca| ca.reload(check_proxy))]
+    tokio::join!(
+        watch_file(clients, |new| check_separate(authenticator, Some(new), roots(proxy).as_deref())),
+        watch_file(proxy, |new| check_separate(authenticator, roots(clients).as_deref(), Some(new))),
+    );
+}
+
+/// A rejected file is tried again, and is accepted once the other file has dropped the shared CA.
+async fn watch_file(ca: Option<&ClientCa>, check: impl Fn(&Roots) -> Result<(), TlsError>) {
+    if let Some(ca) = ca {
+        ca.file.watch(|contents| ready(ca.apply(&contents, &check).map_err(ReloadError::transient))).await;
+    }
 }
 
 fn cas(authenticator: &Authenticator) -> [Option<&ClientCa>; 2] {

@@ -7,12 +7,11 @@ use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::oidc::{
     AnonymousSpec, AuthenticationConfiguration, ClaimRule, ConfigError, JwtSpec, Mapping, Oidc,
 };
-
-use super::watched_file::WatchedFile;
+use kuorum_platform::reloading::WatchedFiles;
 
 /// The file of `--authentication-config`.
 pub struct AuthenticationFile {
-    pub(super) watched: WatchedFile,
+    pub(super) watched: WatchedFiles,
     /// The file's setting at startup, which no reload may change.
     pub(super) anonymous: Option<AnonymousSpec>,
 }
@@ -20,7 +19,7 @@ pub struct AuthenticationFile {
 impl AuthenticationFile {
     /// Loads the file at startup, and returns it with its issuers.
     pub(super) fn load(config: &Config, path: &Path) -> Result<(Self, Vec<Arc<Oidc>>), ConfigError> {
-        let watched = WatchedFile::new("authentication", path);
+        let watched = WatchedFiles::new("authentication configuration", [path]);
         let loaded = AuthenticationConfiguration::load(path, &config.service_account_issuer)?;
         let file = AuthenticationFile { watched, anonymous: loaded.anonymous.clone() };
         let issuers = file.issuers(config, loaded)?;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use super::watched_file::Unavailable;
 use arc_swap::ArcSwap;
+use futures_util::FutureExt;
 use futures_util::future::{join_all, try_join_all};
 use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::bootstrap::BootstrapAuthenticator;
@@ -18,11 +18,13 @@ use kuorum_auth::authn::tokens::TokenChain;
 use kuorum_auth::authn::webhook_tokens::{self, WebhookTokens};
 use kuorum_auth::jwt::{KeyError, PublicKey, SigningKey, keys_in_pem, public_keys_in_pem};
 use kuorum_cache::Store;
+use kuorum_platform::reloading::{Contents, ReloadError};
 use kuorum_schema::features::{Features, Gate, Release};
 use kuorum_schema::text::to_utf8_bytes;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
+use super::auth_metrics::record_reload;
 use super::configuration::AuthenticationFile;
 use super::revocation::Revocations;
 use super::{Anonymous, Authenticator, FrontProxy, RequestHeaderNames, client_cas};
@@ -137,6 +139,7 @@ pub fn authenticators(
         issuer: signing.and_then(|key| Some(Issuer::new(config.service_account_issuer.first()?.clone(), key))),
         service_account_keys: keys,
         metrics: Default::default(),
+        rejections: Default::default(),
     };
     client_cas::validate(&authenticator).map_err(SetupError::SharedCa)?;
     Ok(AuthenticationSetup { authenticator, legacy_uses })
@@ -248,15 +251,15 @@ pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
     let initialize = replaced.run_until_cancelled(join_all(first.iter().map(|issuer| issuer.initialize())));
     let reload = async {
         let Some(file) = &authenticator.file else { return };
-        let apply = |text: Vec<u8>| async move {
-            let issuers = file.reload(config, &text)?;
-            try_join_all(issuers.iter().map(|issuer| issuer.discover())).await.map_err(Unavailable)?;
+        let apply = |contents: Contents| async move {
+            let issuers = file.reload(config, contents.single()?).map_err(ReloadError::invalid)?;
+            try_join_all(issuers.iter().map(|issuer| issuer.discover())).await.map_err(ReloadError::Transient)?;
             authenticator.tokens.oidc.store(Arc::new(issuers));
             authenticator.tokens.cache.clear();
             replaced.cancel();
             Ok(())
         };
-        file.watched.watch(apply).await;
+        file.watched.watch(|contents| apply(contents).map(|result| record_reload("authentication", result))).await;
     };
     tokio::join!(initialize, reload);
 }

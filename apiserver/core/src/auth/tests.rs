@@ -1,10 +1,13 @@
 //! Tests of the authentication and authorization set-up.
 
+use std::time::Duration;
+
 use http::HeaderMap;
 use kuorum_apiserver_options::Config;
 use kuorum_auth::authn::static_tokens::StaticTokens;
 use kuorum_cache::Store;
 use kuorum_cache_testing::InMemory;
+use kuorum_platform::reloading::failures;
 use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer as Signer, KeyPair};
 
 use super::*;
@@ -188,25 +191,28 @@ async fn a_front_proxy_that_trusts_client_certificates_needs_allowed_names() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_reload_does_not_turn_clients_into_front_proxies() {
     let (clients, proxies, next) = (TestCa::new("clients"), TestCa::new("proxies"), TestCa::new("next"));
     let auth = authenticator(&with_front_proxy(&proxies, &[]), Some(&clients));
     let [client_pem, proxy_pem, next_pem] =
         [&clients, &proxies, &next].map(|ca| std::fs::read(ca.file.path()).unwrap());
-    let reload = |client_pem: &[u8], proxy_pem: &[u8]| {
+    let mut watch = Box::pin(client_cas::watch_files(&auth));
+    let mut reload = async |client_pem: &[u8], proxy_pem: &[u8]| {
         std::fs::write(clients.file.path(), client_pem).unwrap();
         std::fs::write(proxies.file.path(), proxy_pem).unwrap();
-        client_cas::reload(&auth).map(|result| result.is_ok())
+        tokio::time::timeout(Duration::from_secs(60), &mut watch).await.unwrap_err();
+        [&clients, &proxies].map(|ca| !failures().contains(&format!("client CA {}", ca.file.path().display())))
     };
-    assert_eq!(reload(&client_pem, &client_pem), [true, false]);
+    assert_eq!(reload(&client_pem, &client_pem).await, [true, false]);
     assert_eq!(name(&auth, &clients.client("bob"), &SPOOFED).await.unwrap(), "bob");
-    assert_eq!(reload(&proxy_pem, &proxy_pem), [false, true]);
+    assert_eq!(reload(&proxy_pem, &proxy_pem).await, [false, true]);
     assert_eq!(name(&auth, &proxies.client("front"), &[]).await, Err(401));
-    assert_eq!(reload(&next_pem, &next_pem), [true, false]);
+    assert_eq!(reload(&next_pem, &proxy_pem).await, [true, true]);
+    assert_eq!(reload(&next_pem, &next_pem).await, [true, false]);
     assert_eq!(name(&auth, &next.client("bob"), &SPOOFED).await.unwrap(), "bob");
     // The rejected file is accepted once the clients have left its CA.
-    assert_eq!(reload(&client_pem, &next_pem), [true, true]);
+    assert_eq!(reload(&client_pem, &next_pem).await, [true, true]);
     assert_eq!(name(&auth, &next.client("front"), &SPOOFED).await.unwrap(), "root");
 }
 
@@ -259,17 +265,16 @@ async fn websocket_tokens_are_authenticated() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     use futures_util::FutureExt;
-    use kuorum_certificates::{RevocationList, Serial};
 
     let (ca, file) = (TestCa::new("clients"), tempfile::NamedTempFile::new().unwrap());
     let mut config = Config::default();
     config.authentication.client_ca_crl_file = Some(file.path().to_owned());
     let no_ca = Arc::new(ClientCa::load(None).unwrap());
     let error = setup::authenticators(&config, &Store::memory(), no_ca).err().unwrap().to_string();
-    assert!(error.ends_with("not a revocation list"), "{error}");
+    assert!(error.contains("not a revocation list"), "{error}");
 
     let empty = rcgen::CertificateRevocationListParams {
         this_update: rcgen::date_time_ymd(2020, 1, 1),
@@ -289,8 +294,19 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     let mut revoked = Box::pin(authenticator.revoked(&leaked));
     assert!((&mut revoked).now_or_never().is_none());
 
-    let PeerCredentials::Certificate { chain, .. } = &leaked.credentials else { panic!("no certificate") };
-    authenticator.revocations.as_ref().unwrap().set(RevocationList([(Serial::of(&chain[0]).unwrap(), 0)].into()));
+    let PeerCredentials::Certificate(certificate) = &leaked.credentials else { panic!("no certificate") };
+    let (_, leaf) = x509_parser::parse_x509_certificate(&certificate.chain[0]).unwrap();
+    let entry = rcgen::RevokedCertParams {
+        serial_number: leaf.raw_serial().to_vec().into(),
+        revocation_time: empty.this_update,
+        reason_code: None,
+        invalidity_date: None,
+    };
+    let list = rcgen::CertificateRevocationListParams { revoked_certs: vec![entry], ..empty };
+    std::fs::write(file.path(), list.signed_by(&ca.signer).unwrap().der()).unwrap();
+    let watch = authenticator.revocations.as_ref().unwrap().watch_file();
+    tokio::time::timeout(Duration::from_secs(60), watch).await.unwrap_err();
+
     assert!(revoked.now_or_never().is_some());
     assert!(!is_accepted(&leaked, &[]).await);
     assert!(is_accepted(&leaked, &[("authorization", "Bearer t1")]).await && is_accepted(&other, &[]).await);

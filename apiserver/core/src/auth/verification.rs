@@ -1,10 +1,12 @@
 //! Caches the verification of a connection's certificate chain, so that only its first request checks signatures.
 
+use kuorum_certificates::VerifiedPath;
 use parking_lot::Mutex;
 use rustls_pki_types::CertificateDer;
 
 use super::certificate::Subject;
 use super::client_expiry;
+use super::revocation::Revocations;
 use crate::tls::ClientCa;
 
 /// How long a failure is cached. Verifying a chain can take a hundred signature checks, but a chain that is not valid
@@ -20,6 +22,10 @@ struct Cached<T> {
     /// When the cached result expires, as a Unix time.
     expires: i64,
     result: Result<T, String>,
+    /// The last path that was valid. Its watches outlive its expiry, and can still be revoked.
+    path: Option<VerifiedPath>,
+    /// The generation of the last revocation list that has spared the path.
+    spared_by: Option<u64>,
 }
 
 impl<T> Default for CachedVerification<T> {
@@ -43,13 +49,29 @@ impl<T: Clone> CachedVerification<T> {
         if let Some(cached) = last.as_ref().filter(|cached| cached.generation == generation && now < cached.expires) {
             return cached.result.clone();
         }
+
         let (leaf, others) = chain.split_first().ok_or("no certificate")?;
         let verified =
             ca.verify(leaf, others, now).inspect_err(|_| client_expiry::check_rejected(leaf, others, ca, now));
-        let expires = *verified.as_ref().unwrap_or(&(now + FAILURE_SECONDS));
-        let subject = verified.and_then(|_| Subject::parse(leaf));
+        let expires = verified.as_ref().map_or(now + FAILURE_SECONDS, |path| path.expires);
+        let subject = verified.as_ref().map_err(String::clone).and_then(|_| Subject::parse(leaf));
         let result = subject.inspect(|subject| client_expiry::check_accepted(subject, now)).and_then(read);
-        last.insert(Cached { generation, expires, result }).result.clone()
+
+        let path = verified.ok().or_else(|| last.take()?.path);
+        last.insert(Cached { generation, expires, result, path, spared_by: None }).result.clone()
+    }
+
+    /// Whether the path that [`Self::verify`] has found is revoked.
+    pub fn is_revoked(&self, revocations: &Revocations) -> bool {
+        let generation = revocations.generation();
+        let mut last = self.0.lock();
+        let Some(Cached { path: Some(path), spared_by, .. }) = last.as_mut() else { return false };
+
+        if *spared_by != Some(generation) && revocations.revokes(path) {
+            return true;
+        }
+        *spared_by = Some(generation);
+        false
     }
 }
 

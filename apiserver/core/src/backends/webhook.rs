@@ -136,7 +136,7 @@ pub fn ca_bundle(encoded: &str) -> Option<Pem> {
 
 pub fn client_error(error: kuorum_outbound::TrustError) -> String {
     match error {
-        kuorum_outbound::TrustError::BadCa(_) => {
+        kuorum_outbound::TrustError::Load(kuorum_outbound::LoadError::Ca { .. }) => {
             "unable to load root certificates: unable to parse bytes as PEM block".to_owned()
         }
         error => error.to_string(),

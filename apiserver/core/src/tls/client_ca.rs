@@ -5,14 +5,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use arc_swap::ArcSwapOption;
-use kuorum_certificates::{Purpose, Roots};
+use kuorum_certificates::{Purpose, Roots, VerifiedPath};
+use kuorum_platform::reloading::{Contents, WatchedFiles};
+use kuorum_tls::pem_text;
 use rustls_pki_types::CertificateDer;
 
-use super::{TlsError, read};
+use super::TlsError;
 
 /// A CA bundle file, reloaded when it changes.
 pub struct ClientCa {
-    file: Option<PathBuf>,
+    path: PathBuf,
+    pub(crate) file: WatchedFiles,
     current: ArcSwapOption<Bundle>,
 }
 
@@ -26,29 +29,32 @@ struct Bundle {
 impl ClientCa {
     /// Loads the file. Without a file, no certificate is accepted.
     pub fn load(file: Option<&Path>) -> Result<Self, TlsError> {
-        let ca = ClientCa { file: file.map(Path::to_owned), current: ArcSwapOption::empty() };
-        ca.reload(|_| Ok(()))?;
+        let ca = ClientCa {
+            path: file.map(Path::to_owned).unwrap_or_default(),
+            file: WatchedFiles::new("client CA", file),
+            current: ArcSwapOption::empty(),
+        };
+        if file.is_some() {
+            ca.apply(&ca.file.contents(), |_| Ok(()))?;
+        }
         Ok(ca)
     }
 
-    /// Uses the file's content if it has changed and `check` accepts it, and then returns the path. The content is
-    /// compared, because two CAs often have the same length, and a copy may keep the time.
-    pub fn reload(&self, check: impl FnOnce(&Roots) -> Result<(), TlsError>) -> Result<Option<&Path>, TlsError> {
+    /// Uses a content of the file, if `check` accepts it.
+    pub(crate) fn apply(
+        &self,
+        contents: &Contents,
+        check: impl FnOnce(&Roots) -> Result<(), TlsError>,
+    ) -> Result<(), TlsError> {
         static GENERATIONS: AtomicU64 = AtomicU64::new(1);
-        let Some(path) = &self.file else { return Ok(None) };
-        let pem = read(path)?;
-        if self.current.load().as_ref().is_some_and(|bundle| bundle.pem == pem) {
-            return Ok(None);
-        }
-        let roots = Roots::from_pem(&pem).map_err(|source| TlsError::BadCa { path: path.clone(), source })?;
+
+        let pem = pem_text(contents.single()?).into_owned();
+        let roots = Roots::from_pem(&pem).map_err(|source| TlsError::BadCa { path: self.path.clone(), source })?;
         check(&roots)?;
+
         let generation = GENERATIONS.fetch_add(1, Ordering::Relaxed);
         self.current.store(Some(Arc::new(Bundle { pem, roots: Arc::new(roots), generation })));
-        Ok(Some(path))
-    }
-
-    pub fn file(&self) -> Option<&Path> {
-        self.file.as_deref()
+        Ok(())
     }
 
     /// Returns the content of the file that is in use.
@@ -66,13 +72,13 @@ impl ClientCa {
         self.current.load().is_some()
     }
 
-    /// Verifies a client certificate at `now`, and returns when its chain expires. Both are Unix times in seconds.
+    /// Verifies a client certificate at the Unix time `now`.
     pub fn verify(
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         now: i64,
-    ) -> Result<i64, String> {
+    ) -> Result<VerifiedPath, String> {
         let current = self.current.load();
         let bundle = current.as_ref().ok_or("no client CA is configured")?;
         bundle.roots.verify(leaf, intermediates, Purpose::Client, now).map_err(|error| error.to_string())

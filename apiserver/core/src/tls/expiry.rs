@@ -9,7 +9,7 @@ use kuorum_certificates::expiry::Expiry;
 use kuorum_certificates::pem;
 use parking_lot::Mutex;
 
-use super::{Certificates, read};
+use super::Certificates;
 use crate::clock::unix_now;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -52,7 +52,7 @@ impl Expiries {
 }
 
 fn read_expiry(path: &Path) -> Option<Expiry> {
-    Expiry::of(path, pem::certificates(&read(path).ok()?))
+    Expiry::of(path, pem::certificates(&kuorum_tls::pem_text(&std::fs::read(path).ok()?)))
 }
 
 fn log(expiry: &Expiry, now: i64) {

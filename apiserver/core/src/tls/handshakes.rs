@@ -68,7 +68,7 @@ impl TlsAcceptors {
 
     /// Whether a serving certificate lists `name`, not counting wildcards.
     pub fn serves_name(&self, name: &str) -> bool {
-        self.certificates.current.load().names.contains(name)
+        self.certificates.index().names.contains(name)
     }
 
     /// Returns the acceptor for the next handshake.

@@ -235,9 +235,12 @@ async fn a_reload_is_repeated_until_the_plugin_is_healthy() {
     write("{identity: {}}");
     let encryption = crate::Encryption::load(file.path(), true).await.unwrap();
     write(&format!("{{kms: {{apiVersion: v2, name: test, endpoint: 'unix://{}'}}}}", fixture.config.socket));
+    let text = std::fs::read(&file).unwrap();
+
     fixture.plugin.broken.store(true, Ordering::SeqCst);
-    assert!(!encryption.reload_once().await);
+    let result = encryption.reload(&text).await;
+    assert!(matches!(result, Err(kuorum_platform::reloading::ReloadError::Transient(_))), "{result:?}");
+
     fixture.plugin.broken.store(false, Ordering::SeqCst);
-    assert!(encryption.reload_once().await);
-    assert!(!encryption.reload_once().await, "the file is unchanged");
+    assert_eq!(encryption.reload(&text).await, Ok(()));
 }

@@ -105,10 +105,15 @@ egressSelections:
 - name: controlplane
   connection:
     proxyProtocol: HTTPConnect
-    transport: {{tcp: {{url: 'https://a', tlsConfig: {{caBundle: {cert:?}, clientCert: {cert:?}, clientKey: {key:?}}}}}}}"
+    transport:
+      tcp:
+        url: https://a
+        tlsConfig: {{caBundle: {cert:?}, clientCert: {cert:?}, clientKey: {key:?}, tlsServerName: b}}"
     );
     let describe = |(network, tunnel): (Network, Tunnel)| match tunnel {
-        Tunnel::Connect(url, tls) => format!("{network:?} {url} {tls:?}"),
+        Tunnel::Connect(proxy) => {
+            format!("{network:?} {} {:?} {:?}", proxy.url, proxy.server_name, proxy.certificates.current())
+        }
         Tunnel::ConnectOverSocket(socket) => format!("{network:?} CONNECT {socket}"),
         Tunnel::Konnectivity(socket) => format!("{network:?} gRPC {socket}"),
         Tunnel::Closed => unreachable!("no file configures this"),

@@ -14,7 +14,7 @@
  * @typedef {{version: string, address: string, storeAvailable: boolean, members: Member[], frontEnds: FrontEnd[],
  *   faultTolerance: number, certificates: Certificate[], requests: Record<string, Requests>, kinds: Kind[],
  *   uncached: string[], throttled: Throttled[], backups: Backup[], unbuiltGates: string[], clockWarnings: string[],
- *   controllersLeader: string | null, stuckObjects: StuckObject[], at: number}} State
+ *   failedReloads: string[], controllersLeader: string | null, stuckObjects: StuckObject[], at: number}} State
  * @typedef {Kind & {historyBytes: number, writesPerMinute: number | null}} Share
  * @typedef {{resources: Share[], namespaces: Share[], problem?: string}} Usage
  * @typedef {{cells: string[], tone?: string}} Row
@@ -123,6 +123,7 @@ function draw(state) {
   problems.push(...state.backups.filter(({ isBehind }) => isBehind).map(backupLag));
   // Behind a load balancer, the state may come from an earlier release.
   problems.push(...state.clockWarnings ?? []);
+  problems.push(...(state.failedReloads ?? []).map((file) => `${file} failed to reload. The log has the reason.`));
   problems.push(...state.unbuiltGates.map((gate) => `The feature gate ${gate} is turned on, but not implemented.`));
   if (state.storeAvailable) judge(problems.length ? "Needs attention" : "Healthy", problems);
   else judge("No quorum", ["No leader answers this front-end: it refuses writes and consistent reads.", ...problems]);

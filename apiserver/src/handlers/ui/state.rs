@@ -38,6 +38,7 @@ pub async fn gather(app: Arc<App>) -> Result<Value, ApiError> {
             "requests": kuorum_schema::value::to_value(request_stats(&monitoring::render())).map_err(ApiError::internal)?,
             "backups": backups(&members),
             "clockWarnings": clock_warnings(&members),
+            "failedReloads": failed_reloads(&members),
             "kinds": largest_kinds(&app),
             "uncached": uncached_kinds(&app),
             "throttled": throttled(&app),
@@ -100,6 +101,16 @@ fn certificates(app: &App, members: &[MemberState]) -> Value {
         json!({"owner": owner, "name": name, "secondsLeft": left, "isDue": left < WARNING_SECONDS})
     };
     all.into_iter().map(entry).collect()
+}
+
+/// Lists the files that are not in force, each after the name of its server.
+fn failed_reloads(members: &[MemberState]) -> Value {
+    let own = kuorum_platform::reloading::failures().into_iter().map(|file| format!("This front-end: {file}"));
+    let of_members = members.iter().flat_map(|member| {
+        let files = member.status.iter().flat_map(|status| &status.failed_reloads);
+        files.map(|file| format!("{}: {file}", member.name))
+    });
+    own.chain(of_members).collect()
 }
 
 fn clock_warnings(members: &[MemberState]) -> Value {

@@ -8,15 +8,15 @@ use anyhow::{Context, Result, anyhow, bail, ensure};
 use kuorum_etcd::{live, snapshot};
 use kuorum_go_syntax::is_loopback_host;
 use kuorum_migration::{Records, Source};
-use kuorum_outbound::unix;
-use kuorum_proto::channel::connect_tcp;
+use kuorum_proto::channel;
 use kuorum_proto::error::root_cause;
 use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
-use tonic::transport::{Channel, Endpoint};
+use tonic::transport::Endpoint;
 
 use super::conversion::records;
 use crate::ConnectionArgs;
+use crate::dial::Route;
 
 /// The warning about a copied database, which follows its name.
 pub const NO_HASH: &str = "is a copy of etcd's database, not a snapshot. It has no hash that would reveal damage, and \
@@ -55,8 +55,8 @@ impl Etcd {
         }
         let mut failures = Vec::new();
         for url in location.split(';') {
-            let (endpoint, socket) = endpoint(url, connection)?;
-            match Handle::current().block_on(connect(&endpoint, socket)) {
+            let (endpoint, route) = endpoint(url, connection)?;
+            match Handle::current().block_on(connect(endpoint, route)) {
                 Ok(reader) => return Ok(Self { name: url.to_owned(), reader: Box::new(reader), interrupted }),
                 Err(error) => failures.push(format!("{url}: {error:#}")),
             }
@@ -97,8 +97,8 @@ fn open_file(path: &Path, expect_hash: bool) -> Result<snapshot::Reader> {
     Ok(reader)
 }
 
-/// Returns the settings for a URL, and the path if it names a Unix socket. k3s runs kine on one.
-fn endpoint<'a>(url: &'a str, connection: &ConnectionArgs) -> Result<(Endpoint, Option<&'a str>)> {
+/// Returns the settings for a URL, which may name a Unix socket. k3s runs kine on one.
+fn endpoint(url: &str, connection: &ConnectionArgs) -> Result<(Endpoint, Route)> {
     let (scheme, address) = url.split_once("://").unwrap_or_default();
     let (url, socket) = match scheme {
         "http" | "https" => (url, None),
@@ -107,25 +107,18 @@ fn endpoint<'a>(url: &'a str, connection: &ConnectionArgs) -> Result<(Endpoint, 
         // The rest is not quoted, since the URL of kine's database has a password.
         _ => bail!("cannot read a URL with the scheme {scheme:?}: use https, http, unix or unixs"),
     };
-    let endpoint = Endpoint::from_shared(url.to_owned()).with_context(|| format!("{url} is not a URL"))?;
-    let endpoint = endpoint.connect_timeout(CONNECT_TIMEOUT);
-    if url.starts_with("https") {
-        return Ok((
-            endpoint
-                .tls_config(connection.credentials().load()?.timeout(CONNECT_TIMEOUT))
-                .context("invalid TLS certificates")?,
-            socket,
-        ));
-    }
-    let is_loopback = endpoint.uri().host().is_some_and(is_loopback_host);
-    ensure!(is_loopback, "{url}: the cluster's Secrets would cross the network in plaintext. Use https, or loopback");
-    Ok((endpoint, socket))
+    let endpoint = channel::endpoint(url).with_context(|| format!("{url} is not a URL"))?;
+
+    let tls = url.starts_with("https").then(|| connection.credentials().load()).transpose()?;
+    let is_private = tls.is_some() || endpoint.uri().host().is_some_and(is_loopback_host);
+    ensure!(is_private, "{url}: the cluster's Secrets would cross the network in plaintext. Use https, or loopback");
+
+    let socket = socket.map(Into::into);
+    Ok((endpoint, Route { socket, tls, connect_timeout: CONNECT_TIMEOUT, handshake_timeout: CONNECT_TIMEOUT }))
 }
 
-async fn connect(endpoint: &Endpoint, socket: Option<&str>) -> Result<live::Reader> {
-    let channel: Channel = match socket {
-        Some(socket) => unix::channel_with(endpoint, socket),
-        None => connect_tcp(endpoint.clone()).await.map_err(|error| anyhow!("{}", root_cause(&error)))?,
-    };
+async fn connect(endpoint: Endpoint, route: Route) -> Result<live::Reader> {
+    let channel =
+        channel::connect(endpoint, route.dialer()).await.map_err(|error| anyhow!("{}", root_cause(&error)))?;
     Ok(live::Reader::connect(channel).await?)
 }

@@ -105,8 +105,6 @@ fn remaining_certificates(inventory: &Inventory<'_>, file: &ListFile, revoked: &
 fn distribution_advice(layout: &Layout, audience: Audience, file: &ListFile) -> String {
     let restart = if file.is_new() {
         "The file is new, so restart them one at a time."
-    } else if audience == Audience::Members {
-        "Restart the members one at a time to end open connections."
     } else {
         "Restart those that have started without the file."
     };

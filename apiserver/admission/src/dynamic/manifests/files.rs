@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, anyhow};
+use anyhow::anyhow;
 use aws_lc_rs::digest::{Context, SHA256};
+use kuorum_platform::reloading::{Contents, ReadError, WatchedFiles};
 use kuorum_schema::{Value, text, yaml};
 
 const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
@@ -12,21 +13,13 @@ const EXTENSIONS: [&str; 3] = ["yaml", "yml", "json"];
 pub struct Files(pub Vec<(PathBuf, Vec<u8>)>);
 
 impl Files {
-    /// Follows symbolic links, of which a mounted ConfigMap consists, and skips subdirectories.
-    pub fn read(directory: &Path) -> anyhow::Result<Self> {
-        let unreadable = |path: &Path| format!("cannot read {}", path.display());
-        let mut files = Vec::new();
-        for entry in std::fs::read_dir(directory).with_context(|| unreadable(directory))? {
-            let path = entry.with_context(|| unreadable(directory))?.path();
-            let extension = path.extension().unwrap_or_default();
-            if EXTENSIONS.iter().any(|known| extension.eq_ignore_ascii_case(known)) && !path.is_dir() {
-                let contents = std::fs::read(&path).with_context(|| unreadable(&path))?;
-                files.push((path, contents));
-            }
-        }
-        files.retain(|(_, contents)| !contents.is_empty());
-        files.sort();
-        Ok(Files(files))
+    pub fn watch(directory: &Path) -> WatchedFiles {
+        WatchedFiles::directory("admission manifest set", directory, &EXTENSIONS)
+    }
+
+    pub fn from_contents(contents: &Contents) -> Result<Self, ReadError> {
+        let files = contents.all()?.clone().into_iter();
+        Ok(Files(files.filter(|(_, content)| !content.is_empty()).collect()))
     }
 
     /// Returns the hash that kube-apiserver reports for the same files.
@@ -77,15 +70,13 @@ mod tests {
     #[test]
     fn only_manifest_files_are_read_and_hashed() {
         let directory = tempfile::tempdir().unwrap();
-        assert_eq!(Files::read(directory.path()).unwrap().hash(), "");
+        let hash = || Files::from_contents(&Files::watch(directory.path()).contents()).unwrap().hash();
+        assert_eq!(hash(), "");
         std::fs::create_dir(directory.path().join("nested.yaml")).unwrap();
         for (name, text) in [("b.JSON", "b"), ("a.yml", "a"), ("empty.yaml", ""), ("c.yaml.bak", "c")] {
             std::fs::write(directory.path().join(name), text).unwrap();
         }
         // printf 'a\0b\0' | sha256sum
-        assert_eq!(
-            Files::read(directory.path()).unwrap().hash(),
-            "sha256:8fb20ef63ced4145fc2e983ffe597d1dcff39154c3bf21f0fa9dde6a0c50fdc9"
-        );
+        assert_eq!(hash(), "sha256:8fb20ef63ced4145fc2e983ffe597d1dcff39154c3bf21f0fa9dde6a0c50fdc9");
     }
 }

@@ -1,0 +1,11 @@
+//! What all TLS endpoints share: keys and CAs that follow their files, and the client's side of a handshake.
+//!
+//! `kuorum-certificates` decides whom to trust, and `kuorum_platform::reloading` when to reload. This crate joins the two.
+
+mod client;
+mod files;
+mod pem;
+
+pub use client::{GrpcClient, client_config};
+pub use files::{KeyPair, LoadError, load_server_ca};
+pub use pem::{Pem, pem_text};
