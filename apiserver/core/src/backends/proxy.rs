@@ -181,14 +181,24 @@ pub async fn upgrade(request: &Request, client: &Client, outgoing: OutgoingReque
     if backend_response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Ok(relay_rejected_upgrade(request, backend_response));
     }
-    let (backend_connection, app) = (upgraded(&mut backend_response).await?, request.app.clone());
+    let backend_connection = upgraded(&mut backend_response).await?;
+    let pings = held_pings(request, backend_response.headers());
+    let app = request.app.clone();
     Ok(backend_response.map(|_| {
         Body::session(async move {
             if let Ok(client_connection) = client_connection.await {
-                pipe::copy_bidirectional(&app, TokioIo::new(client_connection), backend_connection).await;
+                pipe::copy_bidirectional(&app, TokioIo::new(client_connection), backend_connection, pings).await;
             }
         })
     }))
+}
+
+/// Only a command's output ends with the kubelet closing. Other backends may rely on their clients' pings.
+fn held_pings(request: &Request, response: &http::HeaderMap) -> Option<pipe::PingProtocol> {
+    let info = request.info();
+    let is_command = info.resource == "pods" && matches!(info.subresource(), "exec" | "attach");
+    let is_websocket = response.get(http::header::UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket");
+    is_command.then_some(if is_websocket { pipe::PingProtocol::WebSocket } else { pipe::PingProtocol::Spdy })
 }
 
 /// Relays a backend's rejection of an upgrade, preserving `Connection: close`.

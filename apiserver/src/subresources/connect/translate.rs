@@ -4,11 +4,11 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use futures_util::stream::{SplitSink, SplitStream};
-use futures_util::{SinkExt, StreamExt};
+use futures_util::{FutureExt, SinkExt, StreamExt};
 use http::{Method, StatusCode};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
-use kuorum_apiserver_core::backends::pipe::{self, Throttle};
+use kuorum_apiserver_core::backends::pipe::{self, Backlog, Throttle};
 use kuorum_apiserver_core::backends::proxy;
 use kuorum_apiserver_core::body::Body;
 use kuorum_apiserver_core::context::{Request, Response};
@@ -65,7 +65,7 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
     } else {
         ERROR
     };
-    let session = TranslatedSession { request: request.clone(), url, channels };
+    let session = TranslatedSession { request: request.clone(), url, channels, backlog: Backlog::default() };
     Ok(switching.map(|_| {
         Body::session(async move {
             if let Ok(client_connection) = client_connection.await {
@@ -80,6 +80,7 @@ struct TranslatedSession {
     url: String,
     /// The channels, in the order of their stream IDs 1, 3, 5 and so on.
     channels: Vec<u8>,
+    backlog: Backlog,
 }
 
 type ToClient = SplitSink<Socket, Message>;
@@ -106,11 +107,13 @@ impl TranslatedSession {
         let closing = async {
             to_client.send(channel_message(ERROR, status.to_string().as_bytes())).await?;
             to_client.send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))).await?;
-            while from_client.next().await.transpose()?.is_some() {}
+            pipe::wait_for_client(&mut from_client).await;
             Ok::<_, tokio_tungstenite::tungstenite::Error>(())
         };
-        let timeout = if drain.is_cancelled() { pipe::LINGER } else { self.request.app.config.request_timeout };
-        let _ = tokio::time::timeout(timeout, closing).await;
+        tokio::select! {
+            _ = closing => {}
+            () = drain.cancelled().then(|()| tokio::time::sleep(pipe::LINGER)) => {}
+        }
     }
 
     /// Relays both directions. Returns the content of the kubelet's error stream.
@@ -165,18 +168,21 @@ impl TranslatedSession {
         let (mut throttle, mut unaccepted) = (Throttle::new(&self.request.app), self.channels.len());
         let mut pings = tokio::time::interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
         pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut reply_due = None;
         loop {
             let frames = tokio::select! {
                 // A kubelet drops data for a stream that it has not accepted yet.
                 message = from_client.next(), if unaccepted == 0 => self.to_frames(message?.ok()?)?,
-                Some(frame) = control_frames.recv() => match frame {
-                    Frame::Ping(id) => spdy::ping(id),
-                    _ => {
-                        unaccepted = unaccepted.saturating_sub(1);
-                        continue;
+                Some(frame) = control_frames.recv() => {
+                    match frame {
+                        Frame::Ping(id) => reply_due = Some(id),
+                        _ => unaccepted = unaccepted.saturating_sub(1),
                     }
-                },
-                _ = pings.tick() => spdy::ping(1),
+                    continue;
+                }
+                // A kubelet that has closed would answer a ping with a reset, and discard its unsent output.
+                () = self.backlog.drained(), if reply_due.is_some() => spdy::ping(reply_due.take()?),
+                _ = pings.tick() => if self.backlog.is_drained() { spdy::ping(1) } else { continue },
             };
             throttle.acquire(frames.len()).await;
             // A command may end before its input does; its output and status still count.
@@ -225,11 +231,10 @@ impl TranslatedSession {
                     match open.get(&stream).filter(|_| !bytes.is_empty()) {
                         Some(&ERROR) => status.extend(bytes.iter().take(STATUS_BYTES_MAX - status.len())),
                         Some(&channel) => {
-                            throttle.acquire(bytes.len()).await;
-                            to_client
-                                .send(channel_message(channel, &bytes))
-                                .await
-                                .map_err(|error| error.to_string())?;
+                            let send = throttle
+                                .acquire(bytes.len())
+                                .then(|()| to_client.send(channel_message(channel, &bytes)));
+                            self.backlog.during(send).await.map_err(|error| error.to_string())?;
                         }
                         None => {}
                     }
