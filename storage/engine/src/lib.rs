@@ -78,7 +78,9 @@ pub trait Engine: Read + Send + Sync + 'static {
     fn tune(&self, _data_bytes: u64) {}
 
     /// Reclaims the disk space of deleted rows. Temporarily needs about as much additional space.
-    fn shrink(&self) {}
+    fn shrink(&self) -> Result<()> {
+        Ok(())
+    }
 
     /// Returns whether a write has just failed with ENOSPC. The file system may report free space all the same.
     fn is_out_of_space(&self) -> bool {

@@ -271,8 +271,11 @@ impl Engine for RocksEngine {
         }
     }
 
-    fn shrink(&self) {
+    fn shrink(&self) -> Result<()> {
         self.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        // That call has no result, but a compaction that fails makes the next write fail with its error.
+        let probe = self.db.write_opt(Batch::default().to_rocks(), &self.unsynced);
+        probe.map_err(|error| self.write_error("compact state machine", error))
     }
 
     fn is_out_of_space(&self) -> bool {
@@ -306,7 +309,7 @@ mod tests {
             let mut batch = Batch::default();
             batch.put(&key, &[round]);
             engine.write(batch).unwrap();
-            engine.shrink();
+            engine.shrink().unwrap();
         }
         let bytes = engine.manifest_bytes();
         assert!((1..1 << 20).contains(&bytes), "{bytes}");
@@ -314,6 +317,26 @@ mod tests {
         let copy = root.path().join("copy");
         engine.checkpoint(&copy).unwrap();
         assert_eq!(RocksEngine::read_checkpoint(&copy).unwrap().get(&key).unwrap(), Some(vec![39]));
+    }
+
+    #[test]
+    fn shrinking_fails_on_a_damaged_table() {
+        use std::os::unix::fs::FileExt;
+
+        let root = tempfile::tempdir().unwrap();
+        let engine = RocksEngine::open(&root.path().join("database")).unwrap();
+        // The two files overlap, so that the compaction has to read them.
+        for value in [b"first", b"other"] {
+            let mut batch = Batch::default();
+            batch.put(b"key", value);
+            engine.write(batch).unwrap();
+            engine.flush().unwrap();
+        }
+        let table = engine.directory().join(engine.db.live_files().unwrap()[0].name.trim_start_matches('/'));
+        std::fs::File::options().write(true).open(table).unwrap().write_all_at(b"damage", 4).unwrap();
+
+        let error = engine.shrink().unwrap_err().to_string();
+        assert!(error.contains("checksum"), "{error}");
     }
 
     #[test]

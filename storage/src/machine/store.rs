@@ -171,8 +171,8 @@ impl Store {
     }
 
     /// See [`Engine::shrink`].
-    pub fn shrink(&self) {
-        self.engine.load_full().shrink();
+    pub fn shrink(&self) -> engine::Result<()> {
+        self.engine.load_full().shrink()
     }
 
     /// Flushes the state and makes every later call fail. Waits up to [`CLOSE_WAIT`] for active readers to release the

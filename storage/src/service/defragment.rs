@@ -25,7 +25,7 @@ impl ClusterService {
                 return Err(Status::resource_exhausted(message));
             }
             while store.clean().map_err(from_engine)? {}
-            store.shrink();
+            store.shrink().map_err(from_engine)?;
             tracing::info!(bytes_before = size, bytes_after = store.size_bytes(), "database defragmented");
             Ok(())
         });
@@ -43,7 +43,11 @@ impl ClusterService {
         let (mut status, applied) = (self.node.status(), self.store.hub().current_progress().applied_index);
         self.node.snapshot().await.map_err(from_admin)?;
         let replaced = status.wait_for(|status| status.snapshot.is_some_and(|id| id.index >= applied));
-        let _ = tokio::time::timeout(SNAPSHOT_WAIT, replaced).await;
+        if !matches!(tokio::time::timeout(SNAPSHOT_WAIT, replaced).await, Ok(Ok(_))) {
+            return Err(Status::deadline_exceeded(
+                "the database is rewritten, but the old files stay until a Raft snapshot succeeds",
+            ));
+        }
         Ok(())
     }
 }

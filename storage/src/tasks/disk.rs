@@ -171,7 +171,11 @@ impl DiskMonitor {
         if compacted > self.reclaimed && cleaned && free > self.store.size_bytes() {
             self.reclaimed = compacted;
             let store = self.store.clone();
-            drop(kuorum_raft::threads::spawn_blocking(move || store.shrink()));
+            drop(kuorum_raft::threads::spawn_blocking(move || {
+                if let Err(error) = store.shrink() {
+                    tracing::warn!(%error, "failed to reclaim disk space");
+                }
+            }));
         }
     }
 
