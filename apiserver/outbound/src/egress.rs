@@ -72,8 +72,16 @@ static TUNNELS: OnceLock<Vec<(Network, Tunnel)>> = OnceLock::new();
 
 /// Loads the configuration file. Call once, before any client is created.
 pub fn configure(path: &Path) -> anyhow::Result<()> {
-    let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    TUNNELS.set(parse(&text)?).map_err(|_| anyhow!("egress selector is already configured"))
+    TUNNELS.set(load(path)?).map_err(|_| anyhow!("egress selector is already configured"))
+}
+
+/// Fails if [`configure`] would refuse the file.
+pub fn check_file(path: &Path) -> anyhow::Result<()> {
+    load(path).map(drop)
+}
+
+fn load(path: &Path) -> anyhow::Result<Vec<(Network, Tunnel)>> {
+    parse(&std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?)
 }
 
 /// Makes every connection to a webhook, Service, pod or kubelet fail, without a lookup of its name. Call it in place of

@@ -41,6 +41,22 @@ impl Document {
     }
 }
 
+/// Splits a stream before each `---` that begins a document. The first part may be empty.
+pub fn split_documents(stream: &str) -> Vec<&str> {
+    let mut documents = Vec::new();
+    let mut start = 0;
+    let mut offset = 0;
+    for line in stream.split_inclusive('\n') {
+        if line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
+            documents.push(&stream[start..offset]);
+            start = offset;
+        }
+        offset += line.len();
+    }
+    documents.push(&stream[start..]);
+    documents
+}
+
 /// Reads the first document of `yaml`.
 ///
 /// Errors print as go-yaml's (`yaml: line 3: mapping values are not allowed in this context`); the callers that wrap

@@ -5,14 +5,13 @@
 use std::sync::Arc;
 
 use kuorum_apiserver_admission::Chain;
-use kuorum_apiserver_core::audit::setup::AuditError;
-use kuorum_apiserver_core::auth;
 use kuorum_apiserver_core::tls::{ClientCa, TlsAcceptors};
-use kuorum_apiserver_options::{Config, ConfigError};
+use kuorum_apiserver_core::{audit, auth};
+use kuorum_apiserver_options::{AuditOptions, Config, ConfigError};
 use kuorum_cache::{PlainText, Store};
 use kuorum_encryption::Reencryptor;
 
-use super::{ServeError, assemble, configure_egress, controllers, load_certificates, store_config};
+use super::{ServeError, assemble, controllers, load_certificates, store_config};
 
 /// Checks what needs no file.
 pub fn flags(config: &Config) -> Result<(), ServeError> {
@@ -27,17 +26,18 @@ pub fn flags(config: &Config) -> Result<(), ServeError> {
     Ok(())
 }
 
-/// Loads the files that the flags name. It needs a runtime, and the egress selector can be loaded once per process.
+/// Loads the files that the flags name. It needs a runtime.
 pub fn files(config: Config) -> Result<(), ServeError> {
-    configure_egress(&config)?;
+    if let Some(path) = &config.backends.egress_selector_config_file {
+        kuorum_outbound::egress::check_file(path).map_err(ConfigError::load("egress-selector-config-file"))?;
+    }
     let client_ca = Arc::new(ClientCa::load(config.client_ca_file.as_deref())?);
     if config.tls_cert_file.is_some() {
         let (certificates, suites) = (Arc::new(load_certificates(&config)?), &config.serving.tls_cipher_suites);
         TlsAcceptors::new(certificates, vec![client_ca.clone()], &config.tls_min_version, suites)?;
     }
-    if let Some(path) = &config.audit.audit_policy_file {
-        kuorum_audit::Policy::load(path).map_err(AuditError::from)?;
-    }
+    // Opening the log would create it.
+    audit::setup::open(&AuditOptions { audit_log_path: None, ..config.audit.clone() })?;
     if let Some(path) = &config.serving.encryption_provider_config {
         Reencryptor::load(path).map_err(ConfigError::load("encryption-provider-config"))?;
     }

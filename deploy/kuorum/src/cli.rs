@@ -134,24 +134,34 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
 }
 
 /// Parses a command line of `kube-apiserver` or `etcd` for `kuorum check`.
-pub fn parse_server(arguments: Vec<OsString>, env: &Environment) -> Result<check::Parsed, String> {
-    let Invocation { command, warnings } = parse(arguments, env).map_err(|error| match error {
-        // Hints and the usage follow the first paragraph.
-        ParseError::Usage(error) => {
-            let text = error.to_string();
-            text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ").replace('\n', " ")
-        }
-        ParseError::Settings(error) => format!("{error:#}"),
-    })?;
+pub fn parse_server(arguments: Vec<OsString>, env: &Environment) -> Result<check::Parsed, check::Refusal> {
+    let Invocation { command, warnings } = parse(arguments, env).map_err(refusal)?;
     let (settings, files) = match command {
         Command::Apiserver(args) => {
             let files = input_files(&args.config.observability.process.flags);
             (check::Settings::FrontEnd(Box::new(args.config)), files)
         }
         Command::Storage(args) => (check::Settings::Member(Box::new(args.config)), Vec::new()),
-        _ => return Err("not a server".to_owned()),
+        _ => return Err(check::Refusal::Invalid("not a server".to_owned())),
     };
     Ok(check::Parsed { settings, warnings, files })
+}
+
+fn refusal(error: ParseError) -> check::Refusal {
+    match error {
+        ParseError::Usage(error) => {
+            // Hints and the usage follow the first paragraph.
+            let text = error.to_string();
+            let message =
+                text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ").replace('\n', " ");
+            match error.kind() {
+                clap::error::ErrorKind::MissingRequiredArgument => check::Refusal::Incomplete(message),
+                _ => check::Refusal::Invalid(message),
+            }
+        }
+        ParseError::Settings(error) if error.is::<std::io::Error>() => check::Refusal::Unreadable(format!("{error:#}")),
+        ParseError::Settings(error) => check::Refusal::Invalid(format!("{error:#}")),
+    }
 }
 
 /// Returns the files that a front-end reads, given the values of its flags.

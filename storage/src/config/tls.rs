@@ -1,6 +1,7 @@
 //! Turns a member's TLS flags into the settings of its client and peer connections.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use kuorum_certificates::ciphers::{self, Protocols};
 use kuorum_tls::KeyPair;
@@ -8,7 +9,7 @@ use rustls::pki_types::ServerName;
 use rustls::version::{TLS12, TLS13};
 
 use super::{Config, Error, flag_error};
-use crate::tls::{Allowed, Role, Settings};
+use crate::tls::{Allowed, Certificates, Role, Settings, Tls};
 
 /// The TLS flags besides the certificates that every member needs.
 #[derive(Debug, Clone, clap::Args)]
@@ -101,6 +102,25 @@ impl TlsOptions {
 }
 
 impl Config {
+    /// Returns the certificates, keys and revocation lists that the flags name.
+    pub fn tls_files(&self) -> Vec<PathBuf> {
+        let for_clients = [&self.cert_file, &self.key_file, &self.trusted_ca_file, &self.tls.client_crl_file];
+        let for_peers =
+            [&self.peer_cert_file, &self.peer_key_file, &self.peer_trusted_ca_file, &self.tls.peer_crl_file];
+        let as_peer_client = [&self.tls.peer_client_cert_file, &self.tls.peer_client_key_file];
+        for_clients.into_iter().chain(for_peers).chain(as_peer_client).flatten().cloned().collect()
+    }
+
+    /// Fails if a member would refuse one of [`Self::tls_files`] at its start.
+    pub fn check_tls_files(&self) -> Result<(), Error> {
+        self.load_certificates().map(drop)
+    }
+
+    pub(crate) fn load_certificates(&self) -> Result<Certificates, Error> {
+        let load = |settings: Option<Settings>| settings.map(|settings| Tls::new(settings).map(Arc::new)).transpose();
+        Ok(Certificates { client: load(self.client_tls()?)?, peer: load(self.peer_tls()?)? })
+    }
+
     pub fn client_tls(&self) -> Result<Option<Settings>, Error> {
         let files = [&self.cert_file, &self.key_file, &self.trusted_ca_file];
         self.tls_settings("cert-file", files, self.tls.allowed_clients(), Role::Client)

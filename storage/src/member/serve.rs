@@ -14,7 +14,6 @@ use crate::config::{Config, Serves};
 use crate::engine::data_dir::DataDir;
 use crate::error::{Error, Result};
 use crate::metrics;
-use crate::tls::{Certificates, Settings, Tls};
 use crate::transport::connect::PeerConnector;
 use crate::transport::listen::Socket;
 use crate::transport::platform::{Os, Platform};
@@ -67,10 +66,7 @@ async fn serve_member(
     shutdown: impl Future<Output = ()> + Send,
     report: ReadinessCallback,
 ) -> Result<()> {
-    let load = |settings: Option<Settings>| {
-        settings.map(|settings| Tls::new(settings).map(Arc::new)).transpose().map_err(crate::config::Error::from)
-    };
-    let certificates = Certificates { client: load(config.client_tls()?)?, peer: load(config.peer_tls()?)? };
+    let certificates = config.load_certificates()?;
     for name in kuorum_certificates::ciphers::weak_suites(&config.tls.cipher_suites) {
         tracing::warn!(name, "cipher suite is weak; not offering it");
     }

@@ -9,7 +9,7 @@ use kuorum_kinds::registry::Registry;
 use kuorum_migration::report::Reason;
 use kuorum_schema::features::Release;
 
-use super::report::Severity::{Blocker, Warning};
+use super::report::Severity::{Blocker, NotChecked, Warning};
 use super::report::{Report, Requirements};
 
 const SOURCE: &str = "snapshot";
@@ -67,6 +67,16 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
         member_disk_bytes: DISK_BASE_BYTES + 2 * survey.bytes,
     });
     Ok(())
+}
+
+/// Reports an upgrade that may come with the move. `inferred` is the release that the data shows.
+pub fn check_release(inferred: Option<Release>, report: &mut Report) {
+    let message = match inferred {
+        Some(release) if release != Release::OLDEST => return,
+        Some(oldest) => format!("the cluster's version, which is {oldest} or older. kuorum would serve it as {oldest}"),
+        None => format!("the cluster's version, which its data does not show. kuorum assumes {}", Release::BASELINE),
+    };
+    report.add(NotChecked, SOURCE, message);
 }
 
 /// Returns the built-in resources of which no version is served, by names such as `deployments.apps`.

@@ -1,20 +1,34 @@
 //! Checks a server's command line with the parser and the validation of the server itself.
 
 use std::ffi::OsString;
+use std::fmt::Display;
 use std::path::PathBuf;
 
 use kuorum_apiserver::server;
 use kuorum_apiserver_options::Config;
+use kuorum_apiserver_options::sni::SniCertKey;
 use kuorum_schema::features::Release;
 use kuorum_schema::messages::with_causes;
+use nix::unistd::{AccessFlags, access};
 
-use super::input::Server;
 use super::report::Report;
 use super::report::Severity::{Blocker, NotChecked, Warning};
+use super::server::{Flag, Server};
+use crate::pki;
 use crate::settings::Environment;
 
 /// The parser of the whole command line, which knows this command too.
-pub type Parser = fn(Vec<OsString>, &Environment) -> Result<Parsed, String>;
+pub type Parser = fn(Vec<OsString>, &Environment) -> Result<Parsed, Refusal>;
+
+/// Why a command line does not parse.
+pub enum Refusal {
+    /// No further flag would make it valid.
+    Invalid(String),
+    /// A flag lacks another that it requires, such as a certificate its key.
+    Incomplete(String),
+    /// A configuration file cannot be read on this machine.
+    Unreadable(String),
+}
 
 /// A server's command line.
 pub struct Parsed {
@@ -31,77 +45,149 @@ pub enum Settings {
 }
 
 /// Checks all that does not depend on the release. Returns the settings of a front-end, without the refused flags.
-pub fn check(server: &Server, parse: Parser, report: &mut Report) -> Option<Config> {
+pub fn check(server: &Server, parser: Parser, report: &mut Report) -> Option<Config> {
     let source = server.program.name();
-    let Parsed { settings, warnings, files } = parse_accepted(server, parse, report)?;
-    warnings.iter().for_each(|warning| report.add(Warning, source, warning));
-    let config = match settings {
-        Settings::FrontEnd(config) => *config,
+    let mut check = Check { server, source, parser, report, is_partial: false };
+
+    let flags = check.resolved_flags();
+    let Parsed { settings, warnings, files } = check.parse_accepted(&flags)?;
+    for warning in warnings {
+        check.report.add(Warning, source, warning);
+    }
+
+    match settings {
+        Settings::FrontEnd(config) => {
+            if let Err(error) = check.front_end(Config::clone(&config), files) {
+                check.refuse(error);
+            }
+            Some(*config)
+        }
         Settings::Member(config) => {
-            config.validate().unwrap_or_else(|error| report.add(Blocker, source, with_causes(&error.into())));
-            return None;
+            if let Err(error) = check.member(*config) {
+                check.refuse(with_causes(&error));
+            }
+            None
         }
-    };
-    let checked = server::check::flags(&config).and_then(|()| {
-        let Some(missing) = files.iter().find(|file| !file.exists()) else {
-            return server::check::files(config.clone());
-        };
-        let message = format!("the files of its flags, because {} is not on this machine", missing.display());
-        report.add(NotChecked, source, message);
+    }
+}
+
+/// The check of one server.
+struct Check<'a> {
+    server: &'a Server,
+    source: &'static str,
+    parser: Parser,
+    report: &'a mut Report,
+    /// Whether some settings are unknown. The others may then be invalid only for lack of those.
+    is_partial: bool,
+}
+
+impl<'a> Check<'a> {
+    /// Returns the flags whose values are known, and reports all other settings.
+    fn resolved_flags(&mut self) -> Vec<Flag<'a>> {
+        let server = self.server;
+        let (unresolved, resolved): (Vec<_>, Vec<_>) =
+            server.flags().partition(|flag| flag.iter().any(|word| word.is_unresolved));
+        self.is_partial = !unresolved.is_empty() || !server.unread.is_empty();
+
+        for unread in &server.unread {
+            self.skip(unread);
+        }
+        for flag in unresolved {
+            let name = flag[0].text.split('=').next().unwrap_or_default();
+            self.skip(format!("{name}, because its value is known only at run time: use --pid"));
+        }
+        resolved
+    }
+
+    /// Parses the command line without the flags that the server refuses, and reports those.
+    fn parse_accepted(&mut self, flags: &[Flag<'a>]) -> Option<Parsed> {
+        let mut result = self.parse(flags);
+        // Without any flag, only the environment can be at fault.
+        if matches!(result, Err(Refusal::Invalid(_))) && self.parse(&[]).is_ok() {
+            let accepted = self.accepted_flags(flags);
+            result = self.parse(&accepted);
+        }
+
+        match result {
+            Ok(parsed) => return Some(parsed),
+            Err(Refusal::Invalid(error)) => self.report.add(Blocker, self.source, error),
+            Err(Refusal::Incomplete(error)) => self.refuse(error),
+            Err(Refusal::Unreadable(error)) => self.skip(format!("its configuration file: {error}")),
+        }
+        self.skip("its other settings, which depend on that");
+        None
+    }
+
+    /// The parser stops at its first error, so only adding the flags one by one finds all errors.
+    fn accepted_flags(&mut self, flags: &[Flag<'a>]) -> Vec<Flag<'a>> {
+        let mut accepted = Vec::new();
+        for flag in flags {
+            accepted.push(*flag);
+            if let Err(Refusal::Invalid(error)) = self.parse(&accepted) {
+                accepted.pop();
+                self.report.add(Blocker, self.source, error);
+            }
+        }
+        accepted
+    }
+
+    fn parse(&self, flags: &[Flag<'_>]) -> Result<Parsed, Refusal> {
+        let words = flags.iter().copied().flatten().map(|word| word.text.as_str());
+        let arguments = std::iter::once(self.source).chain(words).map(OsString::from).collect();
+        (self.parser)(arguments, &self.server.env)
+    }
+
+    fn front_end(&mut self, mut config: Config, mut files: Vec<PathBuf>) -> anyhow::Result<()> {
+        pki::defaults::front_end_list(&mut config);
+        server::check::flags(&config)?;
+        if config.authentication.service_account_signing_endpoint.is_some() {
+            self.skip("--service-account-signing-endpoint, because the signer is not called");
+        }
+
+        let named = config.serving.tls_sni_cert_key.iter().filter_map(|text| SniCertKey::parse(text).ok());
+        files.extend(named.flat_map(|pair| [pair.cert, pair.key]));
+        files.extend(config.authentication.client_ca_crl_file.clone());
+        if self.can_read(&files) {
+            server::check::files(config)?;
+            files.iter().for_each(|file| self.report.add_file(file));
+        }
         Ok(())
-    });
-    checked.unwrap_or_else(|error| report.add(Blocker, source, error));
-    Some(config)
-}
-
-/// A flag, and its value if that is a separate word.
-type Flag<'a> = &'a [String];
-
-/// Parses the command line without the flags that the server refuses, and reports those.
-fn parse_accepted(server: &Server, parse: Parser, report: &mut Report) -> Option<Parsed> {
-    let source = server.program.name();
-    let parse = |flags: &[Flag<'_>]| {
-        let words = flags.concat().into_iter().map(OsString::from);
-        parse(std::iter::once(source.into()).chain(words).collect(), &server.env)
-    };
-
-    let all: Vec<Flag<'_>> = server.arguments.chunk_by(|_, next| !next.starts_with('-')).collect();
-    let known = with_known_values(server, &all, report);
-    if let Ok(parsed) = parse(&known) {
-        return Some(parsed);
     }
 
-    // The parser stops at its first error, so only adding the flags one by one finds all errors.
-    let mut accepted = Vec::new();
-    let mut parsed = parse(&accepted).map_err(|error| report.add(Blocker, source, error)).ok()?;
-    for flag in known {
-        let add = |added: &[_]| {
-            let flags = [&accepted[..], added].concat();
-            parse(&flags).map(|parsed| (flags, parsed))
+    fn member(&mut self, mut config: kuorum_storage::Config) -> anyhow::Result<()> {
+        pki::defaults::member_lists(&mut config);
+        config.validate()?;
+
+        let files = config.tls_files();
+        if self.can_read(&files) {
+            config.check_tls_files()?;
+            files.iter().for_each(|file| self.report.add_file(file));
+        }
+        Ok(())
+    }
+
+    /// Returns whether all files are readable here, and reports the first that is not.
+    fn can_read(&mut self, files: &[PathBuf]) -> bool {
+        let Some(file) = files.iter().find(|file| access(file.as_path(), AccessFlags::R_OK).is_err()) else {
+            return true;
         };
-        // Some flags require each other, such as a certificate and its key.
-        let add_with_partner = || all.iter().find_map(|partner| add(&[*partner, flag]).ok());
+        let problem = if file.try_exists().unwrap_or(true) { "is not readable" } else { "is not on this machine" };
+        self.skip(format!("the files of its flags, because {} {problem}", file.display()));
+        false
+    }
 
-        match add(&[flag]).or_else(|error| add_with_partner().ok_or(error)) {
-            Ok(extended) => (accepted, parsed) = extended,
-            Err(error) => report.add(Blocker, source, error),
+    /// Reports that the server would not start with the known settings.
+    fn refuse(&mut self, error: impl Display) {
+        if self.is_partial {
+            self.skip(format!("whether it starts. With the known settings alone, it would not: {error}"));
+        } else {
+            self.report.add(Blocker, self.source, error);
         }
     }
-    Some(parsed)
-}
 
-/// Leaves out the flags whose values only the kubelet knows, and reports those.
-fn with_known_values<'a>(server: &Server, flags: &[Flag<'a>], report: &mut Report) -> Vec<Flag<'a>> {
-    let source = server.program.name();
-    let mut known = Vec::new();
-    for flag in flags {
-        let is_used = |name: &&String| flag.iter().any(|word| word.contains(&format!("$({name})")));
-        match server.unknown_variables.iter().find(is_used) {
-            Some(name) => report.add(NotChecked, source, format!("{}, because the kubelet sets {name}", flag[0])),
-            None => known.push(*flag),
-        }
+    fn skip(&mut self, what: impl Display) {
+        self.report.add(NotChecked, self.source, what);
     }
-    known
 }
 
 /// Checks the gates and APIs under `release`, or else under that of the server's image.

@@ -1,103 +1,94 @@
-//! Reads the command lines of kube-apiserver and etcd from static Pod manifests and text files.
+//! Finds kube-apiserver and etcd in manifests, systemd units, scripts and running processes.
+
+mod files;
+mod manifest;
+mod shell;
+mod unit;
 
 use std::path::Path;
 
-use anyhow::{Context, Result, bail, ensure};
-use kuorum_schema::Value;
-use kuorum_schema::api::core_v1::{Container, Pod};
+use anyhow::{Context, Result, ensure};
 
-use crate::drop_in::Program;
-use crate::settings::{self, Environment};
-
-/// How a server is started.
-#[derive(Debug)]
-pub struct Server {
-    pub program: Program,
-    /// Without the program.
-    pub arguments: Vec<String>,
-    pub env: Environment,
-    /// The variables whose values only the kubelet knows.
-    pub unknown_variables: Vec<String>,
-    /// The minor version in the tag of its image.
-    pub minor_version: Option<u32>,
-}
+use super::report::Severity::NotChecked;
+use super::report::{INPUT, Report};
+use super::server::{Server, Word};
 
 /// Returns the servers of a file, or of the manifests in a directory.
-pub fn read(path: &Path) -> Result<Vec<Server>> {
-    let name = path.display();
-    let mut servers = Vec::new();
-    if path.is_dir() {
-        let entries = std::fs::read_dir(path).with_context(|| format!("read {name}"))?;
-        let mut files = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
-        files.sort();
-        // The kubelet skips hidden files too.
-        let is_hidden = |file: &Path| file.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"."));
-        for file in files.iter().filter(|file| file.is_file() && !is_hidden(file)) {
-            servers.extend(from_manifest(&settings::read_map(file)?.into()));
-        }
-    } else {
-        let content = settings::read_bounded(path)?;
-        let text = String::from_utf8_lossy(&kuorum_schema::text::to_utf8_bytes(&content)).into_owned();
-        match settings::parse_yaml(text.as_bytes()) {
-            Ok(manifest) if manifest["kind"].is_set() => servers = from_manifest(&manifest),
-            Err(error) if text.contains("kind:") => return Err(error.context(format!("{name} is not YAML"))),
-            _ => servers.push(from_text(&text).with_context(|| name.to_string())?),
-        }
-    }
-    ensure!(!servers.is_empty(), "{name} has no Pod that runs kube-apiserver or etcd");
+pub fn read(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
+    let earlier_findings = report.findings.len();
+    let servers = if path.is_dir() { read_directory(path, report)? } else { read_file(path, report)? };
+
+    ensure!(
+        !servers.is_empty() || report.findings.len() > earlier_findings,
+        "{} has no command line of kube-apiserver or etcd: name the running server with --pid",
+        path.display()
+    );
     Ok(servers)
 }
 
-fn from_manifest(manifest: &Value) -> Vec<Server> {
-    Pod::of(manifest).spec().containers().iter().filter_map(from_container).collect()
-}
-
-fn from_container(container: &Container) -> Option<Server> {
-    let (mut env, mut unknown_variables) = (Environment::new(), Vec::new());
-    let mut words: Vec<String> = container.command().iter().chain(container.args()).map(str::to_owned).collect();
-    // A script of a shell may start the server.
-    if let [_, option, script] = &words[..]
-        && option == "-c"
-    {
-        words = shlex::split(script)?;
-    }
-    for variable in container.env() {
-        if variable.value_from().present().is_some() {
-            unknown_variables.push(variable.name().to_owned());
-            continue;
+fn read_directory(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
+    let mut servers = Vec::new();
+    for file in files::list(path)? {
+        let origin = file.display().to_string();
+        let text = files::read(&file, report)?;
+        for object in manifest::parse(&text).with_context(|| format!("{origin} is not YAML"))? {
+            servers.extend(manifest::servers(&object, &origin, report));
         }
-        env.insert(variable.name().to_owned(), variable.value().into());
-        let reference = format!("$({})", variable.name());
-        words.iter_mut().for_each(|word| *word = word.replace(&reference, variable.value()));
     }
-    let (repository, tag) = container.image().split('@').next()?.rsplit_once(':').unwrap_or((container.image(), ""));
-    if container.command().is_empty() {
-        words.insert(0, repository.to_owned());
-    }
-    let minor_version = tag.strip_prefix("v1.").and_then(|rest| rest.split('.').next()?.parse().ok());
-    Some(Server { env, unknown_variables, minor_version, ..from_words(words).ok()? })
+    Ok(servers)
 }
 
-/// Reads a command line with a shell's quoting, which may be the `ExecStart` of a systemd unit. Flags without a program
-/// are those of kube-apiserver.
-fn from_text(text: &str) -> Result<Server> {
-    let text = text.replace("\r\n", "\n").replace("\\\n", " ");
-    let line = text.lines().find_map(|line| line.strip_prefix("ExecStart=").filter(|command| !command.is_empty()));
-    let mut words = shlex::split(line.unwrap_or(&text)).context("a quotation mark is not closed")?;
-    if words.first().is_some_and(|first| first.starts_with("--")) {
-        words.insert(0, Program::KubeApiserver.name().to_owned());
+fn read_file(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
+    let origin = path.display().to_string();
+    let text = files::read(path, report)?;
+
+    match manifest::parse(&text) {
+        Ok(objects) if objects.iter().any(|object| object["kind"].is_set()) => {
+            Ok(objects.iter().flat_map(|object| manifest::servers(object, &origin, report)).collect())
+        }
+        _ if unit::is_unit(&text) => {
+            let servers = unit::servers(path, &text, report).with_context(|| origin.clone())?;
+            if servers.is_empty() {
+                let message = format!("{origin}, because ExecStart names neither kube-apiserver nor etcd: use --pid");
+                report.add(NotChecked, INPUT, message);
+            }
+            Ok(servers)
+        }
+        Err(error) if text.contains("kind:") => Err(error.context(format!("{origin} is not YAML"))),
+        _ => {
+            shell::servers_of_text(&text, &origin).with_context(|| format!("{origin}: a quotation mark is not closed"))
+        }
     }
-    from_words(words)
 }
 
-/// Skips the words before the program, such as `exec` or `go-runner`.
-pub fn from_words(mut words: Vec<String>) -> Result<Server> {
-    let program = |(at, word): (usize, &String)| {
-        Some((at, Program::from_argv0(word.as_ref()).filter(|_| !word.starts_with('-'))?))
-    };
-    let Some((position, program)) = words.iter().enumerate().find_map(program) else {
-        bail!("this is neither a manifest nor a command line of kube-apiserver or etcd");
-    };
-    let arguments = words.split_off(position + 1);
-    Ok(Server { program, arguments, env: Environment::new(), unknown_variables: Vec::new(), minor_version: None })
+/// Returns the servers of a command line whose words need no expansion.
+pub fn from_words(words: &[String], origin: &str) -> Result<Vec<Server>> {
+    let words: Vec<Word> = words.iter().map(Word::literal).collect();
+    let servers = shell::servers_of_command(&words, origin);
+    ensure!(!servers.is_empty(), "{origin} runs neither kube-apiserver nor etcd");
+    Ok(servers)
+}
+
+/// Returns the server that runs as the process `pid`.
+pub fn from_process(pid: u32) -> Result<Vec<Server>> {
+    let mut servers = from_words(&process_strings(pid, "cmdline")?, &format!("process {pid}"))?;
+    let environment = process_strings(pid, "environ");
+
+    for server in &mut servers {
+        match &environment {
+            Ok(variables) => {
+                for (name, value) in variables.iter().filter_map(|variable| variable.split_once('=')) {
+                    server.inherit(name, Some(value));
+                }
+            }
+            Err(error) => server.unread.push(format!("its environment: {error:#}")),
+        }
+    }
+    Ok(servers)
+}
+
+fn process_strings(pid: u32, file: &str) -> Result<Vec<String>> {
+    let path = format!("/proc/{pid}/{file}");
+    let content = std::fs::read(&path).with_context(|| format!("read {path}"))?;
+    Ok(String::from_utf8_lossy(&content).split_terminator('\0').map(str::to_owned).collect())
 }

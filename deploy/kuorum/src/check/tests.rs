@@ -1,21 +1,32 @@
 //! Tests the findings for manifests and command lines.
 
+use clap::FromArgMatches;
+use serde_json::{Value, json};
+
 use super::report::Severity::{self, Blocker, NotChecked, Warning};
 use super::*;
 
-async fn findings(content: &str) -> Result<Vec<(Severity, String)>> {
+const REFUSED: (Severity, &str) = (Blocker, "--teleport");
+
+async fn report_of(path: &Path) -> Result<Report> {
     crate::runtime::install_crypto();
+    let command = CheckArgs::augment_args(clap::Command::new("check"));
+    let args = CheckArgs::from_arg_matches(&command.try_get_matches_from([Path::new("check"), path])?)?;
+    check(&args, crate::cli::parse_server).await
+}
+
+/// Leaves out the defaults that differ, on which nearly every short command line relies.
+async fn findings(content: &str) -> Result<Vec<(Severity, String)>> {
     let file = tempfile::NamedTempFile::new()?;
     std::fs::write(file.path(), content)?;
-    let args = CheckArgs {
-        paths: vec![file.path().to_owned()],
-        command_line: Vec::new(),
-        snapshot: None,
-        encryption_provider_config: None,
-        write_out: Output::Json,
-    };
-    let report = check(&args, crate::cli::parse_server).await?;
-    Ok(report.findings.into_iter().map(|finding| (finding.severity, finding.message)).collect())
+
+    let mut findings = report_of(file.path()).await?.findings;
+    findings.retain(|finding| !finding.message.starts_with("a default differs"));
+    Ok(findings.into_iter().map(|finding| (finding.severity, finding.message)).collect())
+}
+
+fn pod(command: &[&str]) -> Value {
+    json!({"kind": "Pod", "spec": {"containers": [{"name": "kube-apiserver", "command": command}]}})
 }
 
 async fn assert_findings(content: &str, expected: &[(Severity, &str)]) {
@@ -39,7 +50,7 @@ spec:
     env: [{name: PORT, value: '443'}, {name: IP, valueFrom: {fieldRef: {fieldPath: status.podIP}}}]
 ";
     let expected = [
-        (NotChecked, "the kubelet sets IP"),
+        (NotChecked, "--advertise-address"),
         (Blocker, "--teleport"),
         (Warning, "--watch-cache has no effect"),
         (Warning, "single store"),
@@ -70,12 +81,13 @@ async fn command_lines_get_the_validation_of_their_server() {
 async fn flags_that_require_each_other_are_blockers_only_without_their_partner() {
     let pairs = "--kubelet-client-certificate=/none --proxy-client-key-file /none \
                  --kubelet-client-key=/none --proxy-client-cert-file /none";
+    let others = (NotChecked, "its other settings");
     let files = (NotChecked, "/none is not on this machine");
 
     assert_findings(pairs, &[files]).await;
     assert_findings(&format!("--teleport {pairs} --warp"), &[(Blocker, "--teleport"), (Blocker, "--warp"), files])
         .await;
-    assert_findings("--kubelet-client-certificate=/none", &[(Blocker, "--kubelet-client-key")]).await;
+    assert_findings("--kubelet-client-certificate=/none", &[(Blocker, "--kubelet-client-key"), others]).await;
 
     let manifest = r"
 kind: Pod
@@ -84,7 +96,110 @@ spec:
   - command: [kube-apiserver, --kubelet-client-certificate=/none, --kubelet-client-key=/none/$(NODE)]
     env: [{name: NODE, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}]
 ";
-    assert_findings(manifest, &[(NotChecked, "the kubelet sets NODE"), files]).await;
+    assert_findings(manifest, &[(NotChecked, "--kubelet-client-key"), (NotChecked, "whether it starts"), others]).await;
+}
+
+#[tokio::test]
+async fn lists_workloads_and_later_documents_are_read() {
+    let refused = pod(&["kube-apiserver", "--teleport"]);
+
+    assert_findings(&format!("---\n{}\n---\n{refused}", pod(&["etcd"])), &[REFUSED]).await;
+    assert_findings(&json!({"kind": "List", "items": [refused, refused]}).to_string(), &[REFUSED, REFUSED]).await;
+    assert_findings(&json!({"kind": "Deployment", "spec": {"template": refused}}).to_string(), &[REFUSED]).await;
+}
+
+#[tokio::test]
+async fn the_command_of_a_script_is_found() {
+    for script in [
+        "exec kube-apiserver \\\n  --teleport 1>>server.log 2>&1",
+        "mkdir -p /var/lib/etcd # it's needed\nA=b /bin/kube-apiserver '--tele'\"port\" | tee -a log",
+        "/go-runner --also-stdout /bin/kube-apiserver --teleport &> log",
+    ] {
+        assert_findings(&pod(&["/bin/bash", "-ec", script]).to_string(), &[REFUSED]).await;
+    }
+}
+
+#[tokio::test]
+async fn what_the_input_does_not_tell_is_not_checked() {
+    assert_findings(&pod(&["/start.sh"]).to_string(), &[(NotChecked, "not understood")]).await;
+    assert_findings("[Service]\nExecStart=/start.sh", &[(NotChecked, "ExecStart")]).await;
+    assert_findings("kube-apiserver --secure-port=$(cat port | head)", &[(NotChecked, "--secure-port")]).await;
+    assert_findings(". /etc/etcd.env; etcd", &[(NotChecked, "the script")]).await;
+    assert_findings("etcd --config-file=/none", &[(NotChecked, "/none"), (NotChecked, "other settings")]).await;
+
+    let unit = "[Service]\nEnvironmentFile=-/none\nExecStart=/bin/kube-apiserver $OPTIONS";
+    assert_findings(unit, &[(NotChecked, "/none"), (NotChecked, "$OPTIONS"), (NotChecked, "defaults")]).await;
+}
+
+#[tokio::test]
+async fn a_unit_is_read_with_its_drop_ins_and_environment_files() {
+    let dir = tempfile::tempdir().unwrap();
+    let write = |name: &str, text: &str| std::fs::write(dir.path().join(name), text).unwrap();
+    std::fs::create_dir(dir.path().join("etcd.service.d")).unwrap();
+    write("etcd.service", &format!("[Service]\nEnvironmentFile={}/%p.env\nExecStart=etcd --old", dir.path().display()));
+    write("etcd.service.d/a.conf", "[Service]\nExecStart=\nExecStart=-/bin/etcd $UNSET \\\n# note\n $OPTIONS");
+    write("etcd.env", "OPTIONS=\"--snapshot-count=9\n --teleport\"\nETCD_HEARTBEAT_INTERVAL=900\n");
+
+    let report = report_of(&dir.path().join("etcd.service")).await.unwrap();
+
+    assert_eq!(report.servers.len(), 1);
+    assert_eq!(report.files.len(), 3);
+    assert_eq!(report.blockers(), 2, "{report}");
+    let text = report.to_string();
+    assert!(text.contains("--teleport") && text.contains("heartbeat"), "{text}");
+}
+
+#[tokio::test]
+async fn the_certificates_of_a_member_are_loaded() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let path = file.path().display().to_string();
+    let urls = "--listen-client-urls=https://127.0.0.1:2379 --advertise-client-urls=https://127.0.0.1:2379";
+
+    let line = format!("etcd {urls} --cert-file={path} --key-file={path} --trusted-ca-file={path}");
+    assert_findings(&line, &[(Blocker, path.as_str())]).await;
+}
+
+#[cfg(target_os = "linux")]
+#[test]
+fn a_process_is_read_with_its_environment() {
+    use std::io::Read;
+    use std::os::unix::process::CommandExt;
+    use std::process::{Command, Stdio};
+
+    let mut command = Command::new("bash");
+    command.arg0("etcd").args(["-c", "echo; read"]).env("ETCD_NAME", "a b");
+    let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+    child.stdout.take().unwrap().read_exact(&mut [0]).unwrap();
+
+    let servers = input::from_process(child.id()).unwrap();
+    child.wait().unwrap();
+
+    assert_eq!(servers[0].arguments[1].text, "echo; read");
+    assert_eq!(servers[0].env["ETCD_NAME"], "a b");
+}
+
+#[test]
+fn a_default_differs_only_without_its_flag() {
+    let needed = |line: &str| -> Vec<&'static str> {
+        let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
+        let servers = input::from_words(&words, "a test").unwrap();
+        defaults::differences(&servers[0]).unwrap().iter().map(|difference| difference.flag).collect()
+    };
+
+    assert_eq!(needed("kube-apiserver --cert-dir=a"), ["--allow-privileged=false", "--authorization-mode=AlwaysAllow"]);
+    let explicit = "kube-apiserver --allow_privileged --authorization-config a --tls-cert-file=a";
+    assert!(needed(explicit).is_empty());
+    assert_eq!(needed(&format!("{explicit} --audit-log-path=a --audit-log-maxage=3")), ["--audit-log-maxbackup=0"]);
+}
+
+#[test]
+fn a_snapshot_of_the_oldest_release_may_be_older() {
+    let mut report = Report::default();
+    data::check_release(Some(Release::LATEST), &mut report);
+    assert!(report.findings.is_empty());
+
+    data::check_release(Some(Release::OLDEST), &mut report);
+    assert!(report.findings[0].message.contains("or older"));
 }
 
 #[tokio::test]

@@ -39,19 +39,15 @@ impl Files {
 /// Parses the documents of a YAML or JSON file, without the empty ones. Duplicate keys are errors.
 pub fn documents(contents: &[u8]) -> anyhow::Result<Vec<Value>> {
     let text = text::decode(contents)?;
-    let (mut starts, mut offset) = (vec![0], 0);
-    for line in text.split_inclusive('\n') {
-        if line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
-            starts.push(offset);
-        }
-        offset += line.len();
-    }
-    starts.push(offset);
-    let parse = |bounds: &[usize]| {
-        let document = yaml::to_json(&text.as_bytes()[bounds[0]..bounds[1]])?;
+    let parse = |text: &str| {
+        let document = yaml::to_json(text.as_bytes())?;
         document.strict_error().map_or(Ok(document.value), |error| Err(anyhow!(error)))
     };
-    starts.windows(2).map(parse).filter(|document| !matches!(document, Ok(Value::Null))).collect()
+    yaml::split_documents(&text)
+        .into_iter()
+        .map(parse)
+        .filter(|document| !matches!(document, Ok(Value::Null)))
+        .collect()
 }
 
 #[cfg(test)]

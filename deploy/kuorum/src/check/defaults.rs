@@ -1,0 +1,64 @@
+//! The defaults in which kuorum differs from kube-apiserver, so that the same command line would mean something else.
+
+use anyhow::{Result, ensure};
+
+use super::report::Report;
+use super::report::Severity::{NotChecked, Warning};
+use super::server::{Server, Word};
+use crate::drop_in::Program;
+
+/// From this minor version on, kube-apiserver deletes old audit logs by default, as kuorum does.
+const PRUNES_AUDIT_LOGS_SINCE: u32 = 36;
+
+/// A default of kube-apiserver that a command line relies on.
+pub struct Difference {
+    /// The flag that keeps kube-apiserver's behavior.
+    pub flag: &'static str,
+    /// What kuorum does without it.
+    consequence: &'static str,
+}
+
+/// Looks only at the names of the flags, so it also works for a command line that has a blocker.
+pub fn differences(server: &Server) -> Result<Vec<Difference>> {
+    if server.program != Program::KubeApiserver {
+        return Ok(Vec::new());
+    }
+    let hides_flags = server.arguments.iter().any(|word| word.is_unresolved && word.flag_name().is_none());
+    ensure!(!hides_flags, "some flags of {} are known only at run time", server.origin);
+
+    let names = || server.arguments.iter().filter_map(Word::flag_name);
+    let has = |name: &str| names().any(|given| given.replace('_', "-") == name);
+    let mut found = Vec::new();
+    let mut add = |flag, consequence| found.push(Difference { flag, consequence });
+
+    if !has("allow-privileged") {
+        add("--allow-privileged=false", "admits privileged containers");
+    }
+    if !has("authorization-mode") && !has("authorization-config") {
+        add("--authorization-mode=AlwaysAllow", "authorizes with Node,RBAC");
+    }
+    if !has("cert-dir") && !has("tls-cert-file") {
+        add("--cert-dir=/var/run/kubernetes", "has no serving certificate, and does not start");
+    }
+    if has("audit-log-path") && server.minor_version.is_none_or(|minor| minor < PRUNES_AUDIT_LOGS_SINCE) {
+        if !has("audit-log-maxage") {
+            add("--audit-log-maxage=0", "deletes audit logs after 366 days, as Kubernetes does from 1.36");
+        }
+        if !has("audit-log-maxbackup") {
+            add("--audit-log-maxbackup=0", "keeps 100 audit logs, as Kubernetes does from 1.36");
+        }
+    }
+    Ok(found)
+}
+
+pub fn check(server: &Server, report: &mut Report) {
+    let source = server.program.name();
+    match differences(server) {
+        Ok(differences) => {
+            for Difference { flag, consequence } in differences {
+                report.add(Warning, source, format!("a default differs: without {flag}, kuorum {consequence}"));
+            }
+        }
+        Err(reason) => report.add(NotChecked, source, format!("the defaults that differ, because {reason}")),
+    }
+}
