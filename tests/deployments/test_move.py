@@ -81,6 +81,16 @@ esac
         move = ROOT / "deploy/kubeadm/move"
         return run(move, "to-kuorum", "--dry-run", *options, env=os.environ | environment, code=code)
 
+    def test_the_move_does_not_turn_privileged_containers_on(self) -> None:
+        old = self.kubernetes / "manifests/kube-apiserver.yaml"
+        new = self.kubernetes / "move.next/new/kube-apiserver.yaml"
+        self.dry_run()
+        self.assertNotIn("--allow-privileged=false", new.read_text())
+
+        old.write_text(old.read_text().replace("--allow-privileged=true", "--profiling=false"))
+        self.dry_run()
+        self.assertIn("--allow-privileged=false", new.read_text())
+
     def test_only_a_blocker_stops_the_move(self):
         report = json.loads(run(KUORUM, "check", self.kubernetes / "manifests", "--write-out=json"))
         self.assertEqual(report["blockers"], 0)
