@@ -1,6 +1,7 @@
 """Gives kube-apiserver and kuorum the same generated settings, and reports where they disagree.
 
-The exit status is 1 if a difference is not listed in intended.toml. See docs/testing.md.
+The exit status is 1 if a difference is not listed in intended.toml, or if `kuorum check` misjudges a start.
+See docs/testing.md.
 """
 
 import argparse
@@ -15,11 +16,13 @@ from random import Random
 from ..client import SetupError
 from ..launch import Launcher, release_of, run
 from .cases import Case, generate
+from .check import misjudgment
 from .compare import differences, reason
 from .fixtures import Fixtures
 from .servers import Outcome, Program
 
 AGREE, UNLISTED, FAILED = "agree", "differ, and are not listed", "could not be run"
+MISJUDGED = "are misjudged by `kuorum check`"
 
 
 class Reference:
@@ -51,15 +54,26 @@ def parse_arguments() -> argparse.Namespace:
     return parser.parse_args()
 
 
+def flags_to_check(case: Case, reference: Reference, candidate: Program) -> list[str]:
+    """Restores the files of the start, and adds a serving certificate, which `kuorum dev` generates for itself."""
+    pair = candidate.fixtures.directory / "mock"
+    serving = [f"--tls-cert-file={pair}.crt", f"--tls-private-key-file={pair}.key"]
+    return [f"--emulated-version={release_of(reference.version)}", *serving, *candidate.prepare(case)]
+
+
 def compare(name: str, case: Case, reference: Reference, candidate: Program, results: Counter[str]) -> None:
     try:
         expected = reference.outcomes(case)
-        found = list(differences(case, expected, list(candidate.run(case, expected))))
+        actual = list(candidate.run(case, expected))
+        misjudged = misjudgment(candidate.command[0], flags_to_check(case, reference, candidate), actual[0])
     except SetupError as error:
         results[FAILED] += 1
         print(f"\n## `{name}` {FAILED}\n\n{case.describe(0)}\n{error}", flush=True)
         return
-    for step, difference in enumerate(found):
+    if misjudged:
+        results[MISJUDGED] += 1
+        print(f"\n## `{name}`\n\n```text\n{case.describe(0)}\n\n{misjudged}\n```", flush=True)
+    for step, difference in enumerate(differences(case, expected, actual)):
         if not difference:
             event = "reload" if step else "start"
             results[f"{AGREE}: both {'accept' if expected[step].accepted else 'refuse'} the {event}"] += 1
@@ -92,7 +106,7 @@ def main() -> int:
     print("\n".join(f"- {number} {result}" for result, number in sorted(results.items())))
     # Two servers that never start would agree about everything.
     has_started = args.cases or results[f"{AGREE}: both accept the start"]
-    return 0 if has_started and not results[UNLISTED] and not results[FAILED] else 1
+    return 0 if has_started and not any(results[bad] for bad in (UNLISTED, MISJUDGED, FAILED)) else 1
 
 
 if __name__ == "__main__":

@@ -27,6 +27,7 @@ COMMON_FLAGS = [
     "--service-account-key-file=$DIR/signing.key",
     "--service-account-signing-key-file=$DIR/signing.key",
 ]
+ENVIRONMENT = {"GOGC": "400", "RUST_MIN_STACK": str(16 << 20), **os.environ}
 # The lines in which the two servers log the result of a reload.
 RELOADED = r"reloaded (authentication|authz) config|Loaded a new CA Bundle|(configuration|client CA) reloaded"
 NOT_RELOADED = r'failed to \w+ authentication config|"reloading authorization config"|failed to reload'
@@ -54,9 +55,8 @@ class Program:
     def run(self, case: Case, expected: list[Outcome]) -> Iterator[Outcome]:
         """Yields no more outcomes than are `expected`, if any are."""
         port, path = free_port(), self.fixtures.directory / "server.log"
-        environment = {"GOGC": "400", "RUST_MIN_STACK": str(16 << 20), **os.environ}
-        command = [*self.command, f"--secure-port={port}", *self._prepare(case)]
-        with path.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, env=environment) as process:
+        command = [*self.command, f"--secure-port={port}", *self.prepare(case)]
+        with path.open("w") as log, subprocess.Popen(command, stdout=log, stderr=log, env=ENVIRONMENT) as process:
             try:
                 yield from self._observe(case, expected, process, f"https://127.0.0.1:{port}", path)
             finally:
@@ -76,7 +76,7 @@ class Program:
             error = self._last(f"(?:{NOT_RELOADED}).*", logged)
             yield Outcome(not error, error or self._last(WARNING, logged), self._access(url, expected[step:][:1]))
 
-    def _prepare(self, case: Case) -> list[str]:
+    def prepare(self, case: Case) -> list[str]:
         """Writes the files, and returns the flags."""
         for name in ["working", "broken"]:
             self._write(name, files.kubeconfig(name))
