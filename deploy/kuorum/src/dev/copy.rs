@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use kuorum_ctl::cli::signals;
 use kuorum_ctl::{ClusterData, MomentArgs};
 
 /// Marks a directory whose store is a copy, and is locked while that is served.
@@ -31,6 +32,8 @@ impl StoreCopy {
         let mark = File::create(&mark).with_context(|| format!("create {}", mark.display()))?;
         ensure!(mark.try_lock().is_ok(), "another process serves {name}: choose another --data-dir");
         remove(store).with_context(|| format!("remove {}", store.display()))?;
+
+        signals::remove_on_forced_exit(store.to_owned());
         let mut copy = StoreCopy { store: store.to_owned(), _mark: mark, description: String::new() };
         eprintln!("Reading {}", data.source.display());
         copy.description = data.restore(moment, store).await?;
