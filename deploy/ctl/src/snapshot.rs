@@ -1,5 +1,6 @@
 //! `ctl snapshot`: saves, inspects and restores snapshots, and converts them from and to etcd's.
 
+mod compression;
 mod conversion;
 mod etcd;
 mod export;
@@ -20,6 +21,7 @@ use kuorum_etcd::snapshot::Reader;
 use kuorum_storage::snapshot;
 use serde_json::json;
 
+pub(super) use self::compression::ensure_uncompressed;
 pub(super) use self::conversion::progress_bar;
 pub(super) use self::etcd::is_etcd_file;
 pub use self::moment::MomentArgs;

@@ -14,6 +14,7 @@ use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::Endpoint;
 
+use super::compression::ensure_uncompressed;
 use super::conversion::records;
 use crate::ConnectionArgs;
 use crate::dial::Route;
@@ -21,6 +22,9 @@ use crate::dial::Route;
 /// The warning about a copied database, which follows its name.
 pub const NO_HASH: &str = "is a copy of etcd's database, not a snapshot. It has no hash that would reveal damage, and \
                            may lack the last writes in etcd's log. Prefer `etcdctl snapshot save`.";
+
+/// etcd's database is read out of order.
+pub const NO_PIPE: &str = "a snapshot of etcd cannot be read from a pipe: unpack it to a file";
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -36,8 +40,10 @@ pub fn is_url(location: &str) -> bool {
     location.contains("://")
 }
 
-/// Returns whether a file is etcd's. A pipe is taken for a snapshot of kuorum, since looking would consume its start.
+/// Returns whether a file is etcd's, and fails if it is compressed. A pipe is taken for a snapshot of kuorum, since
+/// looking would consume its start.
 pub fn is_etcd_file(path: &Path) -> io::Result<bool> {
+    ensure_uncompressed(path)?;
     Ok(path.metadata()?.is_file() && snapshot::is_etcd_file(path)?)
 }
 
@@ -87,6 +93,9 @@ impl Source for Etcd {
 
 fn open_file(path: &Path, expect_hash: bool) -> Result<snapshot::Reader> {
     ensure!(!path.is_dir(), "this is a directory: name a snapshot file, or member/snap/db of a stopped etcd");
+    ensure!(path.metadata()?.is_file(), "{NO_PIPE}");
+    ensure_uncompressed(path)?;
+
     let reader = snapshot::Reader::open(path)?;
     if expect_hash && !reader.is_hash_verified() {
         eprintln!("Warning: {} {NO_HASH}", path.display());

@@ -9,7 +9,7 @@ use kuorum_storage::engine::Error;
 use kuorum_storage::snapshot::{self, Builder, RestoreOptions};
 
 use super::conversion::{load_keys, run_blocking};
-use super::etcd::{Etcd, is_etcd_file};
+use super::etcd::{Etcd, NO_PIPE, is_etcd_file};
 use super::import::BuilderSink;
 use super::moment::{self, MomentArgs};
 use super::restore::DEFAULT_PEER_URL;
@@ -45,7 +45,10 @@ impl ClusterData {
             moment::restore_quietly(&opened, &options).await?;
             return Ok(format!("a continuous backup, up to {}", opened.1.moment));
         }
-        ensure!(!self.source.is_dir(), "{name} is neither a snapshot file nor a continuous backup");
+        ensure!(
+            !self.source.is_dir(),
+            "{name} is neither a snapshot file nor a continuous backup. Of a stopped etcd, name member/snap/db"
+        );
         if is_etcd_file(&self.source).with_context(|| name.clone())? {
             let report = self.import(Some(options)).await?.report;
             if let Some(first) = report.unreadable.first() {
@@ -56,6 +59,7 @@ impl ClusterData {
         }
         let source = self.source.clone();
         let info = run_blocking(move |_| match snapshot::restore(&source, &options) {
+            Err(Error::Corrupt(reason)) if !source.is_file() => bail!("{reason}, and {NO_PIPE}"),
             Err(Error::Corrupt(reason)) => {
                 bail!("{name} is not a snapshot of etcd, nor an intact one of kuorum: {reason}")
             }

@@ -11,6 +11,7 @@ use kuorum_storage::snapshot::Contents;
 use kuorum_storage::{engine, mvcc};
 
 use super::store::{change_of_event, change_of_key, check_revision_at};
+use crate::snapshot::ensure_uncompressed;
 
 pub(super) struct SnapshotSource {
     contents: Contents,
@@ -20,6 +21,8 @@ pub(super) struct SnapshotSource {
 impl SnapshotSource {
     /// Unpacks the data below the temporary directory. Returns `None` if `path` is neither a file nor a data directory.
     pub fn open(path: &Path, spinner: &ProgressBar) -> anyhow::Result<Option<Self>> {
+        ensure_uncompressed(path).with_context(|| path.display().to_string())?;
+
         // `kuorum dev` keeps its member in a subdirectory.
         let data_dir = [path.to_path_buf(), path.join("store")].into_iter().find(|path| path.join("FORMAT").is_file());
         let contents = match data_dir {
