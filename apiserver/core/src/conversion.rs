@@ -51,6 +51,19 @@ pub async fn ensure_converted(request: &ResourceRequest<'_>, objects: &[Arc<Obje
     Ok(())
 }
 
+/// A read-only copy calls no webhook. It lists the objects that need none, and warns of the versions of the others.
+pub fn retain_listable(request: &ResourceRequest<'_>, objects: &mut Vec<Arc<Object>>) {
+    if !request.app.config.is_read_only() {
+        return;
+    }
+    for omitted in objects.extract_if(.., |object| needs_webhook(request.kind, object)) {
+        request.warnings.add(format!(
+            "a read-only copy calls no conversion webhook, so the objects stored as {} are listed only in that version",
+            PartialObjectMetadata::of(&omitted.value()).api_version()
+        ));
+    }
+}
+
 /// Keeps conversions until the request ends.
 pub fn hold(request: &ResourceRequest<'_>, converted: impl IntoIterator<Item = Variant>) {
     request.base.conversions.lock().held.extend(converted);

@@ -253,12 +253,18 @@ async fn read_page_into(
     let limit = page_limit(resource, options);
     let scan = Scan { request, resource, selection, start, limit, has_limit, reservation: &mut reservation };
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
-    let Scanned { revision, items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
-    let remaining = rest.as_ref().and_then(|(_, unscanned)| *unscanned).filter(|_| selection.everything);
+    let Scanned { revision, mut items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
+    let mut remaining = rest.as_ref().and_then(|(_, unscanned)| *unscanned).filter(|_| selection.everything);
     let next = rest
         .map(|(last, _)| ContinueToken::after(last.key().strip_prefix(&prefix).unwrap_or(last.key()), Some(revision)));
     if selection.needs_conversion(request) {
-        conversion::ensure_converted(request, &items.clone().collect::<Vec<_>>()).await?;
+        let mut objects: Vec<_> = items.clone().collect();
+        conversion::retain_listable(request, &mut objects);
+        conversion::ensure_converted(request, &objects).await?;
+        if request.app.config.is_read_only() {
+            items = Items::Selected(objects.into_iter());
+            remaining = None;
+        }
     }
     Ok(Page { revision, pinned, reservation, items, next, remaining })
 }

@@ -10,9 +10,10 @@ use anyhow::{Result, ensure};
 use kuorum_tests::dev::{self, Dev};
 use kuorum_tests::kubectl::Kubectl;
 use kuorum_tests::ports::Ports;
-use kuorum_tests::process::Process;
+use kuorum_tests::process::{self, Process};
 use kuorum_tests::{lock_machine, paths, script, wait};
-use serde_json::Value;
+use nix::sys::signal::Signal;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::encryption::{KEY_1, create_secret, marker_base64, read_secret, write_encryption_config};
@@ -159,6 +160,98 @@ fn a_backup_is_served_as_it_was_at_a_revision() -> Result<()> {
     let names = |flags: &[&str]| open(backup.as_ref(), flags).and_then(|(_copy, k)| k.run(&["get", "cm", "-o=name"]));
     assert_eq!(names(&[&format!("--revision={first}")])?, "configmap/first\n");
     assert_eq!(names(&[])?, "configmap/first\nconfigmap/second\n");
+    Ok(())
+}
+
+#[test]
+fn a_hangup_removes_the_copy() -> Result<()> {
+    let _machine = lock_machine();
+    let saved = Saved::new()?;
+
+    // The tests may run under nohup.
+    let mut command = Command::new("env");
+    command.arg("--default-signal=HUP").arg(paths::kuorum()).args(["dev", "--secure-port=0"]);
+    command.arg("--from").arg(saved.file("kuorum.db")).arg("--data-dir").arg(saved.file("copy"));
+    let mut copy = Process::start("the copy", command, &saved.file("copy.log"))?;
+    wait::until("the copy", || Ok(copy.output().contains("is ready").then_some(())))?;
+    ensure!(saved.file("copy/store").exists());
+
+    process::signal(copy.id(), Signal::SIGHUP)?;
+    ensure!(copy.wait()?.success(), "{}", copy.output());
+    ensure!(!saved.file("copy/store").exists(), "the copy is left");
+    Ok(())
+}
+
+fn machine_crd(storage_version: &str) -> Value {
+    let schema = json!({"openAPIV3Schema": {"type": "object"}});
+    let versions = ["v1", "v2"]
+        .map(|name| json!({"name": name, "served": true, "storage": name == storage_version, "schema": schema}));
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": "machines.example.com"},
+        "spec": {
+            "group": "example.com",
+            "scope": "Cluster",
+            "names": {"plural": "machines", "kind": "Machine"},
+            "versions": versions,
+        },
+    })
+}
+
+#[test]
+fn custom_resources_are_listed_in_their_stored_version() -> Result<()> {
+    let _machine = lock_machine();
+    let dir = TempDir::new()?;
+    let apply = |server: &Dev, object: &Value| -> Result<String> {
+        let file = text(&dir.path().join("object.json"));
+        fs::write(&file, object.to_string())?;
+        let k = Kubectl::newest(&server.kubeconfig())?;
+        wait::until("the kind", || Ok(k.run(&["apply", "--validate=false", "-f", &file]).ok()))
+    };
+
+    let mut server = Dev::start(&["--controllers="])?;
+    for version in ["v1", "v2"] {
+        apply(&server, &machine_crd(version))?;
+        // After a restart, the new storage version is certain to be in effect.
+        server = server.restart()?;
+        apply(&server, &json!({"apiVersion": "example.com/v1", "kind": "Machine", "metadata": {"name": version}}))?;
+    }
+    let service = json!({"namespace": "default", "name": "converter"});
+    let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": {"service": service}});
+    let mut crd = machine_crd("v2");
+    crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
+    apply(&server, &crd)?;
+    let snapshot = dir.path().join("kuorum.db");
+    script::run("save", &mut ctl(&server, &["snapshot", "save", &text(&snapshot)]))?;
+
+    let (_copy, k) = open(&snapshot, &[])?;
+    for (version, other) in [("v1", "v2"), ("v2", "v1")] {
+        let resource = format!("machines.{version}.example.com");
+        let names = k.run(&["get", &resource, "--chunk-size=1", "-o=name"])?;
+        assert_eq!(names, format!("machine.example.com/{version}\n"));
+        expect_contains(&k.fails(&["get", &resource, "--warnings-as-errors"])?, &format!("example.com/{other}"))?;
+    }
+    Ok(())
+}
+
+#[test]
+fn every_reader_of_snapshots_names_a_compression() -> Result<()> {
+    let dir = TempDir::new()?;
+    fs::write(dir.path().join("packed"), b"\x1f\x8b\x08")?;
+
+    for line in [
+        "dev --from packed",
+        "check --snapshot packed",
+        "ctl snapshot status packed",
+        "ctl snapshot restore packed --data-dir data",
+        "ctl snapshot import packed out.db",
+        "ctl snapshot export packed out.db",
+        "ctl history configmap/a --backup packed",
+    ] {
+        let output = Command::new(paths::kuorum()).current_dir(dir.path()).args(line.split(' ')).output()?;
+        expect_contains(&String::from_utf8_lossy(&output.stderr), "gzip -dc")?;
+    }
     Ok(())
 }
 

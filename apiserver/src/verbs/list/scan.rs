@@ -223,7 +223,8 @@ async fn select(
     let mut _batch = Vec::new();
     while selected.objects.len() < limit && selected.bytes < bytes_max {
         if converts && selected.scanned.is_multiple_of(CONVERTED_OBJECTS_PER_BATCH) {
-            let objects: Vec<_> = Items::Range(cursor.clone()).take(CONVERTED_OBJECTS_PER_BATCH).collect();
+            let mut objects: Vec<_> = Items::Range(cursor.clone()).take(CONVERTED_OBJECTS_PER_BATCH).collect();
+            conversion::retain_listable(request, &mut objects);
             _batch = conversion::convert_all(request.base, request.kind, &objects, request.deadline).await?;
         }
         let Some(object) = cursor.next_object() else { break };
