@@ -5,6 +5,16 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::net::SocketAddr;
 
+/// Fails, because there is no `/proc`.
+pub fn read_process_file(_pid: u32, _name: &str) -> io::Result<Vec<u8>> {
+    Err(io::ErrorKind::Unsupported.into())
+}
+
+/// Returns true, because the action for a signal cannot be read.
+pub fn may_ignore_hangup() -> bool {
+    true
+}
+
 /// Does nothing, because there are no transparent huge pages.
 pub fn disable_huge_pages() {}
 

@@ -21,6 +21,19 @@ pub fn physical_memory() -> Option<u64> {
     nix::sys::sysinfo::sysinfo().ok().map(|info| info.ram_total())
 }
 
+/// Reads the `cmdline` or `environ` of a process.
+pub fn read_process_file(pid: u32, name: &str) -> io::Result<Vec<u8>> {
+    std::fs::read(format!("/proc/{pid}/{name}"))
+}
+
+/// Whether this process may run under `nohup`, whose effect a handler of SIGHUP would undo.
+pub fn may_ignore_hangup() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    // SIGHUP is signal 1, and has the lowest bit.
+    mask.is_none_or(|mask| mask & 1 != 0)
+}
+
 /// Turns transparent huge pages off for this process. Older kernels cannot, which only costs memory.
 pub fn disable_huge_pages() {
     let _ = nix::sys::prctl::set_thp_disable(true);

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result};
+use kuorum_platform::may_ignore_hangup;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
@@ -59,12 +60,4 @@ fn force_exit() {
         }
     }
     std::process::exit(EXIT_INTERRUPTED);
-}
-
-/// Whether the process may run under `nohup`, whose effect a handler would undo.
-fn may_ignore_hangup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
-    // SIGHUP is signal 1, and has the lowest bit.
-    mask.is_none_or(|mask| mask & 1 != 0)
 }

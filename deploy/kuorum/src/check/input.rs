@@ -88,7 +88,7 @@ pub fn from_process(pid: u32) -> Result<Vec<Server>> {
 }
 
 fn process_strings(pid: u32, file: &str) -> Result<Vec<String>> {
-    let path = format!("/proc/{pid}/{file}");
-    let content = std::fs::read(&path).with_context(|| format!("read {path}"))?;
+    let content =
+        kuorum_platform::read_process_file(pid, file).with_context(|| format!("read the {file} of process {pid}"))?;
     Ok(String::from_utf8_lossy(&content).split_terminator('\0').map(str::to_owned).collect())
 }
