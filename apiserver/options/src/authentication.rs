@@ -1,5 +1,6 @@
 //! Authentication options, in addition to those in [`super::Config`].
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -153,9 +154,10 @@ impl AuthenticationOptions {
         Ok(())
     }
 
-    /// Returns the claims and values of `--oidc-required-claim`.
+    /// Returns the claims and values of `--oidc-required-claim`. The last value of a claim counts.
     pub fn required_claims(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.oidc_required_claim.iter().filter_map(|pair| pair.split_once('='))
+        let claims: BTreeMap<_, _> = self.oidc_required_claim.iter().filter_map(|pair| pair.split_once('=')).collect();
+        claims.into_iter()
     }
 
     /// Returns `--requestheader-uid-headers`, or nothing while its gate is off.

@@ -24,6 +24,8 @@ use crate::settings::{self, Environment};
 
 /// The variable of `--emulated-version`.
 const RELEASE_VARIABLE: &str = "KUORUM_EMULATED_VERSION";
+/// A list in kuorum, and a string in kube-apiserver.
+const SERVICE_RANGE: &str = "service-cluster-ip-range";
 
 /// A program that kuorum can stand in for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,10 +87,11 @@ pub fn server_arguments(
     warnings: &mut Vec<String>,
 ) -> Result<Vec<OsString>> {
     let mut line = CommandLine::parse(server, flags);
+    drop_overridden_values(&mut line, program);
+
     let mut variables = Vec::new();
     let is_etcd = program == Some(Program::Etcd);
     if is_etcd {
-        line.keep_last_values();
         variables = etcd::variables(server, env, warnings)?;
     }
     let file = env.get(&settings::env_variable(etcd::CONFIG_FILE)).map(|path| path.to_string_lossy().into_owned());
@@ -110,6 +113,23 @@ pub fn server_arguments(
         adjust::apply(server, &mut line, warnings);
     }
     Ok([prefix, &line.into_arguments()].concat())
+}
+
+/// Applies the program's rules for repeated flags. Under kuorum's own name, a Service range of each IP family adds up to
+/// dual stack.
+fn drop_overridden_values(line: &mut CommandLine<'_>, program: Option<Program>) {
+    let ranges_add_up = program.is_none() && !repeats_an_ip_family(line);
+    line.keep_last_values(|flag| match flag.name() {
+        SERVICE_RANGE => !ranges_add_up,
+        _ => program == Some(Program::Etcd) || flag.is_go_string(),
+    });
+}
+
+fn repeats_an_ip_family(line: &CommandLine<'_>) -> bool {
+    let flags = line.flags.iter().filter(|flag| flag.name() == SERVICE_RANGE);
+    let ranges = flags.flat_map(|flag| flag.value.split(',')).filter(|range| !range.trim().is_empty());
+    let (ipv6, ipv4): (Vec<&str>, Vec<&str>) = ranges.partition(|range| range.contains(':'));
+    ipv4.len() > 1 || ipv6.len() > 1
 }
 
 /// Replaces the flags and etcd's variables with the content of `--config-file`, if they name one.

@@ -4,9 +4,10 @@
 
 use std::any::TypeId;
 use std::ffi::OsString;
+use std::net::IpAddr;
 use std::time::Duration;
 
-use clap::{Arg, Command};
+use clap::{Arg, ArgAction, Command};
 use kuorum_go_syntax::{parse_bool, parse_integer};
 
 /// The lists that select nothing if they are empty, rather than their default. kwok disables admission this way.
@@ -54,10 +55,12 @@ impl<'a> CommandLine<'a> {
         line
     }
 
-    /// Drops the earlier values of repeated flags, including those of lists.
-    pub fn keep_last_values(&mut self) {
+    /// Drops the earlier values of the repeated flags that `is_replaced` selects.
+    pub fn keep_last_values(&mut self, is_replaced: impl Fn(&Flag<'a>) -> bool) {
         for flag in std::mem::take(&mut self.flags) {
-            self.flags.retain(|earlier| earlier.name() != flag.name());
+            if is_replaced(&flag) {
+                self.flags.retain(|earlier| earlier.name() != flag.name());
+            }
             self.flags.push(flag);
         }
     }
@@ -102,6 +105,13 @@ impl<'a> Flag<'a> {
 
     pub fn has_type<T: 'static>(&self) -> bool {
         self.arg.get_value_parser().type_id() == TypeId::of::<T>()
+    }
+
+    /// Whether Go holds the flag in one string. It validates only the last value of such a flag, and clap each of them.
+    pub fn is_go_string(&self) -> bool {
+        let is_number = self.is_integer() || self.has_type::<f32>() || self.has_type::<f64>();
+        let is_typed = is_number || self.has_type::<bool>() || self.has_type::<Duration>() || self.has_type::<IpAddr>();
+        !is_typed && !matches!(self.arg.get_action(), ArgAction::Append)
     }
 
     fn is_list(&self) -> bool {

@@ -241,6 +241,33 @@ fn a_repeated_list_replaces_the_earlier_one_only_in_etcd() {
 }
 
 #[test]
+fn the_last_service_range_counts_unless_kuorum_gets_one_of_each_family() {
+    for (program, second, expected) in [
+        ("kube-apiserver", "10.1.0.0/16", "10.1.0.0/16"),
+        ("kube-apiserver", "fd00::/112", "fd00::/112"),
+        ("kube-apiserver", "10.1.0.0/16,fd00::/112", "10.1.0.0/16,fd00::/112"),
+        ("kuorum apiserver", "10.1.0.0/16", "10.1.0.0/16"),
+        ("kuorum apiserver", "fd00::/112", "10.2.0.0/24,fd00::/112"),
+        ("kuorum apiserver", "10.1.0.0/16,fd00::/112", "10.1.0.0/16,fd00::/112"),
+        ("kuorum apiserver", "", "10.2.0.0/24"),
+    ] {
+        let line = format!("{program} --service-cluster-ip-range=10.2.0.0/24 --service-cluster-ip-range={second}");
+        assert_eq!(front_end(&line).0.service_cluster_ip_range.join(","), expected, "{line}");
+    }
+}
+
+#[test]
+fn an_overridden_value_has_no_effect() {
+    let (config, _) = front_end(
+        "kube-apiserver --enable-garbage-collector=false --enable-garbage-collector=true
+         --endpoint-reconciler-type=unknown --endpoint-reconciler-type=none
+         --oidc-required-claim=team=a --oidc-required-claim=site=b --oidc-required-claim=team=c",
+    );
+    let claims: Vec<_> = config.authentication.required_claims().collect();
+    assert_eq!(claims, [("site", "b"), ("team", "c")]);
+}
+
+#[test]
 fn variables_of_etcd_have_the_lowest_precedence() {
     let (config, warnings) = member(
         "ETCD_NAME=a ETCD_DATA_DIR=a KUORUM_DATA_DIR=b ETCD_SNAPSHOT_COUNT=1_000 ETCD_CERT_FILE= ETCD_UNSAFE_NO_FSYNC=T

@@ -29,6 +29,14 @@ pub enum Accepts {
 type ListCheck = fn(&[&str]) -> Result<Option<String>, String>;
 
 impl FlagGroup {
+    /// A later value must not hide the items of a list that is checked or rejected.
+    fn action(&self) -> ArgAction {
+        match self.accepts {
+            Accepts::Checked(..) | Accepts::Only([]) => ArgAction::Append,
+            _ => ArgAction::Set,
+        }
+    }
+
     fn check(&self, value: &str) -> Result<String, &'static str> {
         let is_same = |accepted: &&str| {
             *accepted == value || parse_bool(value).is_some_and(|value| accepted.parse::<bool>() == Ok(value))
@@ -54,7 +62,7 @@ pub fn arguments(table: &'static [FlagGroup]) -> impl Iterator<Item = Arg> {
             .long(name)
             .value_name("VALUE")
             .hide(true)
-            .action(ArgAction::Append)
+            .action(flags.action())
             .num_args(0..=1)
             .default_missing_value("true")
             .value_delimiter(',')
@@ -88,7 +96,8 @@ mod tests {
     use crate::drop_in::tables::{ETCD, KUBE_APISERVER};
 
     fn parse(line: &str) -> Result<Vec<String>, String> {
-        let command = clap::Command::new("server").no_binary_name(true).args(arguments(KUBE_APISERVER));
+        let command =
+            clap::Command::new("server").no_binary_name(true).args_override_self(true).args(arguments(KUBE_APISERVER));
         let matches = command.try_get_matches_from(line.split(' ')).map_err(|error| error.to_string())?;
         warnings(KUBE_APISERVER, &matches).map_err(|error| error.to_string())
     }
