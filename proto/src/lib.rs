@@ -37,3 +37,6 @@ pub const BULK_FRAME_BYTES: usize = 16 << 10;
 /// A member's largest message: a transaction with a few objects of the largest size, or a chunk of events that holds
 /// one.
 pub const MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+/// The default of a member's `--max-request-bytes`, as in etcd. It is also the lowest value.
+pub const DEFAULT_REQUEST_BYTES_MAX: u64 = 1536 << 10;

@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kuorum_go_syntax::parse_duration;
+use kuorum_proto::DEFAULT_REQUEST_BYTES_MAX;
 
 pub use prefix_quota::QuotaRule;
 pub use tls::TlsOptions;
@@ -64,6 +65,11 @@ pub struct Config {
     /// 0 means the default, and a negative value no quota
     #[arg(long, default_value_t = DEFAULT_QUOTA_BYTES, value_parser = parse_quota, help_heading = "Disk and history")]
     pub quota_backend_bytes: u64,
+    /// Size limit in bytes for a Kubernetes object, counted as etcd does. It can only be raised, and front-ends accept
+    /// at most 2 MiB, like kube-apiserver. Give all members the same value
+    #[arg(long, default_value_t = DEFAULT_REQUEST_BYTES_MAX, value_parser = parse_request_limit)]
+    #[arg(help_heading = "Disk and history")]
+    pub max_request_bytes: u64,
     /// Quotas for the objects under key prefixes, such as /blue=500000000. Objects and history together may take twice
     /// as much. A last segment of * stands for each prefix in its place, and 0 exempts one from that. Give all members
     /// the same value
@@ -287,6 +293,15 @@ fn parse_quota(text: &str) -> Result<u64, ParseIntError> {
         0 => DEFAULT_QUOTA_BYTES,
         bytes => u64::try_from(bytes).unwrap_or(u64::MAX),
     })
+}
+
+/// Front-ends up to release 0.4 would ignore a lower limit.
+fn parse_request_limit(text: &str) -> Result<u64, String> {
+    let bytes = text.parse::<u64>().map_err(|error| error.to_string())?;
+    if bytes < DEFAULT_REQUEST_BYTES_MAX {
+        return Err(format!("a limit below {DEFAULT_REQUEST_BYTES_MAX} cannot be enforced"));
+    }
+    Ok(bytes)
 }
 
 fn parse_snapshot_count(text: &str) -> Result<u64, ParseIntError> {

@@ -158,7 +158,8 @@ impl Member {
             history.clone(),
             Peering { connector: connector.clone(), cluster_id: identity.cluster_id },
             streams.clone(),
-        );
+        )
+        .with_request_limit(config.max_request_bytes);
         spawn_until(&stop, store_service.clock_skew.clone().monitor(node.clone(), connector.clone()));
         let cluster_service = ClusterService {
             node: node.clone(),

@@ -64,6 +64,11 @@ impl Caches {
         self.upgrade().map(|store| store.context.negotiation.set_cluster_level(level))
     }
 
+    /// Announces the store's `--max-request-bytes`.
+    pub fn set_request_limit(&self, bytes: u64) -> Result<(), StoreError> {
+        self.upgrade().map(|store| store.context.negotiation.set_request_limit(bytes))
+    }
+
     /// Announces that the revisions before `revision` can no longer be read.
     pub fn compact(&self, revision: u64) -> Result<(), StoreError> {
         self.upgrade().map(|store| store.context.progress.compact(revision))

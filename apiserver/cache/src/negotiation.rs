@@ -1,7 +1,8 @@
-//! The front-end's side of the feature level negotiation, which takes place at the start of each session.
+//! What a front-end and a member tell each other at the start of each session: feature levels and the request limit.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kuorum_proto::DEFAULT_REQUEST_BYTES_MAX;
 use kuorum_proto::release::{BASE_LEVEL, Release, SUPPORTED_LEVEL};
 use tonic::{Request, Response};
 
@@ -9,6 +10,8 @@ use tonic::{Request, Response};
 #[derive(Default)]
 pub(crate) struct Negotiation {
     cluster_level: AtomicU64,
+    /// 0 if the member has announced none.
+    request_bytes_max: AtomicU64,
 }
 
 impl Negotiation {
@@ -36,6 +39,14 @@ impl Negotiation {
     pub fn set_cluster_level(&self, level: u64) {
         self.cluster_level.store(level, Ordering::Relaxed);
         metrics::gauge!("kuorum_store_feature_level").set(level as f64);
+    }
+
+    pub fn set_request_limit(&self, bytes: u64) {
+        self.request_bytes_max.store(bytes, Ordering::Relaxed);
+    }
+
+    pub fn request_bytes_max(&self) -> u64 {
+        self.request_bytes_max.load(Ordering::Relaxed).max(DEFAULT_REQUEST_BYTES_MAX)
     }
 
     /// Returns the highest level that both the cluster and this front-end support.

@@ -145,6 +145,11 @@ impl Store {
         self.inner.context.negotiation.level()
     }
 
+    /// Returns the `--max-request-bytes` of the member that serves the session.
+    pub fn request_bytes_max(&self) -> usize {
+        usize::try_from(self.inner.context.negotiation.request_bytes_max()).unwrap_or(usize::MAX)
+    }
+
     /// Queries every member's status. Needs no quorum.
     pub async fn members(&self) -> Vec<MemberState> {
         self.backend.members().await

@@ -158,6 +158,7 @@ impl Session {
             member_id: self.service.member_id,
             revision: current_progress.revision,
             compact_revision: current_progress.compact_revision,
+            request_bytes_max: self.service.request_bytes_max,
         };
         send(responses, ResponseKind::Opened(opened)).await?;
         if position < current_progress.compact_revision {

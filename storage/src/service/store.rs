@@ -46,6 +46,7 @@ pub struct StoreService {
     pub(super) history: History,
     pub(super) member_id: u64,
     pub(super) peering: Peering,
+    pub(super) request_bytes_max: u64,
     pub(super) reads: Arc<Semaphore>,
     pub(crate) front_ends: FrontEnds,
     pub(crate) backups: Backups,
@@ -78,6 +79,7 @@ impl StoreService {
             proposer,
             history,
             peering,
+            request_bytes_max: kuorum_proto::DEFAULT_REQUEST_BYTES_MAX,
             reads,
             front_ends,
             backups: Backups::default(),
@@ -86,6 +88,12 @@ impl StoreService {
             changes,
             stop,
         }
+    }
+
+    /// Sets the limit that sessions announce. Front-ends enforce it, because it applies to an object's size in protobuf.
+    #[must_use]
+    pub fn with_request_limit(self, request_bytes_max: u64) -> Self {
+        Self { request_bytes_max, ..self }
     }
 
     /// Checks that the caller has one of `roles` and that this member is not corrupt. Returns the keys that it may use.

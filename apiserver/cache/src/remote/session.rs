@@ -256,6 +256,7 @@ impl Session {
                 Some(Response::FenceFailed(failed)) => return Err(SessionEnd::Fence(failed.message)),
                 Some(Response::Opened(opened)) => {
                     member.id = opened.member_id;
+                    store.context.negotiation.set_request_limit(opened.request_bytes_max);
                     self.lineage.record_own(&self.members, url);
                     store.context.progress.compact(opened.compact_revision);
                     self.members.set_session(Some(Entrance { url: url.to_owned(), channel: channel.clone() }));

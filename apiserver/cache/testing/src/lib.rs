@@ -97,6 +97,11 @@ impl MemoryBackend {
         self.caches.set_pinned_budget(bytes).expect(STORE_IS_ALIVE);
     }
 
+    /// Acts like a member with this `--max-request-bytes`.
+    pub fn set_request_limit(&self, bytes: u64) {
+        self.caches.set_request_limit(bytes).expect(STORE_IS_ALIVE);
+    }
+
     /// Lets other tasks run before each transaction is applied, as a network would: concurrent writers then race.
     pub fn interleave_transactions(&self) {
         self.data.lock().interleaves = true;

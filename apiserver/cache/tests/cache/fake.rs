@@ -324,8 +324,9 @@ impl Store for Member {
                 send(ResponseKind::Compacted(v1::session_response::Compacted { compact_revision })).await;
                 return;
             }
-            send(ResponseKind::Opened(v1::session_response::Opened { member_id, revision: now, compact_revision }))
-                .await;
+            let opened =
+                v1::session_response::Opened { member_id, revision: now, compact_revision, request_bytes_max: 0 };
+            send(ResponseKind::Opened(opened)).await;
             send(ResponseKind::Leader(leader)).await;
             send(ResponseKind::Members(v1::session_response::Members { members: vec![Default::default(); 3] })).await;
             loop {

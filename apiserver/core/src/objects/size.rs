@@ -9,8 +9,6 @@ use kuorum_schema::protobuf;
 use super::{EncodedObject, ObjectStorage};
 use crate::status::ApiError;
 
-/// etcd's `--max-request-bytes`.
-const REQUEST_BYTES_MAX: usize = 3 * 1024 * 1024 / 2;
 /// The largest message that etcd's client sends.
 const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 /// Overhead of an etcd request besides the object and three copies of its key: lengths, a revision and an ID.
@@ -19,8 +17,6 @@ const FRAME_BYTES: usize = 64;
 /// The store's value size limit, minus room for deletion metadata and encryption. Objects are stored as JSON, where an
 /// escaped character takes six bytes.
 const JSON_BYTES_MAX: usize = 6 * 1024 * 1024 - 4096;
-
-const _: () = assert!(REQUEST_BYTES_MAX < MESSAGE_BYTES_MAX);
 
 impl ObjectStorage<'_> {
     /// Rejects an object that is too large. `managedFields` are dropped first to make it fit, unless
@@ -48,8 +44,9 @@ impl ObjectStorage<'_> {
 
     fn check_size(&self, encoded: &EncodedObject) -> Result<(), ApiError> {
         let json = encoded.json();
+        let request_bytes_max = self.request.app.store.request_bytes_max().min(MESSAGE_BYTES_MAX);
         // No object is larger in protobuf than in JSON.
-        if json.len() + FRAME_BYTES <= REQUEST_BYTES_MAX / 2 {
+        if json.len() + FRAME_BYTES <= request_bytes_max / 2 {
             return Ok(());
         }
         let key = self.etcd_key().len();
@@ -61,7 +58,7 @@ impl ObjectStorage<'_> {
                 "rpc error: code = ResourceExhausted desc = trying to send message larger than max ({bytes} vs. {MESSAGE_BYTES_MAX})"
             )));
         }
-        if bytes > REQUEST_BYTES_MAX {
+        if bytes > request_bytes_max {
             return Err(ApiError::plain_500("etcdserver: request is too large"));
         }
         if json.len() > JSON_BYTES_MAX {

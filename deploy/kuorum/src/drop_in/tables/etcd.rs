@@ -161,11 +161,6 @@ pub const ETCD: &[FlagGroup] = &[
         reason: "TLS connections always require a client certificate, as in etcd with a trusted CA",
     },
     FlagGroup {
-        names: &["max-request-bytes"],
-        accepts: AtLeast(1_572_864),
-        reason: "a value may have 6 MiB; a limit below etcd's default cannot be enforced",
-    },
-    FlagGroup {
         names: &["max-txn-ops"],
         accepts: AtLeast(128),
         reason: "a transaction may have 512 operations; a limit below etcd's default cannot be enforced",
