@@ -23,6 +23,7 @@ use crate::auth::authorizer::{Attributes, Decision};
 use crate::auth::credentials::Credentials;
 use crate::auth::{Peer, User};
 use crate::body::{Body, Payload};
+use crate::monitoring::excluded_time::ExcludedTime;
 use crate::overload::bodies::decoded_bytes;
 use crate::overload::cpu_isolation::LARGE_INPUT_BYTES;
 use crate::overload::fair_queue::{FairQueue, Permit};
@@ -53,6 +54,7 @@ pub struct ReceivedRequest {
     /// The `Audit-Id`.
     pub id: HeaderValue,
     pub span: RequestSpan,
+    pub excluded_time: ExcludedTime,
     pub warnings: Warnings,
     pub annotations: Annotations,
     response_headers: Mutex<SmallVec<[(HeaderName, HeaderValue); 2]>>,
@@ -72,6 +74,7 @@ impl ReceivedRequest {
             id: audit_id(&parts.headers),
             head: RequestHead::parse(parts),
             span: RequestSpan::on_arrival(app.tracer.as_ref()),
+            excluded_time: ExcludedTime::default(),
             warnings: Warnings::default(),
             annotations: Annotations::default(),
             response_headers: Mutex::default(),

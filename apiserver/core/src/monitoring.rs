@@ -2,6 +2,7 @@
 //! work.
 
 mod buckets;
+pub mod excluded_time;
 mod exporter;
 mod owners;
 mod recorders;

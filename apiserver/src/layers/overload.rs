@@ -113,6 +113,7 @@ async fn wait_for_seats<'a>(request: &'a Request, flow: Option<&Classification>)
         (&request.app.overload, request.parts(), request.info(), &request.user, request.deadline);
     let work = |seats_max, metrics: &FlowMetrics| work::estimate(request, seats_max, metrics);
     let asking = SeatRequest { parts, info, user, classification: flow, deadline, work: &work };
+    let _wait = request.excluded_time.begin_wait();
     overload.wait(|| request.owner(), Cause::Seats, overload.acquire_seats(&asking)).await
 }
 

@@ -4,7 +4,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use http::header::{CONTENT_TYPE, USER_AGENT};
 use http::{HeaderMap, Method, StatusCode};
@@ -37,6 +37,8 @@ pub struct CompletedRequest<'a> {
     pub kind: Option<&'a Kind>,
     pub code: StatusCode,
     pub started: Instant,
+    /// The time spent waiting for admission webhooks and for seats.
+    pub excluded: Duration,
     /// Whether overload protection rejected the request, or it timed out.
     pub terminated: bool,
 }
@@ -57,8 +59,8 @@ struct Handles {
 struct Series {
     total: Counter,
     seconds: Histogram,
-    /// The SLI duration, from which kube-apiserver excludes time spent in webhooks.
-    sli_seconds: Histogram,
+    /// The duration without [`CompletedRequest::excluded`]; not for dry runs.
+    sli_seconds: Option<Histogram>,
     /// Response sizes; reads only.
     bytes: Option<Histogram>,
     /// Long-running requests only.
@@ -76,8 +78,18 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
             .resource(info.group, info.version, info.resource)
             .filter(|_| info.is_resource())
             .map(|kind| &**kind);
-        let (code, terminated) = (response.status(), request.is_terminated());
-        self.record(&CompletedRequest { parts, query, info, kind, code, started, terminated }, response.body_mut());
+
+        let completed = CompletedRequest {
+            parts,
+            query,
+            info,
+            kind,
+            code: response.status(),
+            started,
+            excluded: request.excluded_time.total(),
+            terminated: request.is_terminated(),
+        };
+        self.record(&completed, response.body_mut());
         response
     }
 }
@@ -100,12 +112,12 @@ impl<N> RequestMetrics<N> {
         if let Some(running) = &series.running {
             running.increment(1.0);
         }
-        let started = completed.started;
+        let CompletedRequest { started, excluded, .. } = *completed;
         body.on_complete(move |bytes| {
-            let seconds = started.elapsed().as_secs_f64();
+            let elapsed = started.elapsed();
             series.total.increment(1);
-            series.seconds.record(seconds);
-            series.sli_seconds.record(seconds);
+            series.seconds.record(elapsed);
+            series.sli_seconds.iter().for_each(|sli| sli.record(elapsed.saturating_sub(excluded)));
             series.bytes.iter().for_each(|sizes| sizes.record(bytes as f64));
             series.running.iter().for_each(|running| running.decrement(1.0));
         });
@@ -143,7 +155,10 @@ impl Series {
         Series {
             total: metrics::counter!("apiserver_request_total", counted),
             seconds: metrics::histogram!("apiserver_request_duration_seconds", timed),
-            sli_seconds: metrics::histogram!("apiserver_request_sli_duration_seconds", common.clone()),
+            sli_seconds: labels
+                .dry_run
+                .is_empty()
+                .then(|| metrics::histogram!("apiserver_request_sli_duration_seconds", common.clone())),
             bytes: reads.then(|| metrics::histogram!("apiserver_response_sizes", common.clone())),
             running: info.is_long_running().then(|| metrics::gauge!("apiserver_longrunning_requests", common)),
         }
@@ -289,6 +304,7 @@ mod tests {
                 kind,
                 code: StatusCode::OK,
                 started: Instant::now(),
+                excluded: Duration::ZERO,
                 terminated: false,
             };
             let Labels { verb, resource, subresource, scope, dry_run, client, .. } = Labels::new(&completed);

@@ -80,7 +80,7 @@ async fn metrics_include_the_series_used_by_alerts() {
             with_common_labels(r#"verb="GET",scope="resource",le="60""#),
             2.0,
         ),
-        ("apiserver_request_sli_duration_seconds_count", with_common_labels(r#"verb="POST",scope="resource""#), 3.0),
+        ("apiserver_request_sli_duration_seconds_count", with_common_labels(r#"verb="POST",scope="resource""#), 2.0),
         ("apiserver_response_sizes_bucket", with_common_labels(r#"verb="LIST",scope="namespace",le="10000""#), 2.0),
         ("apiserver_longrunning_requests", with_common_labels(r#"verb="WATCH",scope="namespace""#), 1.0),
         ("apiserver_requested_deprecated_apis", r#"resource="componentstatuses",version="v1""#.to_owned(), 1.0),

@@ -236,9 +236,12 @@ impl Hook {
             Phase::Validate => "Call validating webhook",
         });
         span.set_text("webhook", &self.name);
+        let wait = request.base.excluded_time.begin_wait();
         let body = server
             .post(request.base, admission_review(version, &uid, versioned), self.timeout, request.deadline, &span)
             .await;
+        drop(wait);
+
         let body = body.map_err(|error| {
             error.map(|failure| WebhookCallError {
                 message: format!("failed to call webhook: {}", failure.message),
