@@ -58,6 +58,10 @@ fn describe() {
     }
 }
 
+fn description(name: &str) -> Option<&'static str> {
+    METRICS_TABLE.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')?.rsplit('\t').next())
+}
+
 /// Installs the recorder, unless the process has one. Call before the first metric is recorded.
 pub fn install() {
     static INSTALL: Once = Once::new();
@@ -157,14 +161,10 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
         metrics::gauge!("kuorum_prefix_history_bytes", &labels).set(quota.history_bytes as f64);
     }
     render_progress(&source.node);
-    metrics::with_local_recorder(recorder(), || {
-        for (name, value) in kuorum_platform::process_metrics() {
-            metrics::gauge!(name).set(value);
-        }
-    });
+
     let handle = recorder().handle();
     handle.run_upkeep();
-    let text = handle.render();
+    let text = [handle.render(), kuorum_platform::render_process_metrics(description)].concat();
     if extensions.get::<Identity>().is_none_or(|identity| identity.prefix.is_none()) {
         return text;
     }

@@ -31,6 +31,11 @@ pub trait Backend: PastReader + Any {
 
     fn members(&self) -> BoxFuture<'_, Vec<MemberState>>;
 
+    /// A store without members has no database.
+    fn size_bytes(&self) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(std::future::ready(None))
+    }
+
     /// A store without members has nobody to tell.
     fn announce_served(&self, _: Release) {}
 

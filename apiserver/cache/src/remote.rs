@@ -119,6 +119,10 @@ impl Backend for Remote {
         Box::pin(member_status::query_all(&self.members))
     }
 
+    fn size_bytes(&self) -> BoxFuture<'_, Option<u64>> {
+        Box::pin(member_status::size_bytes(&self.members))
+    }
+
     fn announce_served(&self, release: Release) {
         self.fences.announce_served(release.minor().into());
     }

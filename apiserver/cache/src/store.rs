@@ -155,6 +155,11 @@ impl Store {
         self.backend.members().await
     }
 
+    /// Returns the size of a member's database, or `None` if it does not respond within a second.
+    pub async fn size_bytes(&self) -> Option<u64> {
+        self.backend.size_bytes().await
+    }
+
     /// Tells the members which Kubernetes version this front-end serves, so that a raise can wait for its restart.
     pub fn announce_served(&self, release: Release) {
         self.backend.announce_served(release);

@@ -83,9 +83,7 @@ pub fn render() -> String {
 
 /// Like [`render`], merged with the `texts` of other recorders.
 pub fn render_with(mut texts: Vec<String>) -> String {
-    for (name, value) in kuorum_platform::process_metrics() {
-        metrics::gauge!(name).set(value);
-    }
+    texts.push(kuorum_platform::render_process_metrics(description));
     texts.extend(RECORDERS.get().into_iter().flat_map(Recorders::render));
     render_slis_with(texts)
 }

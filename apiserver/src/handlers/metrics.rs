@@ -19,6 +19,7 @@ const CONTENT_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8; escaping=u
 /// Renders the metrics in the Prometheus text format.
 pub async fn scrape(request: Request) -> HandlerResponse {
     let app = &request.app;
+    let store_bytes = app.store.size_bytes().await;
     // This runs outside `sample`, because a resource cache that is opened here must register its series in the global
     // recorder.
     let resources = resources(app);
@@ -28,6 +29,9 @@ pub async fn scrape(request: Request) -> HandlerResponse {
         app.expiries.record_metrics();
         health::record_metrics(app);
         record_memory(app);
+        if let Some(bytes) = store_bytes {
+            gauge!("apiserver_storage_size_bytes", "storage_cluster_id" => "etcd-0").set(bytes as f64);
+        }
         resources.into_iter().for_each(record_objects);
         record_release(app.features());
         for gate in app.config.unbuilt_gates(app.features().release()) {

@@ -151,6 +151,9 @@ fn warn_of_deprecation(request: &Request, kind: &Kind) {
         request.warnings.add(text);
         request.annotations.add("k8s.io/deprecated", "true");
     }
+    if let Some(release) = kind.removed_release() {
+        request.annotations.add("k8s.io/removed-release", release);
+    }
 }
 
 /// Responds with 404: as a `Status` in a built-in group, otherwise in plain text.

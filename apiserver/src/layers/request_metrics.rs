@@ -151,7 +151,7 @@ impl Series {
         counted.extend([Label::new("dry_run", labels.dry_run), Label::new("system_client", labels.client)]);
         let mut timed = common.clone();
         timed.push(Label::new("dry_run", labels.dry_run));
-        let reads = matches!(labels.verb, "GET" | "LIST");
+        let reads = matches!(labels.verb, "GET" | "LIST" | "WATCH");
         Series {
             total: metrics::counter!("apiserver_request_total", counted),
             seconds: metrics::histogram!("apiserver_request_duration_seconds", timed),
@@ -229,7 +229,7 @@ impl<'a> Labels<'a> {
             ("version", self.version.to_owned()),
             ("resource", kind.descriptor.plural.to_owned()),
             ("subresource", self.subresource.to_owned()),
-            ("removed_release", String::new()),
+            ("removed_release", kind.removed_release().unwrap_or_default().to_owned()),
         ];
         metrics::gauge!("apiserver_requested_deprecated_apis", &labels).set(1.0);
     }
@@ -241,7 +241,7 @@ fn verb(parts: &http::request::Parts, info: &RequestInfo<'_>) -> &'static str {
     match (info.verb, info.subresource()) {
         (Verb::Watch, _) => "WATCH",
         (Verb::List, _) => "LIST",
-        (_, "attach" | "exec" | "portforward" | "proxy") | (Verb::Proxy, _) => "CONNECT",
+        (_, "attach" | "exec" | "log" | "portforward" | "proxy") | (Verb::Proxy, _) => "CONNECT",
         (Verb::Patch, _) if applies() => "APPLY",
         _ => method_label(&parts.method),
     }
@@ -319,6 +319,7 @@ mod tests {
             ("POST", "/api/v1/namespaces/a/pods?dryRun=All", none, "POST pods  resource All "),
             ("POST", "/api/v1/namespaces/a/pods?dryRun=Some", none, "POST pods  resource invalid "),
             ("POST", "/api/v1/namespaces/a/pods/b/exec", none, "CONNECT pods exec resource  "),
+            ("GET", "/api/v1/namespaces/a/pods/b/log", none, "CONNECT pods log resource  "),
             ("DELETE", "/api/v1/namespaces/a/pods", none, "DELETE pods  namespace  "),
             (
                 "PATCH",

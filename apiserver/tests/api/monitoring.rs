@@ -133,6 +133,20 @@ async fn metrics_include_the_series_used_by_alerts() {
 }
 
 #[tokio::test]
+async fn a_deprecated_api_is_reported_with_the_release_that_removes_it() {
+    if rerun_in_subprocess() {
+        return;
+    }
+    monitoring::start();
+    let config = Config { runtime_config: vec!["resource.k8s.io/v1beta2=true".to_owned()], ..Config::default() };
+    let server = Server::with_config(config).await;
+
+    server.get("/apis/resource.k8s.io/v1beta2/deviceclasses").await.is(200);
+    let labels = r#"resource="deviceclasses",removed_release="1.39""#;
+    assert_eq!(sum(&monitoring::render(), "apiserver_requested_deprecated_apis", labels), Some(1.0));
+}
+
+#[tokio::test]
 async fn custom_resource_series_are_removed_with_the_crd() {
     const CRDS: &str = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
     const GADGETS: &str = "/apis/example.com/v1/gadgets";

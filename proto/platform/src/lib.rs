@@ -39,6 +39,18 @@ pub fn go_platform() -> String {
     format!("{os}/{arch}")
 }
 
+/// Renders [`process_metrics`] in the Prometheus text format, with an empty line after each. They bypass the recorders,
+/// whose counters cannot hold fractions of a second.
+pub fn render_process_metrics(description: impl Fn(&str) -> Option<&'static str>) -> String {
+    let mut text = String::new();
+    for (name, value) in process_metrics() {
+        let help = description(name).unwrap_or_default();
+        let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
+        text += &format!("# HELP {name} {help}\n# TYPE {name} {kind}\n{name} {value}\n\n");
+    }
+    text
+}
+
 /// Returns the name of this host, if it is UTF-8.
 pub fn hostname() -> Option<String> {
     nix::sys::utsname::uname().ok()?.nodename().to_str().map(str::to_owned)

@@ -26,6 +26,14 @@ pub(super) async fn query_all(members: &Members) -> Vec<MemberState> {
     join_all(listed.iter().map(|member| member_state(members, member, &statuses))).await
 }
 
+/// Asks the member that serves the session. Alerts compare the size with the quota, which counts bytes before compression.
+pub(super) async fn size_bytes(members: &Members) -> Option<u64> {
+    let channel = members.session().borrow().clone()?.channel;
+    let mut client = ClusterClient::new(channel);
+    let status = tokio::time::timeout(TIMEOUT, client.status(StatusRequest {})).await.ok()?.ok()?.into_inner();
+    Some(status.db_size_bytes.max(status.db_in_use_bytes))
+}
+
 async fn member_state(members: &Members, member: &Member, statuses: &[&StatusResponse]) -> MemberState {
     let reported =
         statuses.iter().find(|status| status.member.as_ref().is_some_and(|responder| responder.id == member.id));

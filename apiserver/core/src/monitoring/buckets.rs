@@ -14,6 +14,11 @@ const AUTH_DURATIONS: &[f64] =
     &[0.001, 0.002, 0.004, 0.008, 0.016, 0.032, 0.064, 0.128, 0.256, 0.512, 1.024, 2.048, 4.096, 8.192, 16.384];
 /// Buckets for admission plugins, in seconds.
 const ADMISSION_DURATIONS: &[f64] = &[0.005, 0.025, 0.1, 0.5, 1.0, 2.5];
+/// Buckets for admission webhooks, in seconds: upstream's, and [`DURATIONS`], which releases up to 0.4 have.
+const WEBHOOK_DURATIONS: &[f64] = &[
+    0.005, 0.025, 0.05, 0.1, 0.2, 0.4, 0.5, 0.6, 0.8, 1.0, 1.25, 1.5, 2.0, 2.5, 3.0, 4.0, 5.0, 6.0, 8.0, 10.0, 15.0,
+    20.0, 25.0, 30.0, 45.0, 60.0,
+];
 /// Buckets for the remaining lifetime of client certificates, in seconds: half an hour to a year.
 const CERTIFICATE_LIFETIMES: &[f64] = &[
     0.0, 1800.0, 3600.0, 7200.0, 21600.0, 43200.0, 86400.0, 172800.0, 345600.0, 604800.0, 2592e3, 7776e3, 15552e3,
@@ -39,6 +44,7 @@ pub fn for_metric(name: &str) -> &'static [f64] {
         "apiserver_externaljwt_request_duration_seconds" => SIGNER_DURATIONS,
         "workqueue_queue_duration_seconds" | "workqueue_work_duration_seconds" => QUEUE_DURATIONS,
         "apiserver_client_certificate_expiration_seconds" => CERTIFICATE_LIFETIMES,
+        "apiserver_admission_webhook_admission_duration_seconds" => WEBHOOK_DURATIONS,
         "apiserver_admission_step_admission_duration_seconds"
         | "apiserver_admission_controller_admission_duration_seconds" => ADMISSION_DURATIONS,
         // The store's metrics are recorded here when it runs in the same process.

@@ -25,6 +25,13 @@ impl Kind {
         self.is_unstructured() || matches!(self.descriptor.group, "apiextensions.k8s.io" | "apiregistration.k8s.io")
     }
 
+    /// Returns the release, such as `1.38`, that no longer serves this deprecated version of a built-in kind.
+    pub fn removed_release(&self) -> Option<&str> {
+        let warning = self.descriptor.deprecation.filter(|_| !self.is_unstructured())?;
+        let (_, rest) = warning.split_once("unavailable in v")?;
+        rest.split('+').next()
+    }
+
     /// Returns where kube-apiserver stores the kind, below its `--etcd-prefix`. The path has no group, except for CRDs,
     /// custom resources and APIServices. Upstream: `ResourcePrefix` and `SpecialDefaultResourcePrefixes`.
     pub fn etcd_directory(&self) -> String {
