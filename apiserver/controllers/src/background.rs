@@ -12,7 +12,7 @@ use tokio::sync::mpsc;
 use crate::selection::{self, Selection};
 use crate::{
     address_repair, api_services, bootstrap, coordinated_election, crds, extension_servers, extension_trust,
-    flow_control, legacy_tokens, storage_versions,
+    flow_control, legacy_tokens, service_ranges, storage_versions,
 };
 
 /// Waits in the background for the caches to load, bootstraps the cluster, and starts the controllers.
@@ -46,6 +46,7 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
     }
     tasks.spawn_supervised("extension-trust", app, extension_trust::run);
     tasks.spawn_supervised("address-repair", app, address_repair::run);
+    tasks.spawn_supervised("service-ranges", app, service_ranges::run);
     tasks.spawn_until_drain(Box::pin(storage_versions::publish(app.clone(), port)));
     // These stop on their own, after releasing their leases.
     let identity = election_identity(app, port);

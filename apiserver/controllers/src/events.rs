@@ -1,5 +1,7 @@
 //! Records Events about objects.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use kuorum_apiserver_core::clock::now;
 use kuorum_apiserver_core::loopback::Client;
 use kuorum_apiserver_core::request::query::escape_segment;
@@ -10,8 +12,6 @@ use kuorum_schema::{Value, object};
 
 /// The namespace of Events about cluster-scoped objects.
 const DEFAULT_NAMESPACE: &str = "default";
-/// The digits of the object's UID in an Event's name. A fixed name gives one Event, however often it is recorded.
-const NAME_DIGITS: usize = 16;
 
 /// An Event of the type `Warning`.
 pub struct Warning<'a> {
@@ -32,14 +32,21 @@ impl Warning<'_> {
         }
     }
 
+    /// A fixed name gives one Event for each warning about an object, however often it is recorded.
+    fn event_name(&self, object: &Value) -> String {
+        let meta = object_meta(object);
+        let mut hasher = DefaultHasher::new();
+        [meta.uid(), self.reason, self.message].hash(&mut hasher);
+        format!("{}.{:016x}", meta.name(), hasher.finish())
+    }
+
     fn event_about(&self, object: &Value) -> Value {
         let meta = object_meta(object);
-        let digits: String = meta.uid().chars().filter(char::is_ascii_hexdigit).take(NAME_DIGITS).collect();
         let time = now();
         object!(Event {
             API_VERSION: "v1",
             KIND: "Event",
-            METADATA: ObjectMeta { NAME: format!("{}.{digits}", meta.name()) },
+            METADATA: ObjectMeta { NAME: self.event_name(object) },
             INVOLVED_OBJECT: ObjectReference {
                 API_VERSION: object["apiVersion"],
                 KIND: object["kind"],

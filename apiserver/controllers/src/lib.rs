@@ -35,6 +35,7 @@ mod secret_tokens;
 mod selection;
 mod service_account;
 mod service_cidr;
+pub mod service_ranges;
 mod storage_migration;
 mod storage_versions;
 

@@ -159,6 +159,6 @@ impl ServiceCidrController {
     }
 }
 
-fn ranges(cidr: &Value) -> Vec<IpRange> {
+pub(crate) fn ranges(cidr: &Value) -> Vec<IpRange> {
     ServiceCIDR::of(cidr).spec().cidrs().iter().filter_map(|text| IpRange::parse(text).ok()).collect()
 }

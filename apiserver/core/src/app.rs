@@ -242,7 +242,9 @@ impl App {
             self.kinds.store(Arc::new(ServedKinds::built_in(&self.config, release)?));
         }
         let features = self.features();
-        for warning in [self.config.gates()?.warnings(release), self.config.apis()?.warnings(features)].concat() {
+        let warnings =
+            [self.config.warnings(), self.config.gates()?.warnings(release), self.config.apis()?.warnings(features)];
+        for warning in warnings.concat() {
             tracing::warn!("{warning}");
         }
         for error in self.config.tolerated_errors(features) {

@@ -18,6 +18,7 @@ pub mod serving;
 pub mod sni;
 mod tolerated;
 pub mod trusted_source;
+mod warnings;
 
 use std::net::IpAddr;
 use std::path::PathBuf;

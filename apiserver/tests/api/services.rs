@@ -263,3 +263,30 @@ async fn deleted_ip_address_in_use_is_repaired() {
     server.app.drain.cancel();
     repair.await.unwrap();
 }
+
+#[tokio::test]
+async fn ranges_that_do_not_suit_the_stored_objects_get_events() {
+    const SERVICE_CIDRS: &str = "/apis/networking.k8s.io/v1/servicecidrs";
+    let first = Server::start().await;
+    let extra = json!({"metadata": {"name": "extra"}, "spec": {"cidrs": ["10.9.0.0/24"]}});
+    first.post(SERVICE_CIDRS, &extra).await.is(201);
+    let mut stranded = service("a", "NodePort");
+    stranded["spec"]["clusterIP"] = json!("10.9.0.9");
+    first.post(SERVICES, &stranded).await.is(201);
+    first.delete(&format!("{SERVICE_CIDRS}/extra")).await.is(200);
+
+    let config = Config {
+        service_cluster_ip_range: vec!["10.1.0.0/16".to_owned()],
+        service_node_port_range: "20000-21000".to_owned(),
+        ..Config::default()
+    };
+    let restarted = Server::on_store(config, first.store.clone());
+    let check = tokio::spawn(kuorum_apiserver_controllers::service_ranges::run(restarted.app.clone()));
+
+    for reason in ["KubernetesDefaultServiceCIDRInconsistent", "ClusterIPOutOfRange", "PortOutOfRange"] {
+        let path = format!("/api/v1/events?fieldSelector=reason%3D{reason}");
+        first.wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == 1)).await;
+    }
+    restarted.app.drain.cancel();
+    check.await.unwrap();
+}

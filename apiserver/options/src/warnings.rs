@@ -1,0 +1,81 @@
+//! Finds the flags that are valid, but probably do not do what the operator wants. kube-apiserver warns about them too.
+
+use std::time::Duration;
+
+use crate::Config;
+
+/// The lifetime of a token that `--service-account-extend-token-expiration` extends.
+const EXTENDED_LIFETIME: Duration = Duration::from_secs(365 * 24 * 3600);
+
+impl Config {
+    /// Returns the warnings to log at the start.
+    pub fn warnings(&self) -> Vec<String> {
+        let mut warnings = self.missing_standard_headers();
+        if self.anonymous_auth && !self.serves_anonymous() {
+            warnings.push("--anonymous-auth is turned off, because the authorizer AlwaysAllow is in use".to_owned());
+        }
+        warnings.extend(self.token_lifetime_warning());
+        warnings.extend(self.ignored_cache_sizes());
+        warnings
+    }
+
+    fn missing_standard_headers(&self) -> Vec<String> {
+        let flags = &self.authentication;
+        let mut warnings = Vec::new();
+        for (flag, names, standard) in [
+            ("requestheader-username-headers", &flags.requestheader_username_headers, "X-Remote-User"),
+            ("requestheader-group-headers", &flags.requestheader_group_headers, "X-Remote-Group"),
+            ("requestheader-extra-headers-prefix", &flags.requestheader_extra_headers_prefix, "X-Remote-Extra-"),
+        ] {
+            if !names.is_empty() && !names.iter().any(|name| name.eq_ignore_ascii_case(standard)) {
+                warnings.push(format!("--{flag} lacks {standard}, which extension API servers need"));
+            }
+        }
+        warnings
+    }
+
+    fn token_lifetime_warning(&self) -> Option<String> {
+        let limit = self.authentication.service_account_max_token_expiration;
+        let is_below_extension = !limit.is_zero() && limit < EXTENDED_LIFETIME;
+        (is_below_extension && self.authentication.service_account_extend_token_expiration).then(|| {
+            "--service-account-extend-token-expiration can make the tokens of pods valid for a year, which is longer \
+             than --service-account-max-token-expiration"
+                .to_owned()
+        })
+    }
+
+    fn ignored_cache_sizes(&self) -> impl Iterator<Item = String> {
+        let sizes = self.memory.watch_cache_sizes.iter().filter_map(|item| item.split_once('#'));
+        let ignored = sizes.filter(|(_, size)| size.parse::<u32>().is_ok_and(|size| size > 0));
+        ignored.map(|(resource, _)| format!("--watch-cache-sizes does not limit {resource}: only 0 has an effect"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::Parser;
+
+    use super::*;
+
+    #[derive(Parser)]
+    struct Cli {
+        #[command(flatten)]
+        config: Config,
+    }
+
+    #[test]
+    fn only_doubtful_values_get_a_warning() {
+        for (flag, harmless, doubtful, expected) in [
+            ("--authorization-mode", "RBAC", "AlwaysAllow", "--anonymous-auth is turned off"),
+            ("--requestheader-username-headers", "A,x-remote-user", "A", "lacks X-Remote-User"),
+            ("--requestheader-group-headers", "X-Remote-Group", "A", "lacks X-Remote-Group"),
+            ("--requestheader-extra-headers-prefix", "X-Remote-Extra-", "A", "lacks X-Remote-Extra-"),
+            ("--service-account-max-token-expiration", "8760h", "2h", "valid for a year"),
+            ("--watch-cache-sizes", "secrets#0", "secrets#100", "does not limit secrets"),
+        ] {
+            let warnings = |value| Cli::try_parse_from(["kuorum", flag, value]).unwrap().config.warnings().concat();
+            assert_eq!(warnings(harmless), "");
+            assert!(warnings(doubtful).contains(expected), "{flag}");
+        }
+    }
+}
