@@ -57,10 +57,9 @@ impl Controller for RangeCheck {
             }
         }
 
-        let keys: Vec<String> = self.services.snapshot().iter().map(|service| service.key().to_owned()).collect();
-        let cidrs: Vec<IpRange> = self.cidrs.snapshot().iter().flat_map(|cidr| ranges(&cidr.value())).collect();
-        for key in keys {
-            let Some(object) = self.services.get_key(&key) else { continue };
+        let services = caches::objects_in(&self.services, "");
+        let cidrs: Vec<IpRange> = caches::objects_in(&self.cidrs, "").flat_map(|cidr| ranges(&cidr.value())).collect();
+        for object in services {
             let service = object.value();
             for mismatch in service_mismatches(&service, &cidrs, flags.ports) {
                 self.report(&service, &mismatch).await;
