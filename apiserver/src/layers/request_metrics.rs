@@ -197,7 +197,7 @@ impl<'a> Labels<'a> {
             version: info.version,
             resource: info.resource,
             subresource: Some(info.subresource()).filter(is_known).unwrap_or(""),
-            scope: scope(&parts.method, info),
+            scope: scope(&parts.method, info, kind),
             dry_run: dry_run(query),
             client,
             code,
@@ -259,9 +259,12 @@ fn method_label(method: &Method) -> &'static str {
 }
 
 /// Returns the `scope` label: `resource` (which includes creates), `namespace` or `cluster`.
-fn scope(method: &Method, info: &RequestInfo<'_>) -> &'static str {
+fn scope(method: &Method, info: &RequestInfo<'_>, kind: &Kind) -> &'static str {
+    // A list has a name if its field selector has one. Upstream labels a built-in kind's requests by their route.
+    let is_built_in_list = info.verb == Verb::List && !kind.is_unstructured();
+    let is_named = !info.name().is_empty() && !is_built_in_list;
     match info {
-        _ if method == Method::POST || !info.name().is_empty() => "resource",
+        _ if method == Method::POST || is_named => "resource",
         _ if !info.namespace.is_empty() => "namespace",
         _ => "cluster",
     }
@@ -315,6 +318,7 @@ mod tests {
             ("GET", "/api/v1/pods", none, "LIST pods  cluster  "),
             ("GET", "/api/v1/namespaces/a/pods", none, "LIST pods  namespace  "),
             ("GET", "/api/v1/namespaces/a/pods?watch=1", none, "WATCH pods  namespace  "),
+            ("GET", "/api/v1/nodes?fieldSelector=metadata.name%3Da", none, "LIST nodes  cluster  "),
             ("HEAD", "/api/v1/namespaces/a/pods/b", none, "GET pods  resource  "),
             ("POST", "/api/v1/namespaces/a/pods?dryRun=All", none, "POST pods  resource All "),
             ("POST", "/api/v1/namespaces/a/pods?dryRun=Some", none, "POST pods  resource invalid "),
