@@ -256,6 +256,22 @@ mod tests {
     }
 
     #[test]
+    fn device_taint_rules_need_no_gate_of_their_own_before_1_35() {
+        let readers = |minor| {
+            let base = Features::defaults(Release::new(minor));
+            let mut rules = added(base, base.with(Gate::DRADeviceTaints, true));
+            rules.retain(|rule| rule.contains("devicetaintrules"));
+            rules
+        };
+        let expected = [
+            r#"system:kube-scheduler ["devicetaintrules"]"#,
+            r#"system:controller:device-taint-eviction-controller ["devicetaintrules"]"#,
+        ];
+        assert_eq!(readers(34), expected);
+        assert_eq!(readers(35), [""; 0]);
+    }
+
+    #[test]
     fn the_policy_matches_kube_apiserver() {
         let objects = objects(Features::defaults(Release::new(36))).unwrap();
         let count = |kind: Kind| objects.iter().filter(|o| o.kind == kind).count();

@@ -189,6 +189,8 @@ clusterRoles:
   - {verbs: [create, delete], groups: [resource.k8s.io], resources: [resourceclaims],
      when: {gate: DRAExtendedResource}}
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [devicetaintrules],
+     when: {gate: DRADeviceTaints, until: "1.34"}}
+  - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [devicetaintrules],
      when: {gate: DRADeviceTaintRules}}
   - {verbs: [patch, update], groups: [resource.k8s.io], resources: [resourceclaims/binding],
      when: {gate: DRAResourceClaimGranularStatusAuthorization}}
@@ -355,6 +357,7 @@ controllerRoles:
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceclaims]}
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [resourceslices]}
   - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [deviceclasses]}
+  - {verbs: [get, list, watch], groups: [resource.k8s.io], resources: [devicetaintrules], when: {until: "1.34"}}
   - {verbs: [create, patch, update], groups: ["", events.k8s.io], resources: [events]}
   - {verbs: [patch, update], groups: [resource.k8s.io], resources: [devicetaintrules/status],
      when: {gate: DRADeviceTaintRules}}
@@ -581,7 +584,8 @@ controllerRoles:
 - name: storage-version-migrator-controller
   when: {gate: StorageVersionMigrator}
   rules:
-  - {verbs: [create, list, patch], groups: ["*"], resources: ["*"], when: {until: "1.36"}}
+  - {verbs: [create, list, patch, watch], groups: ["*"], resources: ["*"], when: {until: "1.34"}}
+  - {verbs: [create, list, patch], groups: ["*"], resources: ["*"], when: {since: "1.35", until: "1.36"}}
   - {verbs: [list, patch], groups: ["*"], resources: ["*"], when: {since: "1.37"}}
   - {verbs: [get], groups: [apiextensions.k8s.io], resources: [customresourcedefinitions],
      when: {since: "1.36"}}
