@@ -83,6 +83,8 @@ struct Draft<'a> {
     mutated: bool,
     /// A Service before its cluster IPs and node ports were filled in.
     unallocated: Option<Value>,
+    /// The object before defaulting, if the kind's `restore_stored` hook needs it.
+    undefaulted: Option<Value>,
 }
 
 impl<'a> Write<'a> {

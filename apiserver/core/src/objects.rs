@@ -15,11 +15,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kuorum_cache::{Object, Resource, StoreError, Txn, value};
+use kuorum_kinds::hooks::Written;
 use kuorum_kinds::kind::Kind;
 use kuorum_kinds::metadata::object_meta_mut;
 use kuorum_schema::Value;
 use kuorum_schema::codec;
-use kuorum_schema::value::Name;
 
 use crate::app::App;
 use crate::context::{Request, ResourceRequest};
@@ -170,7 +170,7 @@ impl<'a> ObjectStorage<'a> {
         &self,
         object: &Value,
         old: &Object,
-        written: Option<Name>,
+        written: Option<Written<'_>>,
     ) -> Result<EncodedObject, ApiError> {
         let Some(restore) = self.request.kind.descriptor.hooks.restore_stored else { return self.encode(object).await };
         let (mut converted, mut json) = (object.clone(), Vec::new());

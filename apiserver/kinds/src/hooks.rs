@@ -52,8 +52,17 @@ impl Context<'_> {
     }
 }
 
-/// Takes `(new, old)` in the storage version, and the one of `spec` and `status` that the request may change, if any.
-pub type RestoreHook = fn(&mut Value, &Value, Option<Name>);
+/// Takes `(new, old)` in the storage version, and what the request writes, if it changes more than metadata.
+pub type RestoreHook = fn(&mut Value, &Value, Option<Written<'_>>);
+
+/// What an update writes.
+#[derive(Clone, Copy)]
+pub struct Written<'a> {
+    /// The one of `spec` and `status` that the request may change.
+    pub part: Name,
+    /// The object in the request's version, before defaulting.
+    pub undefaulted: &'a Value,
+}
 
 /// Returns the `Warning` header texts for `(new, old)`.
 pub type WarningsHook<T> = fn(&T, Option<&T>) -> Vec<String>;
@@ -104,6 +113,8 @@ pub struct Hooks<T = Value> {
     pub from_storage: Option<fn(&mut Value)>,
     /// Converts in place to the storage version. Validation runs earlier, on the request's version.
     pub to_storage: Option<fn(&mut Value)>,
+    /// Follows `to_storage` with the storage version's defaults, except in conversions for field managers.
+    pub default_stored: Option<fn(&mut Value)>,
     /// Follows `to_storage` in an update, and restores what this version could not express.
     pub restore_stored: Option<RestoreHook>,
     /// Returns why upstream cannot convert an object to its internal type, where some annotations are fields.
@@ -168,6 +179,7 @@ impl<T> Hooks<T> {
         validate_update: None,
         from_storage: None,
         to_storage: None,
+        default_stored: None,
         restore_stored: None,
         conversion_error: None,
         hidden_annotation: None,

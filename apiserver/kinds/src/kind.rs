@@ -347,6 +347,14 @@ impl Kind {
 
     /// Converts in place from this version to the storage version.
     pub fn to_storage(&self, object: &mut Value) {
+        self.convert_to_storage(object);
+        if let Some(default) = self.descriptor.hooks.default_stored {
+            default(object);
+        }
+    }
+
+    /// Like [`Kind::to_storage`], without the storage version's defaults.
+    fn convert_to_storage(&self, object: &mut Value) {
         if let Some(stored) = self.custom.as_ref().and_then(|version| version.stored.as_ref()) {
             crd_version::convert(object, stored);
         }

@@ -11,6 +11,7 @@ use kuorum_apiserver_core::objects::{CurrentObject, EncodedObject, managed_field
 use kuorum_apiserver_core::status::ApiError;
 use kuorum_cache::Object;
 use kuorum_kinds::descriptor::Deletion;
+use kuorum_kinds::hooks::Written;
 use kuorum_kinds::metadata::{object_meta, object_meta_mut};
 use kuorum_schema::api::core_v1::Namespace;
 use kuorum_schema::custom::{has_new_null, prune};
@@ -205,7 +206,8 @@ impl<'a> Draft<'a> {
     async fn encode(&mut self) -> Result<EncodedObject, ApiError> {
         let Some(old) = self.old else { return self.objects.encode(&self.object).await };
         let new_times = managed_fields::keep_old_timestamps(&mut self.object, &old.value);
-        let written = Some(if self.write.subresource == "status" { STATUS } else { SPEC });
+        let part = if self.write.subresource == "status" { STATUS } else { SPEC };
+        let written = self.undefaulted.as_ref().map(|undefaulted| Written { part, undefaulted });
         let encoded = self.objects.encode_update(&self.object, &old.object, written).await?;
         if new_times.is_none() || encoded.equals(&old.object) {
             return Ok(encoded);

@@ -44,6 +44,7 @@ impl<'a> Draft<'a> {
             generated_name: false,
             mutated: false,
             unallocated: None,
+            undefaulted: write.request.kind.descriptor.hooks.restore_stored.is_some().then(|| object.clone()),
             write,
             objects,
             object,

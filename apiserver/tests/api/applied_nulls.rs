@@ -45,3 +45,24 @@ async fn null_is_pruned_where_the_schema_has_no_type() {
     assert_eq!(server.patch(PATH, APPLY, &widget("w", json!({"any": null}))).await.is(201).json()["spec"], json!({}));
     server.patch(PATH, APPLY, &widget("w", json!({"text": null}))).await.is(422);
 }
+
+#[tokio::test]
+async fn null_empties_a_status_that_is_not_nullable() {
+    const PATH: &str = "/apis/example.com/v1/namespaces/default/widgets/w";
+    for (nullable, expected) in [(false, json!({})), (true, Value::Null)] {
+        let server = Server::start().await;
+        let mut crd = widget_crd(json!({"type": "object"}));
+        crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["status"] =
+            json!({"type": "object", "nullable": nullable, "properties": {"phase": {"type": "string"}}});
+        create_crd(&server, &crd).await;
+        server.apply(PATH, "user", &widget("w", json!({}))).await.is(201);
+        let apply = async |status: Value| {
+            let mut object = widget("w", json!({}));
+            object["status"] = status;
+            server.apply(&format!("{PATH}/status"), "controller", &object).await.is(200).json()
+        };
+
+        apply(json!({"phase": "Ready"})).await;
+        assert_eq!(apply(Value::Null).await["status"], expected);
+    }
+}

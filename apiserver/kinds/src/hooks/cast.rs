@@ -48,6 +48,7 @@ macro_rules! untyped {
                 validates_twice_until: $hooks.validates_twice_until,
                 from_storage: $hooks.from_storage,
                 to_storage: $hooks.to_storage,
+                default_stored: $hooks.default_stored,
                 restore_stored: $hooks.restore_stored,
                 hidden_annotation: $hooks.hidden_annotation,
                 pod_template: $hooks.pod_template,

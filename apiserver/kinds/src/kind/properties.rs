@@ -116,7 +116,8 @@ impl Kind {
             // Fields that this version lacks are reported, not dropped.
             PartialObjectMetadata::of_mut(object).api_version_mut().set(self.api_version.as_str());
         } else if self.api_version != from.api_version {
-            from.to_storage(object);
+            // A default would hide that a field was removed.
+            from.convert_to_storage(object);
             self.from_storage(object);
         }
     }

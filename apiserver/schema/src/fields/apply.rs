@@ -5,13 +5,13 @@ use std::ops::Deref;
 use std::sync::Arc;
 
 use crate::Value;
-use crate::custom::MalformedField;
+use crate::custom::{MalformedField, coerce, restore_nulls};
 use thiserror::Error;
 
 use super::compare::{Comparison, compare_serialized};
 use super::managed::{Conflicts, ManagedFields, ManagedFieldsEntry, Operation};
 use super::merge::{clear_nulled, merge, remove, with_named_fields};
-use super::relation::TypeUse;
+use super::relation::{Form, TypeUse};
 use super::set::FieldSet;
 use super::to_set::{to_field_set, to_unfiltered_field_set};
 use super::tracker::{
@@ -183,7 +183,7 @@ impl Apply<'_> {
         } else {
             tracker.without_reset_fields(compare_serialized(tracker.schema, &live.serialized, &merged))
         };
-        let mut others = VersionedComparisons::new(tracker, &live.serialized, &merged, &comparison);
+        let mut others = VersionedComparisons::new(tracker, Form::Serialized, &live.serialized, &merged, &comparison);
         let mut conflicts = ConflictSets::new();
         managed.entries.retain_mut(|entry| {
             let Some(comparison) = others.in_version(&entry.api_version) else { return false };
@@ -218,19 +218,16 @@ impl Apply<'_> {
         let schema = self.tracker.schema;
         let decoded = if is_custom(schema) {
             // A custom resource has no Go type to convert to. Validation rejects a number that does not fit.
-            codec::decode_modified(&merged, schema, live).map_err(|error| error.to_string())
+            let mut decoded = codec::decode_modified(&merged, schema, live);
+            if decoded.is_err() {
+                self.drop_malformed_metadata(&mut merged, config)?;
+                decoded = codec::decode_modified(&merged, schema, live);
+            }
+            decoded.map_err(|error| error.to_string())
         } else {
             strategic::convert(&mut merged, schema, live)
         };
         let decoded = decoded.map_err(|reason| {
-            if let Some(field) = crate::custom::coerce(&mut merged, schema, "")
-                && field.path != "metadata"
-            {
-                let (group, _) = self.tracker.api_version.split_once('/').unwrap_or_default();
-                let name = config["metadata"]["name"].as_str().unwrap_or_default().to_owned();
-                let (group, kind) = (group.to_owned(), self.tracker.kind.to_owned());
-                return ApplyError::Malformed { group, kind, name, field: Box::new(field) };
-            }
             let kind = format_gvk(self.tracker.api_version, self.tracker.kind);
             ApplyError::Internal(format!(
                 "failed to convert new object ({}) to proper version: unable to convert unstructured object to {kind}: {reason}",
@@ -238,8 +235,40 @@ impl Apply<'_> {
             ))
         })?;
         let mut object = decoded.value;
-        crate::custom::restore_nulls(&merged, &mut object, schema);
+        restore_nulls(&merged, &mut object, schema);
         Ok(object)
+    }
+
+    /// Drops the metadata fields of a custom resource that do not decode, as upstream does when it reads them back.
+    /// Fails if validation would see one first.
+    fn drop_malformed_metadata(&self, merged: &mut Value, config: &Value) -> Result<(), ApplyError> {
+        if let Some(field) = self.validate_embedded_metadata(merged) {
+            let (group, _) = self.tracker.api_version.split_once('/').unwrap_or_default();
+            return Err(ApplyError::Malformed {
+                group: group.to_owned(),
+                kind: self.tracker.kind.to_owned(),
+                name: config["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+                field: Box::new(field),
+            });
+        }
+
+        coerce(merged, self.tracker.schema, "");
+        Ok(())
+    }
+
+    /// Returns the first malformed field of an embedded resource that the request writes. Upstream checks them only on
+    /// the main resource.
+    fn validate_embedded_metadata(&self, merged: &Value) -> Option<MalformedField> {
+        if !self.tracker.subresource.is_empty() {
+            return None;
+        }
+
+        let mut written = merged.as_object()?.clone();
+        written.remove("metadata");
+        if self.tracker.reset.covers("status") {
+            written.remove("status");
+        }
+        coerce(&mut Value::Object(written), self.tracker.schema, "")
     }
 
     /// Converts `value` to `api_version`, if the kind has that version.
@@ -252,7 +281,7 @@ impl Apply<'_> {
             };
             return Some((value.clone(), schema));
         }
-        let (value, schema) = self.tracker.versions.convert(value, api_version)?;
+        let (value, schema) = self.tracker.convert(Form::Serialized, value, api_version)?;
         Some((value, VersionSchema::Other(schema)))
     }
 
@@ -304,8 +333,20 @@ impl Apply<'_> {
         let removed = removed.intersection(&last_set);
         let pruned = remove(&schema, in_last_version, &removed);
         let mut pruned = self.convert_to(&pruned, request_version).map_or(pruned, |(value, _)| value);
-        clear_nulled(TypeUse::new(self.tracker.schema), config, &mut pruned);
+        if !self.empties_status(config) {
+            clear_nulled(TypeUse::new(self.tracker.schema), config, &mut pruned);
+        }
         Ok(pruned)
+    }
+
+    /// Whether the applier gives up a custom resource's status that cannot be `null`. It is then left empty, as in
+    /// Kubernetes 1.36.2, and so passes validation.
+    fn empties_status(&self, config: &Value) -> bool {
+        let schema = self.tracker.schema;
+        is_custom(schema)
+            && self.tracker.subresource == "status"
+            && config["status"].is_null()
+            && schema.field("status").is_some_and(|status| !status.keeps_null && status.default().is_none())
     }
 
     /// Ignores conflicts on fields that kubectl set with client-side apply. Upstream: `lastAppliedManager`.

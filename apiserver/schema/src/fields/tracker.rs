@@ -11,7 +11,9 @@ use super::managed::{ManagedFields, ManagedFieldsEntry, Operation, is_reset};
 use super::relation::Form;
 use super::set::FieldSet;
 use super::{apply, validate};
+use crate::codec;
 use crate::model::Schema;
+use crate::patch::strategic;
 
 /// The manager to which the first apply assigns the existing fields of an untracked object.
 const BEFORE_FIRST_APPLY: &str = "before-first-apply";
@@ -30,6 +32,13 @@ pub enum ResetFields<'a> {
 
 impl ResetFields<'_> {
     pub const NONE: ResetFields<'static> = ResetFields::Fields(&[]);
+
+    /// Returns whether the top-level field `name` is reset as a whole.
+    pub(super) fn covers(&self, name: &str) -> bool {
+        let mut set = FieldSet::from_paths(&[&[name]]);
+        self.filter(&mut set);
+        set.is_empty()
+    }
 
     /// Removes the reset fields from `set`.
     pub fn filter(&self, set: &mut FieldSet) {
@@ -160,7 +169,7 @@ impl FieldTracker<'_> {
         manager: &str,
     ) -> ManagedFields {
         // Existing managers lose the fields that were changed or removed.
-        let mut others = VersionedComparisons::new(self, live, new, &comparison);
+        let mut others = VersionedComparisons::new(self, Form::Decoded, live, new, &comparison);
         managed.entries.retain_mut(|entry| {
             let Some(comparison) = others.in_version(&entry.api_version) else { return false };
             entry.set.subtract(&comparison.changed);
@@ -194,6 +203,23 @@ impl FieldTracker<'_> {
         self.record_changes(&empty, live, comparison, ManagedFields::default(), BEFORE_FIRST_APPLY)
     }
 
+    /// Converts an object to `api_version`, and keeps its form. Upstream converts a built-in object through its Go
+    /// type, so a serialized one loses its nulls and gains the zero values of the other version.
+    pub(super) fn convert(&self, form: Form, object: &Value, api_version: &str) -> Option<(Value, Arc<Schema>)> {
+        if form == Form::Decoded || is_custom(self.schema) {
+            return self.versions.convert(object, api_version);
+        }
+
+        let (mut object, source_schema) = self.versions.convert(object, object.get("apiVersion")?.as_str()?)?;
+        // An object that does not decode is rejected at the end of the apply.
+        if let Ok(decoded) = strategic::convert(&mut object, &source_schema, &Value::Null) {
+            object = codec::serialized(&decoded.value, &source_schema);
+        }
+
+        let (converted, schema) = self.versions.convert(&object, api_version)?;
+        Some((codec::serialized(&converted, &schema), schema))
+    }
+
     pub(super) fn without_reset_fields(&self, mut comparison: Comparison) -> Comparison {
         self.reset.filter(&mut comparison.changed);
         self.reset.filter(&mut comparison.removed);
@@ -204,6 +230,7 @@ impl FieldTracker<'_> {
 /// Compares two objects in each manager's API version, and caches the results.
 pub(super) struct VersionedComparisons<'t> {
     tracker: &'t FieldTracker<'t>,
+    form: Form,
     old: &'t Value,
     new: &'t Value,
     in_request_version: &'t Comparison,
@@ -215,12 +242,14 @@ pub(super) struct VersionedComparisons<'t> {
 impl<'t> VersionedComparisons<'t> {
     pub fn new(
         tracker: &'t FieldTracker<'t>,
+        form: Form,
         old: &'t Value,
         new: &'t Value,
         in_request_version: &'t Comparison,
     ) -> Self {
         VersionedComparisons {
             tracker,
+            form,
             old,
             new,
             in_request_version,
@@ -243,8 +272,8 @@ impl<'t> VersionedComparisons<'t> {
 
     fn convert(&mut self, api_version: &str) -> Option<Comparison> {
         let versions = self.tracker.versions;
-        let (old, schema) = versions.convert(self.old, api_version)?;
-        let (new, _) = versions.convert(self.new, api_version)?;
+        let (old, schema) = self.tracker.convert(self.form, self.old, api_version)?;
+        let (new, _) = self.tracker.convert(self.form, self.new, api_version)?;
         self.schema_mismatch |=
             is_custom(&schema) && !(validate::conforms(&schema, &old) && validate::conforms(&schema, &new));
         let comparison = compare(&schema, &old, &new);

@@ -184,3 +184,29 @@ async fn every_conflict_is_reported_once() {
     assert_eq!(fields, want);
     assert!(rejected["message"].as_str().unwrap().starts_with("Apply failed with 12 conflicts: "));
 }
+
+#[tokio::test]
+async fn malformed_metadata_is_rejected_only_in_an_embedded_resource_of_the_spec() {
+    const PATH: &str = "/apis/example.org/v1/namespaces/default/widgets/w";
+    let server = start().await;
+    let embedded =
+        json!({"type": "object", "x-kubernetes-embedded-resource": true, "x-kubernetes-preserve-unknown-fields": true});
+    let part = json!({"type": "object", "properties": {"template": embedded}});
+    let schema = json!({"openAPIV3Schema": {"type": "object", "properties": {"spec": part, "status": part}}});
+    let version =
+        json!({"name": "v1", "served": true, "storage": true, "schema": schema, "subresources": {"status": {}}});
+    server.create_crd("widgets", "Widget", json!([version])).await;
+
+    let metadata = json!({"name": "w", "creationTimestamp": "soon"});
+    let content = json!({"template": {"apiVersion": "v1", "kind": "Pod", "metadata": metadata}});
+    let mut widget = json!({"apiVersion": "example.org/v1", "kind": "Widget", "metadata": metadata, "status": content});
+    let created = server.apply(PATH, "user", &widget).await.is(201).json();
+
+    widget["spec"] = content;
+    let message = server.apply(PATH, "user", &widget).await.is(422).message();
+    assert!(message.contains("spec.template.metadata: Invalid value"), "{message}");
+
+    let updated = server.apply(&format!("{PATH}/status"), "controller", &widget).await.is(200).json();
+    assert_eq!(updated["metadata"]["creationTimestamp"], created["metadata"]["creationTimestamp"]);
+    assert_eq!(updated["status"]["template"]["metadata"], json!({"name": "w"}));
+}

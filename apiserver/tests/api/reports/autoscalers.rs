@@ -123,3 +123,81 @@ async fn status_write_and_deletion_through_v1_leave_the_spec_alone() {
     let stored = server.get(&format!("{NEW}/a")).await.json();
     assert_eq!((&stored["spec"]["metrics"], &stored["status"]["currentReplicas"]), (&metrics, &json!(2)));
 }
+
+/// Returns an apply configuration for the autoscaler `a`.
+fn configuration(version: &str, spec: Value) -> Value {
+    let mut object = autoscaler("a", json!({}), spec);
+    object["apiVersion"] = format!("autoscaling/{version}").into();
+    object["kind"] = "HorizontalPodAutoscaler".into();
+    object
+}
+
+#[tokio::test]
+async fn an_applied_null_conflicts_only_with_managers_of_its_version() {
+    let server = start().await;
+    let apply = async |manager: &str, version: &str, replicas: Value| {
+        let path = format!("/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers/a");
+        server.apply(&path, manager, &configuration(version, json!({"minReplicas": replicas}))).await
+    };
+
+    for (version, other_version) in [("v1", "v2"), ("v2", "v1")] {
+        apply("owner", version, json!(2)).await.is(201);
+        apply("other", version, Value::Null).await.is(409);
+
+        let cleared = apply("other", other_version, Value::Null).await.is(200).json();
+        assert_eq!(cleared["spec"]["minReplicas"], 1, "{other_version}");
+        server.delete(&format!("{NEW}/a")).await.is(200);
+    }
+}
+
+#[tokio::test]
+async fn a_manager_in_v1_does_not_keep_an_omitted_field_from_its_default() {
+    let server = start().await;
+    let path = format!("{NEW}/a");
+    server.apply(&path, "owner", &configuration("v2", json!({"minReplicas": 2}))).await.is(201);
+    server.patch(&format!("{OLD}/a"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200);
+
+    let pruned = server.apply(&path, "owner", &configuration("v2", json!({}))).await.is(200).json();
+    assert_eq!(pruned["spec"]["minReplicas"], 1);
+}
+
+#[tokio::test]
+async fn omitted_current_metrics_stay_only_beside_a_manager_in_v1() {
+    let server = start().await;
+    let current = json!({"averageUtilization": 5, "averageValue": "1"});
+    let metrics = json!([{"type": "Resource", "resource": {"name": "cpu", "current": current}}]);
+    let apply = async |status: Value| {
+        let mut object = configuration("v2", json!({}));
+        object["status"] = status;
+        server.apply(&format!("{NEW}/a/status"), "controller", &object).await.is(200).json()
+    };
+
+    for (collection, expected) in [(OLD, metrics.clone()), (NEW, Value::Null)] {
+        server.post(collection, &autoscaler("a", json!({}), json!({}))).await.is(201);
+        apply(json!({"desiredReplicas": 1, "currentMetrics": metrics})).await;
+
+        let pruned = apply(json!({"desiredReplicas": 1})).await;
+        assert_eq!(pruned["status"]["currentMetrics"], expected, "{collection}");
+        server.delete(&format!("{NEW}/a")).await.is(200);
+    }
+}
+
+#[tokio::test]
+async fn a_cpu_metric_has_a_zero_value_only_if_it_is_annotated() {
+    let server = start().await;
+    server.post(OLD, &autoscaler("a", json!({}), json!({}))).await.is(201);
+    let metrics =
+        r#"[{"type":"Resource","resource":{"name":"cpu","currentAverageUtilization":5,"currentAverageValue":"0"}}]"#;
+    let annotated = json!({"autoscaling.alpha.kubernetes.io/current-metrics": metrics});
+
+    for (annotations, expected) in [(annotated, json!("0")), (json!({}), Value::Null)] {
+        let mut object = autoscaler("a", annotations, json!({}));
+        object["status"] = json!({"currentCPUUtilizationPercentage": 5});
+        server.put(&format!("{OLD}/a/status"), &object).await.is(200);
+
+        let stored = server.get(&format!("{NEW}/a")).await.json();
+        let current = &stored["status"]["currentMetrics"][0]["resource"]["current"];
+        assert_eq!(current["averageUtilization"], 5);
+        assert_eq!(current["averageValue"], expected);
+    }
+}

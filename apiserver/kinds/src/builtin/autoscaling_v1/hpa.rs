@@ -9,7 +9,7 @@ use kuorum_schema::api::autoscaling_v2::{
 };
 use kuorum_schema::changes::Change;
 use kuorum_schema::features::Features;
-use kuorum_schema::value::{Name, name};
+use kuorum_schema::value::name;
 use kuorum_schema::{Value, catalog, gated, json};
 
 use super::annotations;
@@ -17,7 +17,7 @@ use super::go_json::{self, GoType};
 use crate::builtin::autoscaling_v2::{hpa as v2, validate};
 use crate::equality::equal;
 use crate::field::Errors;
-use crate::hooks::{Context, Hooks, untyped};
+use crate::hooks::{Context, Hooks, Written, untyped};
 
 pub const HOOKS: Hooks = Hooks {
     default: Some(default),
@@ -25,7 +25,8 @@ pub const HOOKS: Hooks = Hooks {
     prepare_update: Some(prepare_update),
     desired_state_changed: Some(|new, old| !equal(Hpa::of(&as_stored(new)).spec(), Hpa::of(&as_stored(old)).spec())),
     from_storage: Some(from_v2),
-    to_storage: Some(to_v2),
+    to_storage: Some(convert_to_v2),
+    default_stored: Some(|hpa| v2::default(Hpa::of_mut(hpa))),
     restore_stored: Some(restore_stored),
     validate_create: Some(|hpa, context| validate_spec(hpa, None, context.features)),
     validate_update: Some(|new, old, context| match context.subresource {
@@ -57,12 +58,14 @@ fn validate_spec(hpa: &Value, old: Option<&Hpa>, features: Features) -> Errors {
 
 /// A round trip through v1 reorders the metrics and loses some of their values, so what the request may not change is
 /// taken from the stored object.
-fn restore_stored(new: &mut Value, old: &Value, written: Option<Name>) {
-    for part in [Hpa::SPEC, Hpa::STATUS].into_iter().filter(|part| Some(*part) != written) {
+fn restore_stored(new: &mut Value, old: &Value, written: Option<Written<'_>>) {
+    let written_part = written.map(|written| written.part);
+    for part in [Hpa::SPEC, Hpa::STATUS].into_iter().filter(|part| Some(*part) != written_part) {
         new.set_member(part, old[part].clone());
     }
-    // The first utilization comes without an annotation. Its zero value stems from the one that `default` adds.
-    if Hpa::of(old).status().current_metrics().is_empty()
+
+    // If a utilization comes without an annotation, its zero value stems from the one that `default` adds.
+    if written.is_some_and(|written| written.part == Hpa::STATUS && !annotates_current_metrics(written.undefaulted))
         && let Some(status) = Hpa::of_mut(new).status_mut().existing()
         && let [metric] = status.current_metrics().as_slice()
         && let current = MetricStatus::of(metric).resource().current()
@@ -71,6 +74,12 @@ fn restore_stored(new: &mut Value, old: &Value, written: Option<Name>) {
     {
         status.current_metrics_mut().set(vec![annotations::cpu_metric(name::CURRENT, &percent.into())]);
     }
+}
+
+fn annotates_current_metrics(hpa: &Value) -> bool {
+    let annotation = Hpa::of(hpa).metadata().annotations().raw().get(annotations::CURRENT_METRICS);
+    let metrics = annotation.and_then(|text| go_json::decode(text.as_str()?, &go_json::METRIC_STATUSES));
+    matches!(metrics, Some(Value::Array(_)))
 }
 
 /// Also round-trips through v2, as every read does, so that the generated annotations get a field manager.
@@ -162,11 +171,6 @@ fn from_v2(hpa: &mut Value) {
     }
 }
 
-fn to_v2(hpa: &mut Value) {
-    convert_to_v2(hpa);
-    v2::default(Hpa::of_mut(hpa));
-}
-
 /// Converts without defaulting. Upstream: `Convert_v1_HorizontalPodAutoscaler_To_autoscaling_HorizontalPodAutoscaler`.
 pub fn convert_to_v2(hpa: &mut Value) {
     let hpa = Hpa::of_mut(hpa);
@@ -220,6 +224,11 @@ pub fn convert_to_v2(hpa: &mut Value) {
 mod tests {
     use super::*;
 
+    fn to_v2(hpa: &mut Value) {
+        convert_to_v2(hpa);
+        v2::default(Hpa::of_mut(hpa));
+    }
+
     #[test]
     fn omitted_annotations_do_not_clear_preserved_fields() {
         let status = json!({"currentReplicas": 1, "desiredReplicas": 1, "conditions": [{"type": "AbleToScale", "status": "True"}],
@@ -270,13 +279,13 @@ mod tests {
             hpa["metadata"]["annotations"][annotations::CURRENT_METRICS],
             r#"[{"type":"Resource","resource":{"name":"cpu","currentAverageUtilization":55,"currentAverageValue":"0"}}]"#
         );
-        let current_after = |old: &Value| {
+        let current_after = |undefaulted: &Value| {
             let mut stored = as_stored(&hpa);
-            restore_stored(&mut stored, old, Some(Hpa::STATUS));
+            restore_stored(&mut stored, &json!({}), Some(Written { part: Hpa::STATUS, undefaulted }));
             stored["status"]["currentMetrics"][0]["resource"]["current"].clone()
         };
         assert_eq!(current_after(&json!({})), json!({"averageUtilization": 55}));
-        assert_eq!(current_after(&as_stored(&hpa)), json!({"averageUtilization": 55, "averageValue": "0"}));
+        assert_eq!(current_after(&hpa), json!({"averageUtilization": 55, "averageValue": "0"}));
         let once = hpa.clone();
         default(&mut hpa);
         assert_eq!(hpa, once);
