@@ -6,7 +6,7 @@ use std::sync::Arc;
 use x509_parser::certificate::{X509Certificate, X509CertificateParser};
 use x509_parser::error::X509Error;
 use x509_parser::extensions::{
-    BasicConstraints, ExtendedKeyUsage, InhibitAnyPolicy, KeyUsage, NameConstraints, PolicyConstraints, PolicyMappings,
+    BasicConstraints, ExtendedKeyUsage, InhibitAnyPolicy, KeyUsage, PolicyConstraints, PolicyMappings,
     SubjectAlternativeName, X509Extension,
 };
 use x509_parser::nom::Parser;
@@ -265,8 +265,7 @@ impl Extensions {
                 self.basic_constraints = Some((basic_constraints.ca, basic_constraints.path_len_constraint));
             }
             Some([30]) => {
-                let constraints =
-                    Constraints::parse(&parse_extension::<NameConstraints<'_>>(extension, "name constraints")?)?;
+                let constraints = Constraints::parse(extension.value).ok_or("invalid name constraints extension")?;
                 return Ok(self.constraints.insert(constraints).are_supported());
             }
             // CRL distribution points may be critical, although Go does not check revocation either.

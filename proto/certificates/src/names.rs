@@ -2,7 +2,11 @@
 
 use std::net::IpAddr;
 
-use x509_parser::extensions::{GeneralName, GeneralSubtree, NameConstraints};
+use x509_parser::asn1_rs::{Any, FromDer, Sequence, Tag};
+use x509_parser::extensions::GeneralName;
+
+/// What precedes an IPv4 address that is written as an IPv6 address.
+const IPV4_MAPPED_PREFIX: [u8; 12] = [0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0xff, 0xff];
 
 /// A general name, in a certificate or in a name constraint.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -46,24 +50,23 @@ pub struct Constraints {
 }
 
 impl Constraints {
-    pub fn parse(extension: &NameConstraints<'_>) -> Result<Self, String> {
-        let read = |trees: &Option<Vec<GeneralSubtree<'_>>>| -> Result<Vec<Name>, String> {
-            let bases = trees
-                .iter()
-                .flatten()
-                .map(|tree| Name::from_general_name(&tree.base))
-                .collect::<Result<Vec<_>, _>>()?;
-            let is_well_formed = |base: &Name| !matches!(base, Name::Address(bytes) if !matches!(bytes.len(), 8 | 32));
-            if bases.iter().all(is_well_formed) {
-                Ok(bases)
-            } else {
-                Err("invalid NameConstraints extension".to_owned())
+    /// Returns `None` if the extension is malformed. x509-parser's own parser drops a list that it cannot read, and
+    /// what follows it, which would leave the CA unconstrained.
+    pub fn parse(extension: &[u8]) -> Option<Self> {
+        let Ok(([], lists)) = Sequence::from_der(extension) else { return None };
+
+        let mut constraints = Constraints::default();
+        let mut rest: &[u8] = &lists.content;
+        while !rest.is_empty() {
+            let (next, list) = Any::from_der(rest).ok()?;
+            match list.tag() {
+                Tag(0) => constraints.permitted.extend(parse_subtrees(list.data)?),
+                Tag(1) => constraints.excluded.extend(parse_subtrees(list.data)?),
+                _ => return None,
             }
-        };
-        Ok(Constraints {
-            permitted: read(&extension.permitted_subtrees)?,
-            excluded: read(&extension.excluded_subtrees)?,
-        })
+            rest = next;
+        }
+        Some(constraints)
     }
 
     /// Returns the number of comparisons needed to check one name.
@@ -92,11 +95,26 @@ impl Constraints {
     }
 }
 
+/// Returns the base of each subtree. As in Go, its minimum and maximum are ignored.
+fn parse_subtrees(mut rest: &[u8]) -> Option<Vec<Name>> {
+    let mut bases = Vec::new();
+    while !rest.is_empty() {
+        let (next, subtree) = Sequence::from_der(rest).ok()?;
+        let (_, base) = GeneralName::from_der(&subtree.content).ok()?;
+        match Name::from_general_name(&base).ok()? {
+            Name::Address(bytes) if !matches!(bytes.len(), 8 | 32) => return None,
+            base => bases.push(base),
+        }
+        rest = next;
+    }
+    Some(bases)
+}
+
 fn is_same_type(a: &Name, b: &Name) -> bool {
     std::mem::discriminant(a) == std::mem::discriminant(b)
 }
 
-/// Whether a name is within a constraint's subtree. Returns `None` for a malformed name, which is then rejected.
+/// Whether a name is within a constraint's subtree. Returns `None` if either is malformed, which rejects the name.
 fn is_within(name: &Name, base: &Name, excluding: bool) -> Option<bool> {
     match (name, base) {
         (Name::Dns(name), Name::Dns(base)) => match name.strip_prefix("*.") {
@@ -109,29 +127,43 @@ fn is_within(name: &Name, base: &Name, excluding: bool) -> Option<bool> {
             None => is_in_domain(name, base),
         },
         (Name::Email(name), Name::Email(base)) => {
-            let (local, domain) = name.rsplit_once('@')?;
-            match base.rsplit_once('@') {
-                Some((mailbox, host)) => Some(local == mailbox && domain.eq_ignore_ascii_case(host)),
-                None => is_in_domain(domain, base),
+            let (local, domain) = split_mailbox(name)?;
+            if !base.contains('@') {
+                return is_in_domain(domain, base);
             }
+            let (mailbox, host) = split_mailbox(base)?;
+            Some(local == mailbox && domain.eq_ignore_ascii_case(host))
         }
         (Name::Uri(name), Name::Uri(base)) => is_in_domain(host(name)?, base),
-        (Name::Address(name), Name::Address(base)) => {
-            let (network, mask) = base.split_at(base.len() / 2);
-            let masked = name.iter().zip(mask).map(|(byte, mask)| byte & mask);
-            let network = network.iter().zip(mask).map(|(byte, mask)| byte & mask);
-            Some(name.len() == mask.len() && masked.eq(network))
-        }
+        (Name::Address(name), Name::Address(base)) => Some(match name.strip_prefix(&IPV4_MAPPED_PREFIX) {
+            // Such a name is valid for the IPv4 host, so it must not escape that host's exclusion. Go never permits it.
+            Some(ipv4) => excluding && (is_in_network(ipv4, base) || is_in_network(name, base)),
+            None => is_in_network(name, base),
+        }),
         _ => Some(false),
     }
 }
 
-/// Returns the host of a URI, or `None` if it is absent or an IP address.
+fn is_in_network(address: &[u8], base: &[u8]) -> bool {
+    let (network, mask) = base.split_at(base.len() / 2);
+    let masked = address.iter().zip(mask).map(|(byte, mask)| byte & mask);
+    let network = network.iter().zip(mask).map(|(byte, mask)| byte & mask);
+    address.len() == mask.len() && masked.eq(network)
+}
+
+/// Returns the local part and the domain, unless quoting or a second `@` could disguise them.
+fn split_mailbox(address: &str) -> Option<(&str, &str)> {
+    let (local, domain) = address.split_once('@')?;
+    let is_plain = !local.is_empty() && !local.contains(['"', '\\']) && !domain.contains('@');
+    is_plain.then_some((local, domain))
+}
+
+/// Returns the host of a URI, or `None` if it is absent, escaped or an IP address.
 fn host(uri: &str) -> Option<&str> {
     let authority = uri.split_once("://")?.1.split(['/', '?', '#']).next()?;
     let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
     let host = host.rsplit_once(':').map_or(host, |(host, _)| host);
-    (!host.is_empty() && !host.starts_with('[') && host.parse::<IpAddr>().is_err()).then_some(host)
+    (!host.is_empty() && !host.contains(['[', '%']) && host.parse::<IpAddr>().is_err()).then_some(host)
 }
 
 /// Whether `name` is `base` or a subdomain of it. If `base` starts with a dot, only subdomains match.
@@ -144,6 +176,9 @@ fn is_in_domain(name: &str, base: &str) -> Option<bool> {
         return Some(true);
     }
     let (base, strict) = base.strip_prefix('.').map_or((base, false), |base| (base, true));
+    if base.split('.').any(str::is_empty) {
+        return None;
+    }
     let Some(offset) = name.len().checked_sub(base.len()) else { return Some(false) };
     if !name.get(offset..).is_some_and(|end| end.eq_ignore_ascii_case(base)) {
         return Some(false);
@@ -160,10 +195,23 @@ mod tests {
     }
 
     #[test]
+    fn no_list_of_subtrees_is_dropped() {
+        let null_before_subtree = b"\x30\x0b\xa0\x09\x05\x00\x30\x05\x82\x03net";
+        assert!(Constraints::parse(null_before_subtree).is_none());
+
+        let after_empty_list = b"\x30\x0b\xa0\x00\xa1\x07\x30\x05\x82\x03net";
+        assert_eq!(Constraints::parse(after_empty_list).unwrap().excluded, [dns("net")]);
+
+        let swapped = b"\x30\x12\xa1\x07\x30\x05\x82\x03com\xa0\x07\x30\x05\x82\x03net";
+        assert_eq!(Constraints::parse(swapped).unwrap().permitted, [dns("net")]);
+    }
+
+    #[test]
     fn constraints_apply_to_names_of_their_type() {
         let email = |text: &str| Name::Email(text.to_owned());
         let uri = |text: &str| Name::Uri(text.to_owned());
         let address = |bytes: &[u8]| Name::Address(bytes.to_vec());
+        let mapped = [&IPV4_MAPPED_PREFIX[..], &[10, 1, 2, 3]].concat();
         // Columns: constraint, name, allowed if the constraint permits, allowed if it excludes.
         for (base, name, permitted, excluded) in [
             (dns("a.org"), dns("a.org"), true, false),
@@ -190,6 +238,14 @@ mod tests {
             (address(&[10, 0, 0, 0, 255, 0, 0, 0]), address(&[10, 1, 2, 3]), true, false),
             (address(&[10, 0, 0, 0, 255, 0, 0, 0]), address(&[11, 1, 2, 3]), false, true),
             (address(&[10, 0, 0, 0, 255, 0, 0, 0]), address(&[10; 16]), false, true),
+            // Another spelling does not escape an exclusion.
+            (dns("a.org."), dns("a.org"), false, false),
+            (email("@a.org"), email("x@a.org"), false, false),
+            (email("x@a.org"), email("\"x\"@a.org"), false, false),
+            (email("a.org"), email("x@b.org@a.org"), false, false),
+            (uri("a.org"), uri("https://%61.org"), false, false),
+            (address(&[10, 0, 0, 0, 255, 0, 0, 0]), address(&mapped), false, false),
+            (address(&[0; 32]), address(&mapped), false, false),
             (Name::Other, Name::Other, true, true),
             (Name::Other, dns("a"), true, true),
         ] {
