@@ -1,6 +1,7 @@
 //! Tests chain verification against the behavior of Go's `crypto/x509`.
 
 mod builder;
+mod comparison;
 mod policies;
 mod requests;
 mod revocation;

@@ -24,15 +24,15 @@ pub fn der(tag: u8, content: &[&[u8]]) -> Vec<u8> {
     [out, content].concat()
 }
 
-const INTEGER: u8 = 0x02;
-const BIT_STRING: u8 = 0x03;
+pub const INTEGER: u8 = 0x02;
+pub const BIT_STRING: u8 = 0x03;
 pub const OCTET_STRING: u8 = 0x04;
-const NULL: [u8; 2] = [0x05, 0];
+pub const NULL: [u8; 2] = [0x05, 0];
 pub const OID: u8 = 0x06;
-const UTF8: u8 = 0x0c;
-const TIME: u8 = 0x18;
+pub const UTF8: u8 = 0x0c;
+pub const TIME: u8 = 0x18;
 pub const SEQUENCE: u8 = 0x30;
-const SET: u8 = 0x31;
+pub const SET: u8 = 0x31;
 
 #[derive(Clone, Copy, Debug)]
 pub enum Hash {
@@ -68,13 +68,13 @@ impl Key {
         Key { pair, curve: &[0x2b, 0x81, 0x04, 0x00, 0x23], usual: &digest::SHA512, hash }
     }
 
-    fn public(&self) -> Vec<u8> {
+    pub fn public(&self) -> Vec<u8> {
         let ec = [0x2a, 0x86, 0x48, 0xce, 0x3d, 0x02, 0x01];
         let algorithm = der(SEQUENCE, &[&der(OID, &[&ec]), &der(OID, &[self.curve])]);
         der(SEQUENCE, &[&algorithm, &der(BIT_STRING, &[&[0], self.pair.public_key().as_ref()])])
     }
 
-    fn algorithm(&self) -> Vec<u8> {
+    pub fn algorithm(&self) -> Vec<u8> {
         let last = match self.hash {
             Hash::Sha256 => 2,
             Hash::Sha384 => 3,
@@ -83,7 +83,7 @@ impl Key {
         der(SEQUENCE, &[&der(OID, &[&[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x04, 0x03, last]])])
     }
 
-    fn sign(&self, message: &[u8]) -> Vec<u8> {
+    pub fn sign(&self, message: &[u8]) -> Vec<u8> {
         let algorithm = match self.hash {
             Hash::Sha256 => &digest::SHA256,
             Hash::Sha384 => &digest::SHA384,

@@ -4,32 +4,32 @@ use crate::builder::{Hash, Key, OID, SEQUENCE, ca_constraints, der, extension, t
 use crate::{root, root_key, verify};
 
 /// Represents anyPolicy. Any other number N is the policy 1.2.N.
-const ANY: u8 = 0;
+pub const ANY: u8 = 0;
 
 fn oid(policy: u8) -> Vec<u8> {
     if policy == ANY { der(OID, &[&[0x55, 0x1d, 0x20, 0x00]]) } else { der(OID, &[&[0x2a, policy]]) }
 }
 
-fn policies(all: &[u8]) -> Vec<u8> {
+pub fn policies(all: &[u8]) -> Vec<u8> {
     let all: Vec<u8> = all.iter().flat_map(|policy| der(SEQUENCE, &[&oid(*policy)])).collect();
     extension(32, true, &der(SEQUENCE, &[&all]))
 }
 
-fn mapping(from: u8, to: u8) -> Vec<u8> {
+pub fn mapping(from: u8, to: u8) -> Vec<u8> {
     extension(33, true, &der(SEQUENCE, &[&der(SEQUENCE, &[&oid(from), &oid(to)])]))
 }
 
 /// Encodes requireExplicitPolicy in a non-critical extension.
-fn explicit(skip: u8) -> Vec<u8> {
+pub fn explicit(skip: u8) -> Vec<u8> {
     extension(36, false, &der(SEQUENCE, &[&[0x80, 1, skip]]))
 }
 
 /// Encodes requireExplicitPolicy of 0 and inhibitPolicyMapping in a critical extension.
-fn explicit_without_mapping(skip: u8) -> Vec<u8> {
+pub fn explicit_without_mapping(skip: u8) -> Vec<u8> {
     extension(36, true, &der(SEQUENCE, &[&[0x80, 1, 0], &[0x81, 1, skip]]))
 }
 
-fn inhibit_any(skip: u8) -> Vec<u8> {
+pub fn inhibit_any(skip: u8) -> Vec<u8> {
     extension(54, true, &[0x02, 1, skip])
 }
 

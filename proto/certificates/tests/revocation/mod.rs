@@ -63,7 +63,7 @@ impl List {
     }
 }
 
-fn block(label: &str, content: &[u8]) -> String {
+pub fn block(label: &str, content: &[u8]) -> String {
     format!("-----BEGIN {label}-----\n{}\n-----END {label}-----\n", STANDARD.encode(content))
 }
 
