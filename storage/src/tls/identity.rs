@@ -92,3 +92,58 @@ impl Identity {
 fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
     certificate.subject().iter_common_name().next().and_then(|a| a.as_str().ok()).unwrap_or_default()
 }
+
+#[cfg(test)]
+mod tests {
+    use kuorum_certificates::{Purpose, Roots};
+    use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair};
+
+    use super::*;
+
+    const CA: IsCa = IsCa::Ca(BasicConstraints::Unconstrained);
+
+    /// Returns the role of a certificate that is itself in the CA file, unless `change` says otherwise.
+    fn role(
+        is_ca: IsCa,
+        organization: &str,
+        default_role: Option<Role>,
+        change: fn(&mut VerifiedPath),
+    ) -> Result<Option<Role>, String> {
+        let mut params = CertificateParams::default();
+        params.is_ca = is_ca;
+        params.distinguished_name.push(DnType::OrganizationName, organization);
+        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
+
+        let roots = Roots::from_pem(certificate.pem().as_bytes()).unwrap();
+        let mut path =
+            roots.verify(certificate.der(), &[], Purpose::Client, params.not_before.unix_timestamp()).unwrap();
+        change(&mut path);
+        let identity = Identity::from_certificate(certificate.der(), &path, default_role);
+        identity.map(|identity| identity.role).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_ca_never_gets_the_role_in_its_subject() {
+        assert_eq!(role(IsCa::NoCa, "kuorum:operator", None, |_| {}), Ok(Some(Role::Operator)));
+        for organization in ["kuorum:operator", "kuorum:front-end:/a"] {
+            for default_role in [None, Some(Role::Client)] {
+                assert!(role(CA, organization, default_role, |_| {}).unwrap_err().contains("belongs to a CA"));
+            }
+        }
+    }
+
+    #[test]
+    fn a_ca_gets_the_default_role_only_if_it_is_in_the_ca_file() {
+        assert_eq!(role(CA, "etcd", Some(Role::Client), |_| {}), Ok(Some(Role::Client)));
+        assert!(role(CA, "etcd", None, |_| {}).unwrap_err().contains("belongs to a CA"));
+
+        let issued = role(CA, "etcd", Some(Role::Client), |path| path.is_pinned = false);
+        assert!(issued.unwrap_err().contains("belongs to a CA"));
+    }
+
+    #[test]
+    fn a_constraint_that_cannot_be_enforced_rejects_the_certificate() {
+        let constrained = role(IsCa::NoCa, "kuorum:operator", None, |path| path.has_ignored_constraints = true);
+        assert!(constrained.unwrap_err().contains("cannot be enforced"));
+    }
+}

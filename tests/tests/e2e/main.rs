@@ -22,3 +22,4 @@ mod revocation;
 mod snapshot_copy;
 mod startup;
 mod status_page;
+mod trust;
