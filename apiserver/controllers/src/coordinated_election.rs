@@ -132,10 +132,10 @@ impl Elections {
 
     async fn ping(&self, namespace: &str, candidates: &[&Candidate], now: SystemTime) -> Result<(), LoopbackError> {
         let collection = collection_path(&self.candidate_kind, namespace);
-        for Candidate { name, resource_version, .. } in candidates {
-            let metadata = json!({"resourceVersion": resource_version.as_str()});
-            let ping = json!({"metadata": metadata, "spec": {"pingTime": format_time(now)}});
-            self.client.patch(&format!("{collection}/{}", escape_segment(name)), &ping).await?;
+        for candidate in candidates {
+            let metadata = json!({"resourceVersion": candidate.resource_version.as_str()});
+            let ping = json!({"metadata": metadata, "spec": {"pingTime": format_time(candidate.ping_time(now))}});
+            self.client.patch(&format!("{collection}/{}", escape_segment(&candidate.name)), &ping).await?;
         }
         Ok(())
     }

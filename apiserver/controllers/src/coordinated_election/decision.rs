@@ -32,6 +32,8 @@ pub struct Candidate {
     created: SystemTime,
     pub pinged: Option<SystemTime>,
     pub renewed: Option<SystemTime>,
+    /// The later of `pingTime` and `renewTime`, by the clocks of their writers.
+    last_written: Option<SystemTime>,
 }
 
 #[derive(Debug, PartialEq)]
@@ -71,6 +73,7 @@ impl Candidate {
             created: parse_time(meta.creation_timestamp()).unwrap_or(UNIX_EPOCH),
             pinged: parse_time(text(PING_TIME)),
             renewed: parse_time(text(RENEW_TIME)),
+            last_written: parse_time(text(PING_TIME)).max(parse_time(text(RENEW_TIME))),
         }
     }
 
@@ -81,6 +84,12 @@ impl Candidate {
     /// Whether it has expired and can be deleted. A new one may be about to set its time of renewal.
     pub fn is_abandoned(&self, now: SystemTime) -> bool {
         self.is_expired(now) && !is_within(Some(self.created), CANDIDATE_LIFETIME, now)
+    }
+
+    /// client-go answers only a ping that is later than its `renewTime`, which may be in this front-end's future. A ping
+    /// must also differ from the previous one, or it would not be observed.
+    pub fn ping_time(&self, now: SystemTime) -> SystemTime {
+        self.last_written.map_or(now, |written| now.max(written + Duration::from_micros(1)))
     }
 
     fn has_responded(&self) -> bool {
@@ -192,6 +201,13 @@ mod tests {
             }
             Step::Write(spec) => format!("{} then {}", spec["holderIdentity"], spec["preferredHolder"]),
         }
+    }
+
+    #[test]
+    fn a_ping_is_later_than_the_renewal_of_a_candidate_whose_clock_is_ahead() {
+        let candidate = Candidate::new(&json!({"spec": {"renewTime": format_time(at(100))}}));
+        assert!(parse_time(&format_time(candidate.ping_time(at(10)))) > Some(at(100)));
+        assert_eq!(candidate.ping_time(at(200)), at(200));
     }
 
     #[test]
