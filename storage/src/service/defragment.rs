@@ -9,7 +9,9 @@ use super::cluster::ClusterService;
 use super::status::{from_admin, from_engine, from_join};
 
 /// How long to wait for the next Raft snapshot. One that fails is built later, and frees the space then.
-const SNAPSHOT_WAIT: Duration = Duration::from_secs(10);
+const SNAPSHOT_WAIT: Duration = Duration::from_secs(5);
+/// Raft ignores a request while it builds a snapshot of an earlier state.
+const SNAPSHOT_REQUESTS_MAX: usize = 4;
 
 impl ClusterService {
     /// Rewrites this member's database, while it keeps serving. Calls run one after the other.
@@ -40,14 +42,18 @@ impl ClusterService {
 
     /// The Raft snapshot has hard links to the old files.
     async fn replace_raft_snapshot(&self) -> Result<(), Status> {
-        let (mut status, applied) = (self.node.status(), self.store.hub().current_progress().applied_index);
-        self.node.snapshot().await.map_err(from_admin)?;
-        let replaced = status.wait_for(|status| status.snapshot.is_some_and(|id| id.index >= applied));
-        if !matches!(tokio::time::timeout(SNAPSHOT_WAIT, replaced).await, Ok(Ok(_))) {
-            return Err(Status::deadline_exceeded(
-                "the database is rewritten, but the old files stay until a Raft snapshot succeeds",
-            ));
+        let applied = self.store.hub().current_progress().applied_index;
+        let mut status = self.node.status();
+
+        for _ in 0..SNAPSHOT_REQUESTS_MAX {
+            self.node.snapshot().await.map_err(from_admin)?;
+            let replaced = status.wait_for(|status| status.snapshot.is_some_and(|id| id.index >= applied));
+            if matches!(tokio::time::timeout(SNAPSHOT_WAIT, replaced).await, Ok(Ok(_))) {
+                return Ok(());
+            }
         }
-        Ok(())
+        Err(Status::deadline_exceeded(
+            "the database is rewritten, but the old files stay until a Raft snapshot succeeds",
+        ))
     }
 }
