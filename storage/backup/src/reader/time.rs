@@ -81,7 +81,8 @@ fn has_time(span: &Segment, time_ms: u64) -> bool {
 /// A backup does not know what the store had before a range or after it.
 fn is_restorable_at(candidate: &TimeCandidate, time_ms: u64) -> bool {
     match candidate.next_time_ms {
-        _ if candidate.revision == 0 => false,
+        // Revision 0 with a time is the base of an empty store.
+        _ if candidate.revision == 0 && candidate.time_ms == 0 => false,
         u64::MAX => candidate.time_ms == time_ms,
         next_time_ms => (candidate.time_ms..next_time_ms).contains(&time_ms),
     }

@@ -97,3 +97,15 @@ async fn a_leader_that_is_behind_does_not_extend_the_backup_into_the_past() {
     let error = backup.resolve(When::Time(50_000)).await.unwrap_err();
     assert!(error.to_string().contains("none: the history begins at 1970-01-01T00:01:40.000Z"), "{error}");
 }
+
+#[tokio::test]
+async fn the_base_of_an_empty_store_has_a_time() {
+    let root = tempfile::tempdir().unwrap();
+    let location = Location::directory(root.path());
+    let base = Moment { revision: 0, time_ms: 100_000 };
+    location.put(Name { chain: 1, content: Content::Base(base) }, "".into()).await.unwrap();
+
+    let backup = Backup::open(location).await.unwrap();
+    assert_eq!(backup.resolve(When::Time(100_000)).await.unwrap().moment, base);
+    assert!(matches!(backup.resolve(When::Time(99_999)).await, Err(Error::Outside { .. })));
+}
