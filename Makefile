@@ -149,6 +149,11 @@ upgrade-test: setup-build setup-test ## Upgrade from the previous release and ro
 	  cargo build --release --workspace --bin kuorum --bin torture; \
 	  KUORUM_BIN=$(BIN) $(dir $(BIN))torture --upgrade-from "$$previous" $(ARGS)
 
+.PHONY: cluster-test
+cluster-test: $(if $(KUORUM_BIN),,build) ## Move a kubeadm cluster in containers to kuorum and back; needs root, Docker and micromamba; docs/testing.md
+	@deploy/scripts/setup cluster-test
+	KUORUM_BIN=$(or $(KUORUM_BIN),$(BIN)) python3 -B -m tests.cluster $(ARGS)
+
 .PHONY: s3-test
 s3-test: setup-build setup-test ## Back up to and restore from a real S3 server; needs micromamba, or KUORUM_WEED
 	$(if $(KUORUM_WEED),,deploy/scripts/setup s3)

@@ -1,0 +1,1 @@
+"""Moves a kubeadm cluster in containers to kuorum and back, with the manual's commands. See docs/testing.md."""
