@@ -57,14 +57,15 @@ fn parse_segment_interval(text: &str) -> Result<Duration, String> {
 pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
     let RunArgs { location, retention, base_interval, segment_interval, new_base, backup_name, take_over } = args;
     let location = super::locate(&location)?;
-    // Missing certificates are an error now, and only a reason to retry later.
-    Client::new(connection)?;
+    let client = Client::new(connection)?;
     let report = |event| print_event(&event, out);
     let options = Options { name: backup_name, base_interval, segment_interval, retention, new_base, take_over };
     let writer = Writer::new(location, options, &report);
     let members = RefCell::default();
     let connect = async || {
-        connect_to_leader(connection, &members).await.map_err(|error| Status::unavailable(format!("{error:#}")))
+        connect_to_leader(&client, connection.command_timeout, &members)
+            .await
+            .map_err(|error| Status::unavailable(format!("{error:#}")))
     };
     writer.run(connect, &signals::shutdown()?).await.map_err(|error| match &error {
         Error::Store(status) if status.code() == Code::PermissionDenied => {
@@ -89,14 +90,12 @@ fn print_event(event: &Event, out: Output) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
-/// Asks --endpoints and the members that were last listed, all at once, since some may hang. The certificates are read
-/// again, because they may have been rotated.
-async fn connect_to_leader(connection: &ConnectionArgs, members: &RefCell<Vec<Member>>) -> Result<Channel> {
-    let client = Client::new(connection)?;
+/// Asks --endpoints and the members that were last listed, all at once, since some may hang.
+async fn connect_to_leader(client: &Client, timeout: Duration, members: &RefCell<Vec<Member>>) -> Result<Channel> {
     let mut urls = BTreeSet::from_iter(client.targets(false).await?);
     urls.extend(members.borrow().iter().flat_map(|member| member.client_urls.clone()));
-    let attempts = select_ok(urls.iter().map(|url| Box::pin(connect_through(&client, url))));
-    let found = tokio::time::timeout(connection.command_timeout, attempts).await.map_err(|_| anyhow!("timed out"));
+    let attempts = select_ok(urls.iter().map(|url| Box::pin(connect_through(client, url))));
+    let found = tokio::time::timeout(timeout, attempts).await.map_err(|_| anyhow!("timed out"));
     let ((channel, listed), _) = found.flatten().context("found no leader (see --endpoints)")?;
     members.replace(listed);
     Ok(channel)
