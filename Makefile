@@ -120,6 +120,14 @@ differential-settings: build setup-differential ## Compare with REFERENCE on gen
 differential-controllers: build setup-differential ## Compare the built-in controllers with kube-controller-manager; docs/testing.md
 	python3 -B -m tests.differential.controllers --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
 
+.PHONY: differential-operations
+differential-operations: build setup-differential ## Compare flags, bootstrap objects, metrics and warnings with REFERENCE; docs/testing.md
+	python3 -B -m tests.differential.operations --etcd $(ETCD) $(REFERENCE) $(BIN) $(ARGS)
+
+.PHONY: compare-x509
+compare-x509: setup-build ## Compare certificate verification with Go and OpenSSL, which must be installed; docs/testing.md
+	deploy/scripts/test --test trust comparison:: -- --ignored --nocapture
+
 # Differences do not fail this target.
 .PHONY: coverage
 coverage: setup-build setup-coverage ## List the rules of validation that no generated request reaches; docs/testing.md
