@@ -53,15 +53,6 @@ use identity_leases::IdentityLeases;
 use node_clients::NodeClients;
 use work_queues::WorkQueues;
 
-/// The label on API server identity Leases.
-pub const IDENTITY_LABEL: &str = "apiserver.kubernetes.io/identity";
-/// The annotations on an identity Lease, for the status page: the front-end's `host:port`, and whether it is `ready`,
-/// `not ready` or `stopped`.
-pub const ADDRESS_ANNOTATION: &str = "kuorum/address";
-pub const READINESS_ANNOTATION: &str = "kuorum/readiness";
-/// The annotation on an identity Lease with the front-end's [`kuorum_encryption::WriteKeys`], for `ctl reencrypt`.
-pub const WRITE_KEYS_ANNOTATION: &str = "kuorum/encryption-write-keys";
-
 /// The server's handler chain: layers and routes. It is injected into [`App`] so that connections, controllers and
 /// plugins can send requests without depending on the handlers.
 pub trait HandlerChain: Send + Sync {

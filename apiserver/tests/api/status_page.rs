@@ -1,7 +1,7 @@
 //! `/ui/` shows text that users control, and shares the API's origin.
 
-use kuorum_apiserver_core::app::{ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION};
 use kuorum_schema::json;
+use kuorum_schema::request::identity_lease::{ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION};
 
 use crate::harness::Server;
 

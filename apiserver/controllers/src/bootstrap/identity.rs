@@ -7,9 +7,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use kuorum_apiserver_core::app::identity_leases::SILENCE_MAX;
-use kuorum_apiserver_core::app::{
-    ADDRESS_ANNOTATION, App, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION, health,
-};
+use kuorum_apiserver_core::app::{App, health};
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::documents;
 use kuorum_apiserver_core::loopback::{Client, LoopbackError};
@@ -18,6 +16,9 @@ use kuorum_schema::api::Items;
 use kuorum_schema::api::coordination_v1::{Lease, LeaseSpec};
 use kuorum_schema::api::meta_v1::ObjectMeta;
 use kuorum_schema::features::Gate;
+use kuorum_schema::request::identity_lease::{
+    ADDRESS_ANNOTATION, IDENTITY_LABEL, READINESS_ANNOTATION, WRITE_KEYS_ANNOTATION,
+};
 use kuorum_schema::time::Timestamp;
 use kuorum_schema::value::name::ITEMS;
 use kuorum_schema::{Value, json, object};

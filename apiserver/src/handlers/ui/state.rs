@@ -4,8 +4,8 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kuorum_apiserver_core::app::App;
 use kuorum_apiserver_core::app::identity_leases::{SILENCE_MAX, is_identity};
-use kuorum_apiserver_core::app::{ADDRESS_ANNOTATION, App, READINESS_ANNOTATION};
 use kuorum_apiserver_core::clock::unix_now;
 use kuorum_apiserver_core::documents::git_version;
 use kuorum_apiserver_core::monitoring;
@@ -14,6 +14,7 @@ use kuorum_cache::MemberState;
 use kuorum_certificates::expiry::WARNING_SECONDS;
 use kuorum_kinds::metadata::object_meta;
 use kuorum_schema::api::coordination_v1::Lease;
+use kuorum_schema::request::identity_lease::{ADDRESS_ANNOTATION, READINESS_ANNOTATION};
 use kuorum_schema::{Value, json};
 use serde::Serialize;
 
