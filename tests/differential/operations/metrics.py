@@ -10,12 +10,14 @@ from ..launch import run
 from ..suites._webhook import Webhook
 from .control_plane import ControlPlane, Observations, require
 
+# What the rules and the API server's dashboard select in kube-prometheus 4d719f1d, except for go_goroutines.
 USED_BY_RULES = {
     "aggregator_unavailable_apiservice",
     "aggregator_unavailable_apiservice_total",
     "apiserver_client_certificate_expiration_seconds",
     "apiserver_request_sli_duration_seconds",
     "apiserver_request_terminations_total",
+    "apiserver_request_total",
     "kubernetes_build_info",
     "process_cpu_seconds_total",
     "process_resident_memory_bytes",
