@@ -30,9 +30,10 @@ fn read_directory(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
     let mut servers = Vec::new();
     for file in files::list(path)? {
         let origin = file.display().to_string();
-        let text = files::read(&file, report)?;
-        for object in manifest::parse(&text).with_context(|| format!("{origin} is not YAML"))? {
-            servers.extend(manifest::servers(&object, &origin, report));
+        // The kubelet also continues after a file that it cannot use.
+        match files::read(&file, report).and_then(|text| manifest::parse(&text).context("it is not YAML")) {
+            Ok(objects) => servers.extend(objects.iter().flat_map(|object| manifest::servers(object, &origin, report))),
+            Err(error) => report.add(NotChecked, INPUT, format!("{origin}: {error:#}")),
         }
     }
     Ok(servers)

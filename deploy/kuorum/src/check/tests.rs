@@ -208,3 +208,16 @@ async fn other_files_are_errors() {
         assert!(findings(content).await.is_err(), "{content}");
     }
 }
+
+#[tokio::test]
+async fn a_file_that_is_not_yaml_does_not_hide_the_rest_of_its_directory() {
+    let dir = tempfile::tempdir().unwrap();
+    std::fs::write(dir.path().join("a.txt"), "a: [").unwrap();
+    std::fs::write(dir.path().join("b.yaml"), pod(&["etcd"]).to_string()).unwrap();
+
+    let report = report_of(dir.path()).await.unwrap();
+
+    assert_eq!(report.servers.len(), 1);
+    assert_eq!(report.findings[0].severity, NotChecked);
+    assert!(report.findings[0].message.contains("a.txt: it is not YAML"), "{report}");
+}
