@@ -70,7 +70,9 @@ pub async fn apiserver(mut args: ApiserverArgs, warnings: &[String]) -> Result<(
 /// Runs a store member.
 pub async fn storage(mut args: StorageArgs, warnings: &[String]) -> Result<()> {
     logging::init(&args.config.log_level, args.log_format, warnings)?;
-    defaults::member_lists(&mut args.config);
+    for warning in defaults::member_lists(&mut args.config) {
+        tracing::warn!("{warning}");
+    }
     let shutdown = signals::shutdown()?;
     let start = systemd::StartupNotifier::begin("joining the cluster");
     let report = move |readiness| match readiness {

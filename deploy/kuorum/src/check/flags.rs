@@ -155,7 +155,9 @@ impl<'a> Check<'a> {
     }
 
     fn member(&mut self, mut config: kuorum_storage::Config) -> anyhow::Result<()> {
-        pki::defaults::member_lists(&mut config);
+        for warning in pki::defaults::member_lists(&mut config) {
+            self.report.add(Warning, self.source, warning);
+        }
         config.validate()?;
 
         let files = config.tls_files();

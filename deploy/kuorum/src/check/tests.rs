@@ -221,3 +221,16 @@ async fn a_file_that_is_not_yaml_does_not_hide_the_rest_of_its_directory() {
     assert_eq!(report.findings[0].severity, NotChecked);
     assert!(report.findings[0].message.contains("a.txt: it is not YAML"), "{report}");
 }
+
+#[tokio::test]
+async fn a_revocation_list_that_a_plaintext_url_disables_gets_a_warning() {
+    let dir = tempfile::tempdir().unwrap();
+    let line =
+        format!("etcd --listen-client-urls=http://127.0.0.1:2379 --trusted-ca-file={}/ca.crt", dir.path().display());
+    let is_warning =
+        |(severity, message): &(Severity, String)| *severity == Warning && message.contains("ca.crl is not enforced");
+    assert!(!findings(&line).await.unwrap().iter().any(is_warning));
+
+    std::fs::write(dir.path().join("ca.crl"), "").unwrap();
+    assert!(findings(&line).await.unwrap().iter().any(is_warning));
+}

@@ -55,7 +55,9 @@ pub fn member(layout: &Layout, config: &mut kuorum_storage::Config) -> Result<()
     set_pair(&mut config.peer_cert_file, &mut config.peer_key_file, pair);
     config.trusted_ca_file.get_or_insert(layout.store_ca().cert);
     config.peer_trusted_ca_file.get_or_insert(layout.store_ca().cert);
-    member_lists(config);
+    for warning in member_lists(config) {
+        tracing::warn!("{warning}");
+    }
     Ok(())
 }
 
@@ -64,16 +66,30 @@ pub fn front_end_list(config: &mut Config) {
     default_list(&mut config.authentication.client_ca_crl_file, config.client_ca_file.as_deref());
 }
 
-/// Has a member read the revocation lists beside its CAs.
-pub fn member_lists(config: &mut kuorum_storage::Config) {
-    // A member refuses to start with a list that a plaintext URL would bypass.
-    let is_tls_only = |urls: &[String]| urls.iter().all(|url| url.starts_with("https://"));
-    if is_tls_only(&config.listen_client_urls) {
-        default_list(&mut config.tls.client_crl_file, config.trusted_ca_file.as_deref());
+/// Has a member read the revocation lists beside its CAs. Returns a warning for each list that it cannot enforce.
+#[must_use]
+pub fn member_lists(config: &mut kuorum_storage::Config) -> Vec<String> {
+    let tls = &mut config.tls;
+    let clients =
+        listener_list(&mut tls.client_crl_file, config.trusted_ca_file.as_deref(), &config.listen_client_urls);
+    let peers = listener_list(&mut tls.peer_crl_file, config.peer_trusted_ca_file.as_deref(), &config.listen_peer_urls);
+    clients.into_iter().chain(peers).collect()
+}
+
+/// A member refuses to start with a list that a plaintext URL would bypass, so such a default becomes a warning.
+fn listener_list(list: &mut Option<PathBuf>, ca_file: Option<&Path>, urls: &[String]) -> Option<String> {
+    if list.is_some() {
+        return None;
     }
-    if is_tls_only(&config.listen_peer_urls) {
-        default_list(&mut config.tls.peer_crl_file, config.peer_trusted_ca_file.as_deref());
-    }
+    default_list(list, ca_file);
+
+    let plaintext = urls.iter().find(|url| !url.starts_with("https://"))?;
+    let skipped = list.take()?;
+    Some(format!(
+        "the revocation list {} is not enforced on {}, because {plaintext} would bypass it: listen on https only",
+        skipped.display(),
+        urls.join(",")
+    ))
 }
 
 /// Defaults to `NAME.crl` for the CA file `NAME.crt`, if it exists. Manifests cannot name it, because the directories
