@@ -1,6 +1,8 @@
 //! Recreates an IPAddress that is deleted while its Service still uses the address, which could otherwise be allocated
 //! twice. It runs on every front-end, and only one of their creates succeeds.
 
+mod stale;
+
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -15,6 +17,7 @@ use crate::events::Warning;
 use crate::runtime::{Action, Controller, Outcome, Queue, Runner};
 
 const PATH: &str = "/apis/networking.k8s.io/v1/ipaddresses";
+const COMPONENT: &str = "ipallocator-repair-controller";
 
 struct AddressRepair {
     app: Arc<App>,
@@ -30,7 +33,18 @@ pub async fn run(app: Arc<App>) {
     queue.watch(&services, |change| Some(change.created()?.key().to_owned()));
     queue.watch(&addresses, |change| service_key(change.deleted()?));
 
-    Runner::new(queue, AddressRepair { app: app.clone(), services, addresses }).run(&app).await;
+    let cleanup_queue = Queue::new("stale-ipaddresses");
+    cleanup_queue.watch(&addresses, |change| change.key());
+    let cleanup = stale::Cleanup {
+        app: app.clone(),
+        services: services.clone(),
+        addresses: addresses.clone(),
+        repairs: queue.clone(),
+    };
+
+    let cleanup = Runner::new(cleanup_queue, cleanup);
+    let repair = Runner::new(queue, AddressRepair { app: app.clone(), services, addresses });
+    tokio::join!(repair.run(&app), cleanup.run(&app));
 }
 
 fn service_key(address: &Object) -> Option<String> {
@@ -58,8 +72,7 @@ impl Controller for AddressRepair {
 
             let family = if address.is_ipv6() { "IPv6" } else { "IPv4" };
             let message = &format!("Cluster IP [{family}]: {address} is not allocated; repairing");
-            let warning =
-                Warning { component: "ipallocator-repair-controller", reason: "ClusterIPNotAllocated", message };
+            let warning = Warning { component: COMPONENT, reason: "ClusterIPNotAllocated", message };
             warning.record(&client, &service).await;
         }
         Ok(Action::Done)

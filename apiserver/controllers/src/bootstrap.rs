@@ -22,6 +22,7 @@ use kuorum_schema::api::networking_v1::{ServiceCIDR, ServiceCIDRSpec, ServiceCID
 use kuorum_schema::api::scheduling_v1::PriorityClass;
 use kuorum_schema::{Value, object};
 
+use crate::events::Warning;
 use crate::runtime::backoff;
 use crate::{ControllerError, api_services};
 
@@ -31,6 +32,8 @@ pub use upkeep::reconcile_until_shutdown;
 /// How long a restarted front-end waits for its writes (a webhook may hang) before it becomes ready without them.
 const RESTART_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The name of upstream's controller, as a field manager and as the source of Events.
+const SERVICE_CIDR_CONTROLLER: &str = "kubernetes-service-cidr-controller";
 const TOKEN_TRACKING: &str = "kube-apiserver-legacy-service-account-token-tracking";
 const NAMESPACES: [&str; 4] = ["default", "kube-system", "kube-public", "kube-node-lease"];
 
@@ -141,7 +144,8 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
     let [stored, desired] = [&current, &object].map(|cidr| ServiceCIDR::of(cidr).spec().cidrs().as_slice());
     if matches!((stored, desired), ([only], [first, _]) if only == first) {
         ServiceCIDR::of_mut(&mut current).spec_mut().or_insert().cidrs_mut().set(cidrs.clone());
-        current = client.put(&path, &current).await?;
+        let result = client.put(&path, &current).await;
+        current = report_cidr_failure(client, &current, "can not be upgraded to dual stack", result).await?;
     }
     let cidr = ServiceCIDR::of(&current);
     let has_ready_condition = cidr.status().conditions().iter().any(|condition| condition.r#type() == "Ready");
@@ -157,9 +161,27 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
             MESSAGE: "Kubernetes default Service CIDR is ready",
         }]
     }));
-    // Use the same field manager as upstream's controller.
-    let owner = "fieldManager=kubernetes-service-cidr-controller&force=true";
-    client.apply(&format!("{path}/status?{owner}"), &object).await.map(drop)
+    let result =
+        client.apply(&format!("{path}/status?fieldManager={SERVICE_CIDR_CONTROLLER}&force=true"), &object).await;
+    report_cidr_failure(client, &current, "Status can not be set to Ready=True", result).await.map(drop)
+}
+
+/// Passes on the result of a write to the default ServiceCIDR, and records an Event if it has failed.
+async fn report_cidr_failure(
+    client: &Client,
+    cidr: &Value,
+    failure: &str,
+    result: Result<Value, LoopbackError>,
+) -> Result<Value, LoopbackError> {
+    // A conflict only means that another front-end was faster.
+    if result.as_ref().is_err_and(|error| error.code != 409) {
+        // The cause is left to the log: if its text varied, each retry would add an Event.
+        let message = &format!("The default ServiceCIDR {failure}");
+        let warning =
+            Warning { component: SERVICE_CIDR_CONTROLLER, reason: "KubernetesDefaultServiceCIDRError", message };
+        warning.record(client, cidr).await;
+    }
+    result
 }
 
 /// Creates the ConfigMaps for extension API server authentication and legacy token tracking.

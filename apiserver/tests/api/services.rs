@@ -290,3 +290,35 @@ async fn ranges_that_do_not_suit_the_stored_objects_get_events() {
     restarted.app.drain.cancel();
     check.await.unwrap();
 }
+
+#[tokio::test]
+async fn stale_ip_addresses_are_deleted_with_an_event() {
+    let server = Server::start().await;
+    let created = server.post(SERVICES, &service("a", "ClusterIP")).await.is(201).json();
+    let used = created["spec"]["clusterIP"].as_str().unwrap();
+    server.delete(&format!("{ADDRESSES}/{used}")).await.is(200);
+    for (name, manager, resource, parent) in [
+        ("192.0.2.1", "another", "services", "missing"),
+        ("192.0.2.2", "ipallocator.k8s.io", "pods", "a"),
+        ("192.0.2.3", "ipallocator.k8s.io", "services", "kubernetes"),
+        (used, "ipallocator.k8s.io", "services", "missing"),
+    ] {
+        let address = json!({
+            "metadata": {"name": name, "labels": {"ipaddress.kubernetes.io/managed-by": manager}},
+            "spec": {"parentRef": {"resource": resource, "namespace": "default", "name": parent}},
+        });
+        server.post(ADDRESSES, &address).await.is(201);
+    }
+
+    let repair = tokio::spawn(kuorum_apiserver_controllers::address_repair::run(server.app.clone()));
+
+    for (reason, count) in [("IPAddressNotAllocated", 2), ("IPAddressWrongReference", 1)] {
+        let path = format!("/api/v1/events?fieldSelector=reason%3D{reason}");
+        server.wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == count)).await;
+    }
+    server.wait_until(&format!("{ADDRESSES}/{used}"), |address| address["spec"]["parentRef"]["name"] == "a").await;
+    server.get(&format!("{ADDRESSES}/192.0.2.1")).await.is(200);
+    server.get(&format!("{ADDRESSES}/192.0.2.3")).await.is(404);
+    server.app.drain.cancel();
+    repair.await.unwrap();
+}
