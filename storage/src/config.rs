@@ -26,7 +26,7 @@ pub struct Config {
     #[arg(long, default_value = "default", help_heading = "Member")]
     pub name: String,
     /// Data directory; created if it does not exist
-    #[arg(long, default_value = "kuorum-storage", help_heading = "Member")]
+    #[arg(long, default_value = DEFAULT_DATA_DIR, help_heading = "Member")]
     pub data_dir: PathBuf,
     /// URLs to listen on for other members
     #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:2380", help_heading = "Member")]
@@ -165,6 +165,8 @@ impl Retention {
 /// The largest quota that etcd recommends. At Kubernetes' official limits, the Pods and five minutes of their history
 /// alone exceed etcd's default of 2 GiB.
 pub const DEFAULT_QUOTA_BYTES: u64 = 8 << 30;
+/// The default of `--data-dir`.
+pub const DEFAULT_DATA_DIR: &str = "kuorum-storage";
 const DEFAULT_SNAPSHOT_COUNT: u64 = 20_000;
 
 /// The same limit as etcd's. A cluster that stays leaderless for longer is unusable.

@@ -1,6 +1,7 @@
-//! The defaults in which kuorum differs from kube-apiserver, so that the same command line would mean something else.
+//! The defaults in which kuorum differs from kube-apiserver and etcd, so that a command line would mean something else.
 
 use anyhow::{Result, ensure};
+use kuorum_storage::config::{DEFAULT_DATA_DIR, DEFAULT_QUOTA_BYTES};
 
 use super::report::Report;
 use super::report::Severity::{NotChecked, Warning};
@@ -60,5 +61,21 @@ pub fn check(server: &Server, report: &mut Report) {
             }
         }
         Err(reason) => report.add(NotChecked, source, format!("the defaults that differ, because {reason}")),
+    }
+}
+
+/// Looks at the parsed settings, because etcd also takes them from variables and a file, and a quota of 0 is the default.
+pub fn check_member(config: &kuorum_storage::Config, report: &mut Report) {
+    let source = Program::Etcd.name();
+    if config.quota_backend_bytes == DEFAULT_QUOTA_BYTES {
+        let gibibytes = DEFAULT_QUOTA_BYTES >> 30;
+        let message =
+            format!("a default differs: unless --quota-backend-bytes is set, the quota is {gibibytes} GiB, not 2 GiB");
+        report.add(Warning, source, message);
+    }
+    if config.data_dir.as_os_str() == DEFAULT_DATA_DIR {
+        let name = &config.name;
+        let message = format!("a default differs: without --data-dir={name}.etcd, kuorum uses {DEFAULT_DATA_DIR}");
+        report.add(Warning, source, message);
     }
 }

@@ -11,6 +11,7 @@ use kuorum_schema::features::Release;
 use kuorum_schema::messages::with_causes;
 use nix::unistd::{AccessFlags, access};
 
+use super::defaults;
 use super::report::Report;
 use super::report::Severity::{Blocker, NotChecked, Warning};
 use super::server::{Flag, Server};
@@ -63,6 +64,9 @@ pub fn check(server: &Server, parser: Parser, report: &mut Report) -> Option<Con
             Some(*config)
         }
         Settings::Member(config) => {
+            if !check.is_partial {
+                defaults::check_member(&config, check.report);
+            }
             if let Err(error) = check.member(*config) {
                 check.refuse(with_causes(&error));
             }

@@ -234,3 +234,13 @@ async fn a_revocation_list_that_a_plaintext_url_disables_gets_a_warning() {
     std::fs::write(dir.path().join("ca.crl"), "").unwrap();
     assert!(findings(&line).await.unwrap().iter().any(is_warning));
 }
+
+#[tokio::test]
+async fn the_defaults_of_etcd_differ_unless_a_flag_or_variable_is_set() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    for (line, expected) in [("etcd --name=a", 2), ("ETCD_DATA_DIR=a etcd --quota-backend-bytes=4000000000", 0)] {
+        std::fs::write(file.path(), line).unwrap();
+        let report = report_of(file.path()).await.unwrap().to_string();
+        assert_eq!(report.matches("a default differs").count(), expected, "{report}");
+    }
+}
