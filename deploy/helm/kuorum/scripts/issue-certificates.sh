@@ -41,8 +41,14 @@ for signer in $REPLACE_SIGNERS; do kuorum pki replace "$signer" --phase "$REPLAC
 for serial in $REVOKE; do
     # The value is hexadecimal even if it has no letter. With more than 40 digits, it is a fingerprint.
     [ ${#serial} -gt 40 ] || serial=0x$serial
-    # An entry that is no longer known must not stop renewals.
-    kuorum pki revoke --serial "$serial" --dir . --days "$DAYS" || [ "$MODE" = renew ]
+    status=0
+    output=$(kuorum pki revoke --serial "$serial" --dir . --days "$DAYS" 2>&1) || status=$?
+    printf '%s\n' "$output" >&2
+    case $MODE:$output in
+        # The directory forgets certificates long after they expire, which must not stop renewals.
+        renew:*"knows no certificate with the fingerprint"*) ;;
+        *) [ "$status" = 0 ] || exit "$status" ;;
+    esac
 done
 kuorum pki list --dir .
 kuorum kubeconfig --pki-dir . --name "$NAME" --server "$SERVER" >../kubeconfig

@@ -34,6 +34,23 @@ pub fn read_bundle(path: &Path) -> Result<Bundle> {
     }
 }
 
+/// Reads all copies that [`keep_pair`] has made of a bundle.
+pub fn read_replaced(path: &Path) -> Result<Bundle> {
+    let dir = replaced_dir(path);
+    let mut all = Bundle::default();
+    if !dir.exists() {
+        return Ok(all);
+    }
+
+    for entry in fs::read_dir(&dir).with_context(|| format!("read {}", dir.display()))? {
+        let copy = entry?.path();
+        if copy.file_stem() == path.file_name() {
+            all = all.with(&read_bundle(&copy)?);
+        }
+    }
+    Ok(all)
+}
+
 pub fn load_ca(pair: &CertKeyPaths) -> Result<CertificateAuthority> {
     CertificateAuthority::load(&read(&pair.cert)?, &read(&pair.key)?)
         .with_context(|| format!("{} with {}", pair.cert.display(), pair.key.display()))

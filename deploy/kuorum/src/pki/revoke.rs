@@ -46,6 +46,12 @@ pub fn revoke(layout: &Layout, selectors: &[Selector], default_audience: Audienc
     let selection = inventory.select(selectors, default_audience)?;
 
     let mut report = Report::default();
+    for record in &selection.retired {
+        report.warnings.push(format!(
+            "not listed, because its CA is retired: {record}. Check that no server still trusts that CA."
+        ));
+    }
+
     let mut files = Vec::new();
     for audience in Audience::ALL {
         let certificates: Vec<_> = selection.certificates.iter().filter(|found| found.audience == audience).collect();

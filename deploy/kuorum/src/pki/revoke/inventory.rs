@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use anyhow::{Result, bail, ensure};
-use kuorum_certificates::{Serial, pem};
+use kuorum_certificates::{Fingerprint, Serial, pem};
 
 use super::lists::Audience;
 use super::selector::Selector;
 use crate::pki::bundle::Bundle;
-use crate::pki::directory::{certificates_in, read, read_bundle};
+use crate::pki::directory::{certificates_in, read, read_bundle, read_replaced};
 use crate::pki::embedded;
 use crate::pki::inspect::is_ca;
 use crate::pki::issued::{Record, recorded_in};
@@ -32,6 +32,8 @@ pub struct Selection {
     pub certificates: Vec<Certificate>,
     /// Serial numbers that no known certificate has.
     pub unknown_serials: Vec<Serial>,
+    /// Certificates that need no entry, because their CA is retired.
+    pub retired: Vec<Record>,
 }
 
 struct Authority {
@@ -76,6 +78,13 @@ impl<'a> Inventory<'a> {
     pub fn select(&self, selectors: &[Selector], audience: Audience) -> Result<Selection> {
         let mut selection = Selection::default();
         for selector in selectors {
+            if let Selector::Fingerprint(fingerprint) = selector
+                && let Some(record) = self.of_retired_ca(fingerprint)?
+            {
+                selection.retired.push(record.clone());
+                continue;
+            }
+
             let found = self.resolve(selector, audience)?;
             match selector {
                 Selector::Serial(serial) if found.is_empty() => selection.unknown_serials.push(serial.clone()),
@@ -105,7 +114,8 @@ impl<'a> Inventory<'a> {
                 let found = self.find(|record| record.fingerprint() == *fingerprint);
                 ensure!(
                     !found.is_empty(),
-                    "{dir} knows no certificate with the fingerprint {fingerprint}. {UNRECORDED}"
+                    "{dir} knows no certificate with the fingerprint {fingerprint}. --user revokes all recorded \
+                     certificates of a user. {UNRECORDED}"
                 );
                 Ok(found)
             }
@@ -121,6 +131,19 @@ impl<'a> Inventory<'a> {
                 Ok(found)
             }
         }
+    }
+
+    /// Returns the certificate with this fingerprint, if only an earlier CA of the directory has signed it.
+    fn of_retired_ca(&self, fingerprint: &Fingerprint) -> Result<Option<&Record>> {
+        let record = self.records.iter().find(|record| record.fingerprint() == *fingerprint);
+        let Some(record) = record.filter(|record| self.with_issuer(record).is_none()) else { return Ok(None) };
+
+        for authority in &self.authorities {
+            if read_replaced(&authority.paths.cert)?.has_signed(&record.pem()) {
+                return Ok(Some(record));
+            }
+        }
+        Ok(None)
     }
 
     fn describe_reading(&self, serial: &Serial) -> String {

@@ -237,6 +237,7 @@ fn unclear_requests_are_refused_and_a_damaged_list_is_kept() {
         (pki.file(&kuorum_schema::yaml::write(&merged)), "several users"),
         (Selector::User("nobody".into()), "knows no certificate of"),
         (serial(&"ab".repeat(32)), "knows no certificate with the fingerprint"),
+        (serial(&"ab".repeat(32)), "--user revokes"),
     ] {
         assert!(pki.refusal(selector).contains(expected), "{expected}");
     }
@@ -265,4 +266,18 @@ fn a_member_reads_the_list_beside_its_ca_if_there_is_one() {
 
     fs::remove_file(pki.layout.store_revocation_list()).unwrap();
     assert_eq!(lists(), [None, None]);
+}
+
+#[test]
+fn the_fingerprint_of_a_retired_cas_certificate_gets_only_a_warning() {
+    let pki = Directory::new();
+    let leaked = certificate(&pki.layout.admin());
+    for phase in [Phase::Trust, Phase::Sign, Phase::Retire] {
+        crate::pki::replace::replace(&pki.layout, Signer::ClusterCa, phase, &[], 30).unwrap();
+    }
+
+    let report = pki.revoke(Selector::Fingerprint(leaked.fingerprint())).unwrap();
+
+    assert!(report.revoked.is_empty() && report.written.is_empty(), "{report:?}");
+    assert!(report.warnings.concat().contains("its CA is retired"), "{report:?}");
 }
