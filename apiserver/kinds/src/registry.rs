@@ -89,7 +89,12 @@ impl Registry {
         Self::build(features, &|descriptor| descriptor.is_available(features) && enabled(descriptor))
     }
 
-    fn build(features: Features, is_served: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
+    /// Builds the registry that serves exactly the built-in kinds that `is_served` selects, shaped by `features`.
+    ///
+    /// # Errors
+    ///
+    /// As [`Registry::builtin`].
+    pub fn build(features: Features, is_served: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
         let (mut groups, mut disabled) = (Vec::<Group>::new(), Vec::new());
         for gv in GROUP_VERSIONS {
             let mut served = Vec::new();

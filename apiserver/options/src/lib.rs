@@ -210,6 +210,15 @@ pub struct Config {
     /// `group/version/resource`, `api/all`, `api/ga`, `api/beta` or `api/alpha`. Only GA versions are on by default.
     #[arg(long, value_delimiter = ',', help_heading = "APIs and features")]
     pub runtime_config: Vec<String>,
+    /// For each served beta resource, also serve the more stable versions that later Kubernetes releases add.
+    #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(value_parser = runtime_config::parse_switch, help_heading = "APIs and features")]
+    pub emulation_forward_compatible: bool,
+    /// Serve the versions of later Kubernetes releases that --runtime-config names, if the served release has the
+    /// resource in another version.
+    #[arg(long, value_name = "BOOL", default_value_t = false, num_args = 0..=1, default_missing_value = "true", action = clap::ArgAction::Set)]
+    #[arg(value_parser = runtime_config::parse_switch, help_heading = "APIs and features")]
+    pub runtime_config_emulation_forward_compatible: bool,
 
     /// Built-in controllers to run, in kube-controller-manager's syntax: `*` enables all, `name` enables one, `-name`
     /// disables one, and `-*` disables all.
@@ -294,8 +303,11 @@ impl Config {
     }
 
     pub fn apis(&self) -> Result<RuntimeConfig, ConfigError> {
-        RuntimeConfig::parse(&self.runtime_config)
-            .map_err(|reason| ConfigError::Invalid { flag: "runtime-config", reason })
+        let mut apis = RuntimeConfig::parse(&self.runtime_config)
+            .map_err(|reason| ConfigError::Invalid { flag: "runtime-config", reason })?;
+        apis.serves_successors = self.emulation_forward_compatible;
+        apis.serves_named_later_versions = self.runtime_config_emulation_forward_compatible;
+        Ok(apis)
     }
 
     /// Returns the gates under `release`. [`Config::validate`] rejects a list that cannot be parsed.

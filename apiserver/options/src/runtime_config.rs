@@ -1,11 +1,13 @@
 //! Parses `--runtime-config`, which turns API versions and resources on and off. Upstream: `MergeAPIResourceConfigs`.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 
 use kuorum_go_syntax::parse_bool;
 use kuorum_kinds::builtin::GROUP_VERSIONS;
+use kuorum_kinds::custom::compare_versions;
 use kuorum_kinds::descriptor::ResourceDescriptor;
-use kuorum_schema::features::Features;
+use kuorum_schema::features::{Features, Release};
 
 const ALL: &str = "api/all";
 const GA: &str = "api/ga";
@@ -35,15 +37,22 @@ const OTHER_VERSIONS: &[(&str, &[&str])] = &[
 
 /// The value of `--runtime-config`: whether each key is on. Keys of the core group start with `api/v1`.
 #[derive(Debug, Default)]
-pub struct RuntimeConfig(BTreeMap<String, bool>);
+pub struct RuntimeConfig {
+    settings: BTreeMap<String, bool>,
+    /// `--emulation-forward-compatible`.
+    pub(crate) serves_successors: bool,
+    /// `--runtime-config-emulation-forward-compatible`.
+    pub(crate) serves_named_later_versions: bool,
+}
 
 impl RuntimeConfig {
     /// Parses `key=value` pairs. The last value of a key wins.
     pub fn parse(settings: &[String]) -> Result<Self, String> {
         let settings = settings.iter().filter(|setting| !setting.trim().is_empty());
-        let mut config = RuntimeConfig(settings.map(|setting| parse_setting(setting)).collect::<Result<_, _>>()?);
+        let settings = settings.map(|setting| parse_setting(setting)).collect::<Result<_, _>>()?;
+        let mut config = RuntimeConfig { settings, ..RuntimeConfig::default() };
         // Upstream ignores this key.
-        config.0.remove("api/legacy");
+        config.settings.remove("api/legacy");
         // Clients start their discovery at the core group, and the server's own objects need namespaces.
         if !descriptors().any(|descriptor| descriptor.is_namespace && config.enables(descriptor)) {
             return Err("the server cannot run without namespaces: add api/v1/namespaces=true".to_owned());
@@ -51,9 +60,33 @@ impl RuntimeConfig {
         Ok(config)
     }
 
+    /// Whether the resource is served in this version.
+    pub fn serves(&self, descriptor: &ResourceDescriptor, features: Features) -> bool {
+        self.enables(descriptor) && (descriptor.is_available(features) || self.is_brought_forward(descriptor, features))
+    }
+
+    /// Whether a flag adds this version from a later release. Upstream: `shouldServeBasedOnVersionIntroduced`.
+    ///
+    /// The release must have the resource in another version, because its admission and authorization follow the release.
+    fn is_brought_forward(&self, later: &ResourceDescriptor, features: Features) -> bool {
+        if later.since <= features.release() || !later.exists_in(Release::LATEST) {
+            return false;
+        }
+
+        let [resource, version, ..] = keys(later);
+        let is_named = [resource, version].iter().any(|key| self.settings.get(key) == Some(&true));
+        let versions = || descriptors().filter(|other| other.group == later.group && other.plural == later.plural);
+        if self.serves_named_later_versions && is_named {
+            return versions().any(|other| other.is_available(features));
+        }
+
+        let mut predecessors = versions().filter(|other| compare_versions(later.version, other.version).is_lt());
+        self.serves_successors && predecessors.any(|other| stage_key(other) != ALPHA && self.serves(other, features))
+    }
+
     /// Whether the resource is on. The most specific key decides, and without one only GA versions are on.
-    pub fn enables(&self, descriptor: &ResourceDescriptor) -> bool {
-        let decided = keys(descriptor).iter().find_map(|key| self.0.get(key).copied());
+    fn enables(&self, descriptor: &ResourceDescriptor) -> bool {
+        let decided = keys(descriptor).iter().find_map(|key| self.settings.get(key).copied());
         decided.unwrap_or(stage_key(descriptor) == GA)
     }
 
@@ -61,27 +94,36 @@ impl RuntimeConfig {
     pub fn warnings(&self, features: Features) -> Vec<String> {
         let warning = |(key, enabled): (&String, &bool)| {
             if *enabled {
+                let mut covered = descriptors().filter(|descriptor| keys(descriptor).contains(key));
+                if covered.any(|descriptor| self.is_brought_forward(descriptor, features)) {
+                    return None;
+                }
                 return Some(format!("--runtime-config enables {key}, but {}", problem(key, features)?));
             }
             let version = key.rsplit_once('/')?.0;
             (version.contains('/') && is_served(version) && !is_served(key))
                 .then(|| format!("--runtime-config disables {key}, but kuorum serves no such resource"))
         };
-        self.0.iter().filter_map(warning).collect()
+        self.settings.iter().filter_map(warning).collect()
     }
 
     /// Returns the reasons for which kube-apiserver would refuse these settings.
     pub(crate) fn tolerated_errors(&self, has_priority_and_fairness: bool) -> Vec<String> {
-        let unknown = self.0.keys().filter(|key| !has_known_version(key));
+        let unknown = self.settings.keys().filter(|key| !has_known_version(key));
         let mut errors: Vec<_> = unknown
             .map(|key| format!("--runtime-config has no effect for {key}: the group or version is unknown"))
             .collect();
-        let deciding = [FLOW_CONTROL, GA, ALL].into_iter().find_map(|key| self.0.get_key_value(key));
+        let deciding = [FLOW_CONTROL, GA, ALL].into_iter().find_map(|key| self.settings.get_key_value(key));
         if let Some((key, false)) = deciding.filter(|_| has_priority_and_fairness) {
             errors.push(format!("--runtime-config={key}=false conflicts with --enable-priority-and-fairness=true"));
         }
         errors
     }
+}
+
+/// Parses a flag for forward compatibility. Release 0.4 accepted any value, so an invalid one means false.
+pub(crate) fn parse_switch(text: &str) -> Result<bool, Infallible> {
+    Ok(parse_bool(text).unwrap_or(false))
 }
 
 /// Whether the key covers a resource of any release.
@@ -144,8 +186,6 @@ fn problem(key: &str, features: Features) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use kuorum_schema::features::Release;
-
     use super::*;
 
     fn parse(text: &str) -> Result<RuntimeConfig, String> {

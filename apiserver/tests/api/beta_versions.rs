@@ -255,3 +255,27 @@ async fn a_manager_keeps_its_fields_when_its_version_is_turned_off() {
     let conflict = after.patch(&path("v1"), APPLY, &slice("v1", "s", with_model("b"))).await.is(409).message();
     assert!(conflict.ends_with(r#"conflict with "v1beta1": .spec.devices"#), "{conflict}");
 }
+
+#[tokio::test]
+async fn forward_compatibility_serves_a_version_of_a_later_release() {
+    for (key, successors, named, code) in [
+        ("admissionregistration.k8s.io/v1beta1", true, false, 200),
+        ("admissionregistration.k8s.io/v1alpha1", true, false, 404),
+        ("admissionregistration.k8s.io/v1", false, true, 200),
+        ("admissionregistration.k8s.io/v1", false, false, 404),
+        ("api/all", false, true, 404),
+    ] {
+        let config = Config {
+            emulated_version: Some(Release::new(35)),
+            feature_gates: vec!["MutatingAdmissionPolicy=true".to_owned()],
+            runtime_config: vec![format!("{key}=true")],
+            emulation_forward_compatible: successors,
+            runtime_config_emulation_forward_compatible: named,
+            ..Config::default()
+        };
+        let server = Server::with_config(config).await;
+
+        server.get(&format!("{ADMISSION}/v1/mutatingadmissionpolicies")).await.is(code);
+        server.get(&format!("/openapi/v3{ADMISSION}/v1")).await.is(200);
+    }
+}

@@ -82,7 +82,8 @@ pub fn check_release(inferred: Option<Release>, report: &mut Report) {
 /// Returns the built-in resources of which no version is served, by names such as `deployments.apps`.
 fn unserved_resources(config: &Config, release: Release) -> Result<HashSet<String>> {
     let apis = config.apis().unwrap_or_default();
-    let registry = Registry::serving(config.features(release), &|descriptor| apis.enables(descriptor))?;
+    let features = config.features(release);
+    let registry = Registry::build(features, &|descriptor| apis.serves(descriptor, features))?;
     let served: HashSet<String> = registry.stored().map(|kind| kind.qualified_resource()).collect();
     Ok(registry
         .all_built_in_stored()

@@ -1,7 +1,7 @@
 //! Finds the values that kube-apiserver refuses, but that never reach a front-end: list items that are trimmed or
 //! dropped, and the values of ignored flags.
 
-use kuorum_go_syntax::{parse_duration, parse_integer};
+use kuorum_go_syntax::{parse_bool, parse_duration, parse_integer};
 
 use super::command_line::CommandLine;
 
@@ -38,6 +38,9 @@ const RULES: &[Rule] = &[
         let (key, value) = item.split_once('=').unwrap_or((item, ""));
         !["api/all", "api/ga", "api/beta", "api/alpha"].contains(&key.trim())
             || ["true", "false"].contains(&value.trim())
+    }),
+    (&["emulation-forward-compatible", "runtime-config-emulation-forward-compatible"], |item| {
+        parse_bool(item).is_some()
     }),
     (&["apiserver-count"], |item| parse_integer(item).is_some_and(|count| count > 0)),
     (&["livez-grace-period", "storage-initialization-timeout"], |item| parse_duration(item).is_ok()),

@@ -82,13 +82,9 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         reason: "front-ends choose the one that holds the elections with the default timers",
     },
     FlagGroup {
-        names: &[
-            "emulation-forward-compatible",
-            "runtime-config-emulation-forward-compatible",
-            "min-compatibility-version",
-        ],
+        names: &["min-compatibility-version"],
         accepts: Anything,
-        reason: "an emulated release has exactly its own APIs and defaults",
+        reason: "it is always the release before the served one",
     },
     FlagGroup {
         names: &[
