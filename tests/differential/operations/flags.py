@@ -51,8 +51,8 @@ LEFT_OUT = {
     *["admission-control", "emulated-version"],
     # They need further servers or certificates.
     *["etcd-servers", "etcd-servers-overrides", "tls-sni-cert-key"],
-    # kuorum rejects or ignores these lists.
-    *["allow-metric-labels", "disabled-metrics", "tls-curve-preferences", "vmodule"],
+    # kuorum rejects or ignores every value of these.
+    *["allow-metric-labels", "allow-metric-labels-manifest", "disabled-metrics", "tls-curve-preferences", "vmodule"],
 }
 
 
