@@ -50,9 +50,7 @@ def unharmed() -> Iterator[None]:
 
     for uid, item in before.items():
         if item["metadata"].get("namespace") == "shop":
-            old = _content(item)
-            new = _content(after[uid])
-            expect(old == new, f"{_describe(item)} has changed from\n{old} to\n{new}")
+            _expect_unchanged(item, after[uid])
     print(f"  {len(before)} objects and {len(acknowledged)} acknowledged writes are kept", flush=True)
 
 
@@ -74,11 +72,15 @@ def _belongs_to_a_process(metadata: Any) -> bool:
     return is_mirror_pod or is_identity_lease
 
 
-def _content(item: Any) -> dict[str, Any]:
-    """What must not change in an object of the workload. A container that restarts gets another ID."""
-    content = {field: value for field, value in item.items() if field not in ("metadata", "status")}
-    content["containers"] = [status["containerID"] for status in item.get("status", {}).get("containerStatuses", [])]
-    return content
+def _expect_unchanged(old: Any, new: Any) -> None:
+    expect(_container_ids(old) == _container_ids(new), f"a container of {_describe(old)} has restarted")
+    for field in (old.keys() | new.keys()) - {"metadata", "status"}:
+        change = f"from\n{old.get(field)} to\n{new.get(field)}"
+        expect(old.get(field) == new.get(field), f"{field} of {_describe(old)} has changed {change}")
+
+
+def _container_ids(item: Any) -> list[str]:
+    return [status["containerID"] for status in item.get("status", {}).get("containerStatuses", [])]
 
 
 def _describe(item: Any) -> str:
