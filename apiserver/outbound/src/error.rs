@@ -168,7 +168,7 @@ fn certificate_error(error: &(dyn Error + 'static)) -> Option<String> {
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {
             "x509: certificate signed by unknown authority"
         }
-        CertificateError::Expired | CertificateError::NotValidYet => {
+        CertificateError::ExpiredContext { .. } | CertificateError::NotValidYetContext { .. } => {
             "x509: certificate has expired or is not yet valid"
         }
         CertificateError::InvalidPurpose => "x509: certificate specifies an incompatible key usage",

@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -52,8 +53,12 @@ impl From<VerificationError> for rustls::Error {
     fn from(error: VerificationError) -> Self {
         rustls::Error::InvalidCertificate(match error {
             VerificationError::Malformed(_) => CertificateError::BadEncoding,
-            VerificationError::Expired { .. } => CertificateError::Expired,
-            VerificationError::NotYetValid { .. } => CertificateError::NotValidYet,
+            VerificationError::Expired { now, not_after } => {
+                CertificateError::ExpiredContext { time: unix_time(now), not_after: unix_time(not_after) }
+            }
+            VerificationError::NotYetValid { now, not_before } => {
+                CertificateError::NotValidYetContext { time: unix_time(now), not_before: unix_time(not_before) }
+            }
             VerificationError::BadSignature => CertificateError::BadSignature,
             VerificationError::UnknownAuthority { hint: None } => CertificateError::UnknownIssuer,
             VerificationError::IncompatibleUsage => CertificateError::InvalidPurpose,
@@ -61,6 +66,10 @@ impl From<VerificationError> for rustls::Error {
             other => CertificateError::Other(OtherError(Arc::new(other))),
         })
     }
+}
+
+fn unix_time(seconds: i64) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(seconds.try_into().unwrap_or_default()))
 }
 
 fn seconds(time: UnixTime) -> i64 {
