@@ -328,7 +328,8 @@ mod tests {
         // The two files overlap, so that the compaction has to read them.
         for value in [b"first", b"other"] {
             let mut batch = Batch::default();
-            batch.put(b"key", value);
+            batch.put(b"a", value);
+            batch.put(b"z", value);
             engine.write(batch).unwrap();
             engine.flush().unwrap();
         }
