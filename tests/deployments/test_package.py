@@ -143,7 +143,7 @@ class Package(unittest.TestCase):
             self.assertEqual(self.keys_of("kuorum"), FRONT_END_KEYS)
             self.assertEqual(self.keys_of("kuorum-storage"), ["store-1.key", "store-2.key", "store-3.key"])
             self.assertEqual(self.keys_of("kuorum-backup"), ["backup.key"])
-        wait_for("journalctl --unit=kuorum-apiserver --grep='serving certificates reloaded'")
+        wait_for("journalctl --unit=kuorum-apiserver --grep='certificate reloaded.*/apiserver.crt'")
 
         inside(f"kill -KILL $(systemctl show --value --property=MainPID {MEMBERS})")
         wait_for(f"{CURL}/api/v1/namespaces/kept")
