@@ -58,12 +58,8 @@ def container_values(name):
 def pod_values(name):
     security = {"allowPrivilegeEscalation": False, "capabilities": {"drop": ["ALL"]}}
     return container_values(name) | {
-        "extraContainers": [
-            {"name": "last", "image": name, "securityContext": security}
-        ],
-        "extraInitContainers": [
-            {"name": "first", "image": name, "securityContext": security}
-        ],
+        "extraContainers": [{"name": "last", "image": name, "securityContext": security}],
+        "extraInitContainers": [{"name": "first", "image": name, "securityContext": security}],
         "extraVolumes": [{"name": "extra", "secret": {"secretName": name}}],
         "podLabels": {"own": name},
         "podAnnotations": {"own": name},
@@ -72,23 +68,10 @@ def pod_values(name):
 
 def extended():
     """Renders the chart with every value that extends it."""
-    values = {name: pod_values(name) for name in COMPONENTS} | {
-        "sidecar": container_values("sidecar")
-    }
-    values["apiserver"]["service"] = LOAD_BALANCER | {
-        "nodePort": 30443,
-        "labels": {"own": "service"},
-    }
+    values = {name: pod_values(name) for name in COMPONENTS} | {"sidecar": container_values("sidecar")}
+    values["apiserver"]["service"] = LOAD_BALANCER | {"nodePort": 30443, "labels": {"own": "service"}}
     values["commonLabels"] = {"team": "1", "own": "common"}
-    return run(
-        HELM,
-        "template",
-        "kuorum",
-        CHART,
-        "--namespace=default",
-        "--values=-",
-        input=json.dumps(values),
-    )
+    return run(HELM, "template", "kuorum", CHART, "--namespace=default", "--values=-", input=json.dumps(values))
 
 
 def objects(manifests):
@@ -97,17 +80,11 @@ def objects(manifests):
 
 def template(*settings, release="kuorum", code=0):
     flags = [f"--set={setting}" for setting in settings]
-    return run(
-        HELM, "template", release, CHART, "--namespace=default", *flags, code=code
-    )
+    return run(HELM, "template", release, CHART, "--namespace=default", *flags, code=code)
 
 
 def find(manifests, kind, name=""):
-    return next(
-        found
-        for found in objects(manifests)
-        if found["kind"] == kind and name in found["metadata"]["name"]
-    )
+    return next(found for found in objects(manifests) if found["kind"] == kind and name in found["metadata"]["name"])
 
 
 def pod(manifests, kind, name=""):
@@ -132,10 +109,7 @@ class Helm(Case):
             return self.store_config
         if "secret" in volume:
             return self.secrets.get(volume["secret"]["secretName"], {})
-        sources = [
-            source["secret"]
-            for source in volume.get("projected", {}).get("sources", [])
-        ]
+        sources = [source["secret"] for source in volume.get("projected", {}).get("sources", [])]
         return {
             item["path"]: self.secrets[one["name"]][item["key"]]
             for one in sources
@@ -149,30 +123,17 @@ class Helm(Case):
         for mount in container["volumeMounts"]:
             directory = self.dir / name / Path(mount["mountPath"]).name
             directory.mkdir(parents=True, exist_ok=True)
-            for path, content in self.volume_files(
-                volumes.get(mount["name"], {})
-            ).items():
+            for path, content in self.volume_files(volumes.get(mount["name"], {})).items():
                 (directory / path).parent.mkdir(exist_ok=True)
                 (directory / path).write_bytes(content)
-        variables = {
-            variable["name"]: variable.get("value", "")
-            for variable in container.get("env", [])
-        }
+        variables = {variable["name"]: variable.get("value", "") for variable in container.get("env", [])}
         variables["KUORUM_NAME"] = name
 
         def localize(word):
-            word = re.sub(
-                r"\$\(([A-Z_]+)\)", lambda reference: variables[reference[1]], word
-            )
-            return word.replace("/kuorum/", f"{self.dir / name}/").replace(
-                "//kuorum-store-0", "//127.0.0.1"
-            )
+            word = re.sub(r"\$\(([A-Z_]+)\)", lambda reference: variables[reference[1]], word)
+            return word.replace("/kuorum/", f"{self.dir / name}/").replace("//kuorum-store-0", "//127.0.0.1")
 
-        words = [
-            *map("=".join, variables.items()),
-            *container["command"],
-            *container.get("args", []),
-        ]
+        words = [*map("=".join, variables.items()), *container["command"], *container.get("args", [])]
         return [*self.with_kuorum(), *map(localize, words)]
 
     def with_kuorum(self):
@@ -187,184 +148,89 @@ class Helm(Case):
         if code:
             return log
         before = dict(self.secrets)
-        for secret in yaml.safe_load_all(
-            (self.dir / "job/work/secrets.yaml").read_text()
-        ):
-            files = {
-                key: base64.b64decode(value) for key, value in secret["data"].items()
-            }
+        for secret in yaml.safe_load_all((self.dir / "job/work/secrets.yaml").read_text()):
+            files = {key: base64.b64decode(value) for key, value in secret["data"].items()}
             self.secrets[secret["metadata"]["name"]] = files
-        self.assertCountEqual(
-            self.secrets, find(manifests, "Role")["rules"][-1]["resourceNames"]
-        )
-        return {
-            name for name, files in self.secrets.items() if files != before.get(name)
-        } - {"kuorum-pki"}
+        self.assertCountEqual(self.secrets, find(manifests, "Role")["rules"][-1]["resourceNames"])
+        return {name for name, files in self.secrets.items() if files != before.get(name)} - {"kuorum-pki"}
 
     def start_pod(self, name, spec):
         for container in spec.get("initContainers", []) + spec["containers"]:
             process = self.start(*self.prepare(name, spec, container))
-            for probe in filter(
-                None,
-                (
-                    container.get(f"{kind}Probe")
-                    for kind in ("startup", "liveness", "readiness")
-                ),
-            ):
+            for probe in filter(None, (container.get(f"{kind}Probe") for kind in ("startup", "liveness", "readiness"))):
                 self.wait_for_probe(name, process, probe)
 
     def wait_for_probe(self, name, process, probe):
         if "httpGet" in probe:
             self.wait_for(process, "https://127.0.0.1:6443" + probe["httpGet"]["path"])
         else:
-            words = [
-                word.replace("/kuorum/", f"{self.dir / name}/")
-                for word in probe["exec"]["command"]
-            ]
-            until(
-                words,
-                lambda: (
-                    succeeds(*self.with_kuorum(), *words)
-                    or self.assertIsNone(process.poll(), self.log())
-                ),
-            )
+            words = [word.replace("/kuorum/", f"{self.dir / name}/") for word in probe["exec"]["command"]]
+            until(words, lambda: succeeds(*self.with_kuorum(), *words) or self.assertIsNone(process.poll(), self.log()))
 
     def scrape(self, monitor, port, path="/metrics"):
         """Returns the status that Prometheus gets with the credentials of a ServiceMonitor."""
         config = monitor["spec"]["endpoints"][0]["tlsConfig"]
-        references = (
-            config["ca"]["secret"],
-            config["cert"]["secret"],
-            config["keySecret"],
-        )
-        ca, certificate, key = (
-            self.secrets[reference["name"]][reference["key"]]
-            for reference in references
-        )
+        references = config["ca"]["secret"], config["cert"]["secret"], config["keySecret"]
+        ca, certificate, key = (self.secrets[reference["name"]][reference["key"]] for reference in references)
         (self.dir / "scraper.pem").write_bytes(certificate + key)
         tls = ssl.create_default_context(cadata=ca.decode())
         tls.load_cert_chain(self.dir / "scraper.pem")
         connection = socket.create_connection(("127.0.0.1", port), timeout=60)
-        with tls.wrap_socket(
-            connection, server_hostname=config["serverName"]
-        ) as stream:
+        with tls.wrap_socket(connection, server_hostname=config["serverName"]) as stream:
             stream.sendall(f"GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n".encode())
             return int(stream.recv(100).split()[1])
 
     def test_pods_run_and_accept_their_own_manifests(self):
-        flags = (
-            "store.flags.quota-backend-bytes=4000000000",
-            "backup.flags.retention=14d",
-            "backup.flags.new-base=true",
-        )
+        flags = "store.flags.quota-backend-bytes=4000000000", "backup.flags.retention=14d", "backup.flags.new-base=true"
         manifests = template("store.replicas=1", "serviceMonitor.enabled=true", *flags)
         self.issue("store.replicas=1")
         self.start_pod("kuorum-store-0", pod(manifests, "StatefulSet"))
         for name in "apiserver", "backup":
             self.start_pod(name, pod(manifests, "Deployment", name))
-        until(
-            "a backup",
-            lambda: succeeds(
-                KUORUM, "ctl", "backup", "verify", self.dir / "backup/backup/files"
-            ),
-        )
+        until("a backup", lambda: succeeds(KUORUM, "ctl", "backup", "verify", self.dir / "backup/backup/files"))
 
-        store, apiserver = (
-            find(manifests, "ServiceMonitor", name) for name in ("store", "apiserver")
-        )
-        self.assertEqual(
-            (self.scrape(store, 2379), self.scrape(apiserver, 6443)), (200, 200)
-        )
+        store, apiserver = (find(manifests, "ServiceMonitor", name) for name in ("store", "apiserver"))
+        self.assertEqual((self.scrape(store, 2379), self.scrape(apiserver, 6443)), (200, 200))
         self.assertEqual(self.scrape(apiserver, 6443, "/api/v1/secrets"), 403)
 
         (self.dir / "admin").write_bytes(self.secrets["kuorum-admin"]["kubeconfig"])
-        kubectl = [
-            os.environ["KUBECTL"],
-            f"--kubeconfig={self.dir}/admin",
-            f"--cache-dir={self.dir}/cache",
-        ]
+        kubectl = [os.environ["KUBECTL"], f"--kubeconfig={self.dir}/admin", f"--cache-dir={self.dir}/cache"]
         kubectl += ["--server=https://127.0.0.1:6443", "--warnings-as-errors"]
-        until(
-            "the default namespace",
-            lambda: succeeds(*kubectl, "get", "namespace", "default"),
-        )
-        run(
-            *kubectl,
-            "label",
-            "namespace",
-            "default",
-            "pod-security.kubernetes.io/warn=restricted",
-        )
+        until("the default namespace", lambda: succeeds(*kubectl, "get", "namespace", "default"))
+        run(*kubectl, "label", "namespace", "default", "pod-security.kubernetes.io/warn=restricted")
         secrets = (self.dir / "job/work/secrets.yaml").read_text()
-        for text in (
-            template(),
-            template(*UNUSUAL, release="x" * 37),
-            extended(),
-            secrets,
-        ):
-            run(
-                *kubectl,
-                "create",
-                "--dry-run=server",
-                "--validate=strict",
-                "-f-",
-                input=text,
-            )
+        for text in template(), template(*UNUSUAL, release="x" * 37), extended(), secrets:
+            run(*kubectl, "create", "--dry-run=server", "--validate=strict", "-f-", input=text)
 
     def test_a_revoked_administrator_gets_401_and_a_new_certificate(self):
         def kubectl(name):
             (self.dir / name).write_bytes(self.secrets["kuorum-admin"]["kubeconfig"])
-            return (
-                os.environ["KUBECTL"],
-                f"--kubeconfig={self.dir / name}",
-                "--server=https://127.0.0.1:6443",
-            )
+            return os.environ["KUBECTL"], f"--kubeconfig={self.dir / name}", "--server=https://127.0.0.1:6443"
 
         self.issue("store.replicas=1")
         leaked = kubectl("leaked")
-        serial = run(
-            "openssl",
-            "x509",
-            "-noout",
-            "-serial",
-            "-in",
-            self.dir / "job/work/pki/admin.crt",
-        )
-        settings = (
-            "store.replicas=1",
-            "certificates.revoke[0]=" + serial.strip().removeprefix("serial="),
-        )
+        serial = run("openssl", "x509", "-noout", "-serial", "-in", self.dir / "job/work/pki/admin.crt")
+        settings = "store.replicas=1", "certificates.revoke[0]=" + serial.strip().removeprefix("serial=")
         self.assertEqual(self.issue(*settings), {"kuorum-admin", "kuorum-serving"})
         self.assertEqual(self.issue(*settings, kind="CronJob"), set())
         self.start_pod("kuorum-store-0", pod(template(*settings), "StatefulSet"))
         self.start_pod("apiserver", pod(template(*settings), "Deployment", "apiserver"))
         self.assertEqual(
-            (self.dir / "kuorum-store-0/tls/ca.crl").read_bytes(),
-            self.secrets["kuorum-store-0"]["ca.crl"],
+            (self.dir / "kuorum-store-0/tls/ca.crl").read_bytes(), self.secrets["kuorum-store-0"]["ca.crl"]
         )
         run(*kubectl("renewed"), "get", "--raw=/api")
         self.assertIn("Unauthorized", run(*leaked, "get", "--raw=/api", code=1))
-        for conflict in (
-            "certificates.generate=false",
-            "apiserver.flags.client-ca-crl-file=other",
-        ):
+        for conflict in "certificates.generate=false", "apiserver.flags.client-ca-crl-file=other":
             self.assertIn("certificates.revoke", template(*settings, conflict, code=1))
 
     def test_certificates_change_only_for_a_reason(self):
         everything = self.issue()
         self.assertEqual(self.issue(), set())
-        self.assertEqual(
-            self.issue("certificates.extraSANs={*.example.com,2001:db8::1}"),
-            {"kuorum-serving"},
-        )
+        self.assertEqual(self.issue("certificates.extraSANs={*.example.com,2001:db8::1}"), {"kuorum-serving"})
         authorities = [files.get("ca.crt") for files in self.secrets.values()]
-        renewed = self.issue(
-            "certificates.days=800", "certificates.renewBeforeDays=400", kind="CronJob"
-        )
+        renewed = self.issue("certificates.days=800", "certificates.renewBeforeDays=400", kind="CronJob")
         self.assertEqual(renewed, everything - {"kuorum-service-account"})
-        self.assertEqual(
-            [files.get("ca.crt") for files in self.secrets.values()], authorities
-        )
+        self.assertEqual([files.get("ca.crt") for files in self.secrets.values()], authorities)
         del self.secrets["kuorum-pki"]
         self.assertIn("would lock out", self.issue(code=1))
 
@@ -372,9 +238,7 @@ class Helm(Case):
         self.store_config["initial-cluster-state"] = b"existing"
         self.assertIn("would lock out", self.issue(code=1))
         run("tar", "-cf", self.dir / "empty.tar", "-T", "/dev/null")
-        self.secrets["kuorum-pki"] = {
-            "archive.tar": (self.dir / "empty.tar").read_bytes()
-        }
+        self.secrets["kuorum-pki"] = {"archive.tar": (self.dir / "empty.tar").read_bytes()}
         self.assertIn("kuorum-serving", self.issue())
 
     def test_argo_cd_prunes_no_state_and_sees_no_drift(self):
@@ -383,56 +247,28 @@ class Helm(Case):
         self.assertNotIn("helm.sh/hook", manifests)
         self.issue("commonLabels.team=a")
         secrets = objects((self.dir / "job/work/secrets.yaml").read_text())
-        self.assertEqual(
-            {secret["metadata"]["labels"]["team"] for secret in secrets}, {"a"}
-        )
-        for kept in (
-            *secrets,
-            find(manifests, "ConfigMap"),
-            find(manifests, "PersistentVolumeClaim"),
-        ):
+        self.assertEqual({secret["metadata"]["labels"]["team"] for secret in secrets}, {"a"})
+        for kept in *secrets, find(manifests, "ConfigMap"), find(manifests, "PersistentVolumeClaim"):
             annotations = kept["metadata"]["annotations"]
-            self.assertEqual(
-                annotations["argocd.argoproj.io/sync-options"],
-                "Prune=false,Delete=false",
-            )
-            self.assertEqual(
-                annotations["argocd.argoproj.io/compare-options"], "IgnoreExtraneous"
-            )
+            self.assertEqual(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false")
+            self.assertEqual(annotations["argocd.argoproj.io/compare-options"], "IgnoreExtraneous")
 
     def test_every_pod_takes_extra_values(self):
-        workloads = [
-            found["spec"]
-            for found in objects(extended())
-            if found["apiVersion"] in ("apps/v1", "batch/v1")
-        ]
+        workloads = [found["spec"] for found in objects(extended()) if found["apiVersion"] in ("apps/v1", "batch/v1")]
         self.assertEqual(len(workloads), 6)
         for workload in workloads:
-            job = (
-                workload["jobTemplate"]["spec"]
-                if "jobTemplate" in workload
-                else workload
-            )
+            job = workload["jobTemplate"]["spec"] if "jobTemplate" in workload else workload
             metadata, spec = job["template"]["metadata"], job["template"]["spec"]
             name = metadata["labels"]["app.kubernetes.io/component"]
             values = pod_values(name)
-            self.assertLessEqual(
-                {"team": "1", "own": name}.items(), metadata["labels"].items()
-            )
+            self.assertLessEqual({"team": "1", "own": name}.items(), metadata["labels"].items())
             self.assertEqual(metadata["annotations"], values["podAnnotations"])
             self.assertEqual(spec["volumes"][-1:], values["extraVolumes"])
             first, *own, last = spec["initContainers"] + spec["containers"]
-            self.assertEqual(
-                [first, last], values["extraInitContainers"] + values["extraContainers"]
-            )
+            self.assertEqual([first, last], values["extraInitContainers"] + values["extraContainers"])
             for container in own:
-                added = [
-                    container[field][-1:]
-                    for field in ("env", "envFrom", "volumeMounts")
-                ]
-                expected = container_values(
-                    "sidecar" if container["name"] == "sidecar" else name
-                )
+                added = [container[field][-1:] for field in ("env", "envFrom", "volumeMounts")]
+                expected = container_values("sidecar" if container["name"] == "sidecar" else name)
                 self.assertEqual(added, list(expected.values()))
 
     def test_labels_change_no_selector_and_the_service_takes_its_fields(self):
@@ -440,9 +276,7 @@ class Helm(Case):
         for plain, labeled in zip(objects(template()), objects(manifests), strict=True):
             self.assertEqual(labeled["metadata"]["labels"]["team"], "1")
             for field in "selector", "volumeClaimTemplates":
-                self.assertEqual(
-                    labeled.get("spec", {}).get(field), plain.get("spec", {}).get(field)
-                )
+                self.assertEqual(labeled.get("spec", {}).get(field), plain.get("spec", {}).get(field))
         service = find(manifests, "Service")
         self.assertLessEqual(LOAD_BALANCER.items(), service["spec"].items())
         self.assertEqual(service["spec"]["ports"][0]["nodePort"], 30443)
@@ -451,16 +285,10 @@ class Helm(Case):
     def test_a_ca_is_replaced_in_phases(self):
         store = {name for name in self.issue() if name.startswith("kuorum-store-")}
         for phase, count in ("trust", 2), ("sign", 2), ("retire", 1):
-            settings = (
-                "certificates.replace.signers={store-ca}",
-                f"certificates.replace.phase={phase}",
-            )
+            settings = "certificates.replace.signers={store-ca}", f"certificates.replace.phase={phase}"
             self.assertEqual(self.issue(*settings), store)
             self.assertEqual(self.issue(*settings, kind="CronJob"), set())
-            self.assertEqual(
-                {self.secrets[name]["ca.crt"].count(b"BEGIN") for name in store},
-                {count},
-            )
+            self.assertEqual({self.secrets[name]["ca.crt"].count(b"BEGIN") for name in store}, {count})
 
     def test_a_renewal_never_creates_authorities(self):
         self.assertIn("never creates", self.issue(kind="CronJob", code=1))
@@ -474,16 +302,11 @@ class Helm(Case):
         self.start("kuorum", "dev", f"--data-dir={self.dir}/host")
         kubeconfig = f"--kubeconfig={self.dir}/host/kubeconfig"
         kubectl = os.environ["KUBECTL"], kubeconfig, f"--cache-dir={self.dir}/cache"
-        until(
-            "the default namespace",
-            lambda: succeeds(*kubectl, "get", "namespace", "default"),
-        )
+        until("the default namespace", lambda: succeeds(*kubectl, "get", "namespace", "default"))
         helm = "env", f"KUBECACHEDIR={self.dir}/cache", HELM, kubeconfig
         run(*helm, "install", "kuorum", CHART)
         store = "/apis/apps/v1/namespaces/default/statefulsets/kuorum-store/status"
-        degraded = json.loads(run(*kubectl, "get", "--raw", store)) | {
-            "status": {"replicas": 3, "readyReplicas": 2}
-        }
+        degraded = json.loads(run(*kubectl, "get", "--raw", store)) | {"status": {"replicas": 3, "readyReplicas": 2}}
         run(*kubectl, "replace", "--raw", store, "-f-", input=json.dumps(degraded))
 
         upgrade = *helm, "upgrade", "kuorum", CHART, "--reset-then-reuse-values"
@@ -494,10 +317,7 @@ class Helm(Case):
     def test_chart_is_clean_and_names_this_release(self):
         run(HELM, "lint", "--strict", CHART)
         chart = yaml.safe_load((CHART / "Chart.yaml").read_text())
-        self.assertEqual(
-            {chart["version"], chart["appVersion"]},
-            {run(KUORUM, "--version").split()[1]},
-        )
+        self.assertEqual({chart["version"], chart["appVersion"]}, {run(KUORUM, "--version").split()[1]})
 
     def test_bad_values_are_named(self):
         for setting in [
@@ -521,16 +341,9 @@ class Helm(Case):
             "certificates.extraSANs={https://example.com}",
         ]:
             with self.subTest(setting):
-                self.assertIn(
-                    setting.split("=")[0].split(".")[-1], template(setting, code=1)
-                )
-        self.assertIn(
-            "which the chart sets",
-            template("store.extraEnv[0].name=KUORUM_INITIAL_CLUSTER_STATE", code=1),
-        )
-        self.assertIn(
-            "commonLabels", template(r"commonLabels.app\.kubernetes\.io/name=x", code=1)
-        )
+                self.assertIn(setting.split("=")[0].split(".")[-1], template(setting, code=1))
+        self.assertIn("which the chart sets", template("store.extraEnv[0].name=KUORUM_INITIAL_CLUSTER_STATE", code=1))
+        self.assertIn("commonLabels", template(r"commonLabels.app\.kubernetes\.io/name=x", code=1))
         self.assertIn("another release name", template(release="x" * 38, code=1))
 
 
