@@ -214,15 +214,18 @@ async fn serve_http2(
     };
     let builder = http2_builder(streams.clone(), streams_max);
     let close = CancellationToken::new();
-    let (going_away, client, shared_drain) = (close.clone(), peer.clone(), drain.clone());
-    let (goaway_chance, keep_unauthenticated) =
-        (app.config.serving.goaway_chance, !app.features().enabled(Gate::UnauthenticatedHTTP2DOSMitigation));
+    let going_away = close.clone();
+    let client = peer.clone();
+    let shared_drain = drain.clone();
+    let goaway_chance = app.config.serving.goaway_chance;
+    let keep_unauthenticated = !app.features().enabled(Gate::UnauthenticatedHTTP2DOSMitigation);
     let service = service_fn(move |request: Request<Incoming>| {
         shared_drain.requested.notify_one();
         if goaway_chance > 0.0 && rand::random::<f64>() < goaway_chance {
             going_away.cancel();
         }
-        let (app, peer) = (app.clone(), client.clone());
+        let app = app.clone();
+        let peer = client.clone();
         async move { Ok::<_, Infallible>(outgoing::track(&app, app.handle(peer, request.map(Payload::from_http2)).await)) }
     });
     let (stream, flusher) = coalesce(stream);
@@ -297,10 +300,13 @@ async fn serve_http1(
         .max_header_size(HEADER_BYTES_MAX as usize)
         .max_headers(HTTP1_HEADERS_MAX);
     let epilogue = Arc::new(Mutex::new(None));
-    let (shared_epilogue, shared_drain) = (epilogue.clone(), drain.clone());
+    let shared_epilogue = epilogue.clone();
+    let shared_drain = drain.clone();
     let service = service_fn(move |request: Request<Incoming>| {
         shared_drain.requested.notify_one();
-        let (app, peer, epilogue) = (app.clone(), peer.clone(), shared_epilogue.clone());
+        let app = app.clone();
+        let peer = peer.clone();
+        let epilogue = shared_epilogue.clone();
         async move {
             let (request, is_reusable) = Payload::from_http1(request);
             let mut response = app.handle(peer, request).await;

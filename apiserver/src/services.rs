@@ -111,7 +111,8 @@ pub async fn claim(
     transaction: &mut Transaction,
 ) -> Result<(), ApiError> {
     if request.kind.descriptor.allocates {
-        let (service, old) = (service.unwrap_or(&Value::Null), old.unwrap_or(&Value::Null));
+        let service = service.unwrap_or(&Value::Null);
+        let old = old.unwrap_or(&Value::Null);
         transaction.add(PreconditionReason::Address, addresses::claim(request, service, old).await?);
         transaction.add(PreconditionReason::Address, ports::claim(request, service, old)?);
     }

@@ -18,7 +18,8 @@ const NOW: &str = "2026-01-01T00:00:00Z";
 const STATUS: &[u8] = br#"{"status":{"phase":"Running","conditions":[{"type":"Ready","status":"True"}]}}"#;
 
 fn tracker<'a>(kind: &'a Kind, subresource: &'a str) -> FieldTracker<'a> {
-    let (reset, versions) = (ResetFields::NONE, &SingleVersion);
+    let reset = ResetFields::NONE;
+    let versions = &SingleVersion;
     FieldTracker { schema: &kind.schema, api_version: "v1", kind: "Pod", subresource, reset, versions, now: NOW }
 }
 

@@ -173,7 +173,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             return Ok(());
         };
         self.peers.commit_guard.set_log_end(last + 1);
-        let (shared, pending) = (self.reader.shared.clone(), self.peers.log_writes.begin());
+        let shared = self.reader.shared.clone();
+        let pending = self.peers.log_writes.begin();
         let done = move |result: io::Result<()>| {
             drop(pending);
             if result.is_ok() {

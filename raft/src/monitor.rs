@@ -55,7 +55,8 @@ impl Monitor {
         let mut snapshots = SnapshotTrigger::default();
         let mut purges = PurgeTrigger::default();
         let mut lag_tracker = LagTracker::default();
-        let (mut vote, mut voted_at) = (None, Instant::now());
+        let mut vote = None;
+        let mut voted_at = Instant::now();
         loop {
             let (status, running) = {
                 let metrics = metrics.borrow_and_update();
@@ -64,7 +65,8 @@ impl Monitor {
                 }
                 let mut status = status_from_metrics(&metrics, &self.status.borrow());
                 if let Some(leader) = self.peers.leader.announced(metrics.vote.into()) {
-                    (status.leader, status.term) = (Some(leader.node_id), status.term.max(leader.term));
+                    status.leader = Some(leader.node_id);
+                    status.term = status.term.max(leader.term);
                 }
                 status.leader = status.leader.filter(|leader| self.is_leader_active(*leader, &metrics, voted_at));
                 (status, metrics.running_state.clone())

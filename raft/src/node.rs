@@ -75,7 +75,9 @@ impl Node {
     /// The gRPC service for the other members. Every request must carry a [`crate::ports::PeerIdentity`] extension.
     pub fn service(&self) -> WithProgress<RaftServer<RaftService>> {
         let NodeInner { config, raft, reads, snapshots, peers, .. } = &*self.inner;
-        let (reads, snapshots, peers) = (reads.clone(), snapshots.clone(), peers.clone());
+        let reads = reads.clone();
+        let snapshots = snapshots.clone();
+        let peers = peers.clone();
         let local = LocalIds { cluster_id: config.cluster_id, id: config.id, directory_id: config.directory_id };
         RaftService::new(
             raft.clone(),
@@ -160,7 +162,8 @@ impl Node {
     /// Returns whether puts can be accepted, which requires disk space on this member and on a majority. A follower has
     /// information only about its own disk.
     pub fn has_disk_space(&self) -> bool {
-        let (peers, local) = (&self.inner.peers, self.id());
+        let peers = &self.inner.peers;
+        let local = self.id();
         let membership = self.inner.status.borrow().membership.clone();
         let has_space = |id| !peers.is_short_of_disk(id, local);
         has_space(local) && membership.membership.is_quorum(has_space)
@@ -169,7 +172,8 @@ impl Node {
     /// Returns the most up-to-date other voter that has enough disk space.
     pub fn voter_with_disk_space(&self) -> Option<NodeId> {
         let status = self.inner.status.borrow().clone();
-        let (peers, local) = (&self.inner.peers, self.id());
+        let peers = &self.inner.peers;
+        let local = self.id();
         let others = status.membership.membership.voters.iter().flatten().copied().filter(|id| *id != local);
         let candidates =
             others.filter(|id| peers.last_response_at(*id).is_some() && !peers.is_short_of_disk(*id, local));

@@ -73,7 +73,8 @@ async fn wait(queue: &mpsc::Sender<Waiter>) -> Result<u64, ReadError> {
 
 /// Runs rounds sequentially. Each round serves all readers that were queued when it started.
 async fn run_rounds(round: ReadRound, mut queue: mpsc::Receiver<Waiter>) {
-    let (mut waiters, mut confirmer) = (Vec::new(), None);
+    let mut waiters = Vec::new();
+    let mut confirmer = None;
     while queue.recv_many(&mut waiters, WAITING_MAX).await > 0 {
         let outcome = round.run(&mut confirmer).await;
         for waiter in waiters.drain(..) {
@@ -128,7 +129,8 @@ impl ReadRound {
         metrics: &RaftMetrics<TypeConfig>,
         confirmer: &'a mut Option<Confirmer>,
     ) -> Result<Role<'a>, ReadError> {
-        let (vote, stored) = (metrics.vote, &metrics.membership_config);
+        let vote = metrics.vote;
+        let stored = &metrics.membership_config;
         confirmer.take_if(|confirmer| !confirmer.is_for(vote, stored));
         if metrics.running_state.is_err() {
             return Err(ReadError::Stopped);

@@ -242,7 +242,8 @@ impl v1::raft_server::Raft for RaftService {
     ) -> Result<Response<Self::AppendStream>, Status> {
         let from = self.authenticate(&request)?;
         let arrivals = request.extensions().get::<Arrivals>().cloned();
-        let (is_for_reads, counters) = (request.metadata().contains_key(header::READS), ByteCounters::new(from));
+        let is_for_reads = request.metadata().contains_key(header::READS);
+        let counters = ByteCounters::new(from);
         let input =
             request.into_inner().inspect_ok(move |request| counters.record_received(request.encoded_len())).boxed();
         if is_for_reads {

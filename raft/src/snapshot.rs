@@ -85,7 +85,9 @@ struct DirListing {
 }
 
 fn walk(root: &Path) -> io::Result<DirListing> {
-    let (mut files, mut dirs, mut next) = (Vec::new(), vec![root.to_owned()], 0);
+    let mut files = Vec::new();
+    let mut dirs = vec![root.to_owned()];
+    let mut next = 0;
     while let Some(dir) = dirs.get(next).cloned() {
         next += 1;
         for entry in fs::read_dir(dir)? {

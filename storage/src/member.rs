@@ -101,7 +101,8 @@ impl Member {
             machine.track_prefix_quotas(PrefixQuotas::new(&config.prefix_quota_bytes))?;
         }
         store.set_member_id(identity.member_id);
-        let (directory_id, restore_mark) = (directory.id()?, directory.restore_mark());
+        let directory_id = directory.id()?;
+        let restore_mark = directory.restore_mark();
         let leftovers = LeftoverCheck::new(store.clone(), identity.cluster_id, directory_id, restore_mark.read()?);
         let node_config =
             NodeConfig { metadata: Some(leftovers.clone()), ..node_config(config, &identity, &directory)? };
@@ -118,7 +119,8 @@ impl Member {
         let fences = Fences::new(node.clone(), store.clone());
         let quota = Arc::new(Quota::new(node.clone(), store.clone(), config));
         let proposer = Proposer::start(node.clone(), store.clone(), identity.member_id, quota.clone());
-        let (stop, streams) = (CancellationToken::new(), CancellationToken::new());
+        let stop = CancellationToken::new();
+        let streams = CancellationToken::new();
         spawn_until(&stop, quota.keep_clearing_alarm());
         Housekeeping {
             node: node.clone(),

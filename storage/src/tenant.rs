@@ -221,7 +221,8 @@ mod tests {
 
     #[test]
     fn a_tenant_has_one_large_transaction_in_the_log_or_several_small_ones() {
-        let (tenant, other) = (Tenant::new("/a".parse().unwrap()), Tenant::new("/b".parse().unwrap()));
+        let tenant = Tenant::new("/a".parse().unwrap());
+        let other = Tenant::new("/b".parse().unwrap());
         let admit = |tenant: &Tenant, cost| tenant.admit_to_log(cost).now_or_never().flatten();
         let large = admit(&tenant, 8 * UNAPPLIED_BYTES_MAX).unwrap();
         assert!(admit(&tenant, 1).is_none() && admit(&other, 1).is_some());
@@ -232,7 +233,8 @@ mod tests {
 
     #[test]
     fn clients_are_limited_per_prefix_until_they_are_idle() {
-        let (tenants, now) = (Tenants::default(), Instant::now());
+        let tenants = Tenants::default();
+        let now = Instant::now();
         let id = |prefix: &str, n: usize, at| tenants.get(&prefix.parse().unwrap()).client_id(&n.to_le_bytes(), at);
         assert!((0..CLIENTS_MAX).all(|n| id("/a", n, now).is_some()));
         assert_eq!(id("/a", CLIENTS_MAX, now), None);

@@ -89,7 +89,8 @@ fn txn_bytes(txn: &TxnEvents) -> usize {
 
 impl Hub {
     pub fn new(progress: Progress) -> Self {
-        let (floor, newest) = (progress.revision, progress.revision);
+        let floor = progress.revision;
+        let newest = progress.revision;
         let ring = Ring { txns: VecDeque::new(), bytes: 0, floor, newest, subscriptions: Vec::new() };
         Self { ring: RwLock::new(ring), progress: watch::Sender::new(progress) }
     }
@@ -133,7 +134,9 @@ impl Hub {
     pub fn reset(&self, progress: Progress) {
         let mut ring = self.ring.write();
         ring.txns.clear();
-        (ring.bytes, ring.floor, ring.newest) = (0, progress.revision, progress.revision);
+        ring.bytes = 0;
+        ring.floor = progress.revision;
+        ring.newest = progress.revision;
         ring.subscriptions.iter().filter_map(Weak::upgrade).for_each(|subscription| subscription.notify(0));
         drop(ring);
         self.progress.send_replace(progress);

@@ -49,7 +49,8 @@ impl Backup {
     /// Runs a `ctl` command. An error has all of its output.
     pub fn ctl(&self, arguments: &[&str]) -> Result<Value> {
         let output = self.command(arguments).output().context("start kuorum ctl")?;
-        let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        let stderr = String::from_utf8_lossy(&output.stderr);
         ensure!(output.status.success(), "kuorum ctl {}: {stdout}{stderr}", arguments.join(" "));
         Ok(serde_json::from_str(&stdout)?)
     }
@@ -82,7 +83,8 @@ impl Backup {
 
 /// Runs a backup of a new, empty store into `location`, and checks that it is refused.
 pub fn expect_other_cluster_is_refused(location: &str) -> Result<()> {
-    let (dir, ports) = (tempfile::tempdir()?, Ports::reserve()?);
+    let dir = tempfile::tempdir()?;
+    let ports = Ports::reserve()?;
     let kuorum = |arguments: &str| {
         let mut command = Command::new(paths::kuorum());
         command.current_dir(dir.path()).env_clear().args(arguments.split(' '));
@@ -90,7 +92,8 @@ pub fn expect_other_cluster_is_refused(location: &str) -> Result<()> {
     };
     let pki = kuorum("pki init --dir=pki --member=default=127.0.0.1").output()?;
     ensure!(pki.status.success(), "pki init: {}", String::from_utf8_lossy(&pki.stderr));
-    let (client_url, peer_port) = (format!("https://127.0.0.1:{}", ports.base), ports.base + 1);
+    let client_url = format!("https://127.0.0.1:{}", ports.base);
+    let peer_port = ports.base + 1;
     let member = kuorum(&format!(
         "storage --data-dir=store --listen-client-urls={client_url} --listen-peer-urls=http://127.0.0.1:{peer_port} \
          --trusted-ca-file=pki/store/ca.crt --cert-file=pki/store/default.crt --key-file=pki/store/default.key"
@@ -106,7 +109,8 @@ pub fn expect_other_cluster_is_refused(location: &str) -> Result<()> {
 /// chain has no segment after those, in which case nothing shows the loss.
 pub fn lose_first_change(directory: &Path, range: &Value) -> Result<bool> {
     let first = range["first"]["revision"].as_u64().context("a revision")?;
-    let (chain, mut has_later) = (format!("{:06}-", range["chain"].as_u64().context("a chain")?), false);
+    let chain = format!("{:06}-", range["chain"].as_u64().context("a chain")?);
+    let mut has_later = false;
     for entry in directory.read_dir()? {
         let name = entry?.file_name().to_string_lossy().into_owned();
         let Some((kind, numbers)) = name.strip_prefix(&chain).and_then(|rest| rest.split_once('-')) else { continue };

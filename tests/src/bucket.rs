@@ -54,8 +54,10 @@ impl MockBucket {
     /// Starts an empty bucket without restrictions.
     pub fn start() -> Result<Self> {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let (listener, state) = (runtime.block_on(TcpListener::bind("127.0.0.1:0"))?, Arc::<Mutex<State>>::default());
-        let (url, shared) = (format!("http://{}", listener.local_addr()?), state.clone());
+        let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
+        let state = Arc::<Mutex<State>>::default();
+        let url = format!("http://{}", listener.local_addr()?);
+        let shared = state.clone();
         runtime.spawn(async move {
             while let Ok((connection, _)) = listener.accept().await {
                 let state = shared.clone();
@@ -114,7 +116,8 @@ impl State {
 
     fn list(&self) -> String {
         let entry = |(key, content): (&String, &Bytes)| {
-            let (size, time) = (content.len(), "2026-01-01T00:00:00Z");
+            let size = content.len();
+            let time = "2026-01-01T00:00:00Z";
             format!("<Contents><Key>{key}</Key><Size>{size}</Size><LastModified>{time}</LastModified></Contents>")
         };
         format!("<ListBucketResult>{}</ListBucketResult>", self.objects.iter().map(entry).collect::<String>())

@@ -67,7 +67,8 @@ impl Etcd {
 
     /// Restores a snapshot with etcd's own tool, and starts etcd on the resulting data directory.
     pub fn restore(snapshot: &Path) -> Result<Self> {
-        let (directory, ports) = (TempDir::new()?, Ports::reserve()?);
+        let directory = TempDir::new()?;
+        let ports = Ports::reserve()?;
         stdout(etcdutl().args(["snapshot", "restore"]).arg(snapshot).args(member_flags(&directory, &ports)))?;
         Self::start_in(directory, ports)
     }

@@ -32,7 +32,8 @@ impl FreezingProxy {
     pub fn start(server_url: &str, freeze: Freeze) -> Result<Self> {
         let server: SocketAddr = server_url.trim_start_matches("https://").parse()?;
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-        let (context, received) = (runtime.enter(), Arc::<AtomicUsize>::default());
+        let context = runtime.enter();
+        let received = Arc::<AtomicUsize>::default();
         let socket = TcpSocket::new_v4()?;
         socket.bind(([127, 0, 0, 1], 0).into())?;
         let address = socket.local_addr()?;
@@ -68,7 +69,8 @@ async fn relay_all(listener: TcpListener, server: SocketAddr, limit: usize, rece
 
 async fn relay(mut client: TcpStream, server: SocketAddr, limit: usize, received: Arc<AtomicUsize>) -> Result<()> {
     let mut server = TcpStream::connect(server).await?;
-    let ((mut requests, mut to_client), (mut responses, mut to_server)) = (client.split(), server.split());
+    let (mut requests, mut to_client) = client.split();
+    let (mut responses, mut to_server) = server.split();
     let respond = async {
         let mut buffer = vec![0; 16 << 10];
         loop {

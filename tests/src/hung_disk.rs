@@ -44,7 +44,8 @@ impl HungDisks {
 
     /// Returns the environment of a process whose disk can hang.
     pub fn env(&self) -> [(&'static str, String); 2] {
-        let (library, directory) = (self.library(), self.directory.path());
+        let library = self.library();
+        let directory = self.directory.path();
         [("LD_PRELOAD", library.display().to_string()), ("HUNG_DISKS", directory.display().to_string())]
     }
 

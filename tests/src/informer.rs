@@ -40,7 +40,8 @@ impl Informer {
     }
 
     async fn list(&mut self) -> Result<()> {
-        let (mut token, mut objects) = (String::new(), BTreeMap::new());
+        let mut token = String::new();
+        let mut objects = BTreeMap::new();
         loop {
             let mut body = Vec::new();
             let query = format!("limit={PAGE_SIZE}&continue={token}");

@@ -26,7 +26,8 @@ pub struct SeaweedFs {
 impl SeaweedFs {
     /// Starts `program`, and waits until the bucket exists.
     pub fn start(program: &Path) -> Result<Self> {
-        let (dir, ports) = (tempfile::tempdir()?, Ports::reserve()?);
+        let dir = tempfile::tempdir()?;
+        let ports = Ports::reserve()?;
         let credentials = [json!({"accessKey": KEY_ID, "secretKey": SECRET})];
         let identity =
             json!({"name": "test", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"]});

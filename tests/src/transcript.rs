@@ -36,7 +36,8 @@ pub fn replay(k: &Kubectl, path: &Path) -> Result<()> {
             (want, got) if want == got => command = want.filter(|line| line.starts_with("$ ")).unwrap_or(command),
             (want, got) => {
                 let display = |line: Option<&str>| line.unwrap_or("(nothing more)").to_owned();
-                let (want, got) = (display(want), display(got));
+                let want = display(want);
+                let got = display(got);
                 bail!("{}:{}: {command}\n  wanted  {want}\n  printed {got}", path.display(), index + 1);
             }
         }
@@ -46,13 +47,16 @@ pub fn replay(k: &Kubectl, path: &Path) -> Result<()> {
 
 /// Pairs the lines of both texts, up to the end of the longer one.
 fn pairs<'t>(a: &'t str, b: &'t str) -> impl Iterator<Item = (Option<&'t str>, Option<&'t str>)> {
-    let (mut a, mut b) = (a.lines(), b.lines());
+    let mut a = a.lines();
+    let mut b = b.lines();
     std::iter::from_fn(move || Some((a.next(), b.next())).filter(|pair| *pair != (None, None)))
 }
 
 /// Splits a command line into words. Single quotes group words that contain spaces.
 fn split_words(line: &str) -> Result<Vec<String>> {
-    let (mut words, mut word, mut quoted) = (Vec::new(), None::<String>, false);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quoted = false;
     for character in line.chars() {
         match character {
             '\'' => {

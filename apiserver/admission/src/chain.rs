@@ -145,7 +145,8 @@ impl Chain {
             Phase::Admit => "Mutating admission",
             Phase::Validate => "Validating admission",
         });
-        let (operation, now) = (review.operation, Instant::now());
+        let operation = review.operation;
+        let now = Instant::now();
         PhaseTimer { metrics: &self.metrics, phase, operation, started: now, last: now, rejected: false, span }
     }
 
@@ -186,7 +187,8 @@ impl PhaseTimer<'_> {
     fn record_plugin(&mut self, position: usize, rejected: bool) {
         let now = Instant::now();
         self.metrics.record_plugin(position, self.phase, self.operation, rejected, now - self.last);
-        (self.last, self.rejected) = (now, rejected);
+        self.last = now;
+        self.rejected = rejected;
     }
 }
 

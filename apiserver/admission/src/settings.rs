@@ -165,7 +165,8 @@ fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> anyhow::Resul
         Some(Value::String(text)) => text,
         _ => Default::default(),
     };
-    let (version, kind) = (take("apiVersion"), take("kind"));
+    let version = take("apiVersion");
+    let kind = take("kind");
     if !versions.contains(&(version.as_str(), kind.as_str())) {
         let supported: Vec<String> = versions.iter().map(|(version, kind)| format!("{version} {kind}")).collect();
         bail!("is a {:?}, not one of: {}", format!("{version} {kind}"), supported.join(", "));

@@ -32,11 +32,13 @@ pub fn merge(existing: &[Value], added: &[Value]) -> Vec<Value> {
 
 /// Whether `wide` tolerates every taint that `narrow` does, for at least as long. Upstream: `isSuperset`.
 pub fn implies(wide: &Value, narrow: &Value) -> bool {
-    let (wide, narrow) = (Toleration::of(wide), Toleration::of(narrow));
+    let wide = Toleration::of(wide);
+    let narrow = Toleration::of(narrow);
     if equality::equal(wide, narrow) {
         return true;
     }
-    let (wide_key, operator) = (wide.key(), wide.operator());
+    let wide_key = wide.key();
+    let operator = wide.operator();
     if narrow.key() != wide_key && !(wide_key.is_empty() && operator == "Exists") {
         return false;
     }

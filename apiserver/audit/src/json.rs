@@ -19,7 +19,8 @@ pub fn to_recorded_json(json: &[u8], omit_managed_fields: bool) -> Option<Box<Ra
 /// Removes the whitespace between tokens. `json` must be valid.
 pub fn compact(json: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(json.len());
-    let (mut in_string, mut escaped) = (false, false);
+    let mut in_string = false;
+    let mut escaped = false;
     for byte in json {
         if in_string {
             in_string = escaped || *byte != b'"';

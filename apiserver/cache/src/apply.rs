@@ -111,10 +111,12 @@ mod tests {
         let spec = ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() };
         let resource = Resource::new(spec, CachePolicy::Always, &context);
         resource.replace(Vec::new(), 0);
-        let (start, revision) = (WatchStart::After(0), 1);
+        let start = WatchStart::After(0);
+        let revision = 1;
         let mut watcher = resource.watch(start, Scope::default(), None, tokio::time::Instant::now()).await.unwrap();
         let value = value::pack(br#"{"metadata":{"name":"a"}}"#, r#"{"metadata":{"#.len() as u32);
-        let (kind, key) = (v1::event::Kind::Put.into(), "/registry/core/things/a".into());
+        let kind = v1::event::Kind::Put.into();
+        let key = "/registry/core/things/a".into();
         resource.apply(&[&v1::Event { kind, key, value, revision, ..Default::default() }]);
         watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap();
         assert_eq!(watcher.synced_revision(), Some(revision));

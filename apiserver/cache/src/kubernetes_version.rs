@@ -31,7 +31,8 @@ impl ClusterVersion {
 
     /// Checks that a raise to `requested` skips no release. From an inferred one it may, and gets a warning.
     pub fn check_step(self, requested: Release) -> Result<Option<String>, String> {
-        let (release, next) = (self.release, self.release.next());
+        let release = self.release;
+        let next = self.release.next();
         if requested <= next {
             Ok(None)
         } else if self.is_inferred {
@@ -85,7 +86,8 @@ pub fn obstacles(members: &[MemberState], prefix: &str, current: Release, reques
             }
             Ok(status) => {
                 for front_end in status.front_ends.iter().filter(|front_end| front_end.prefix == prefix) {
-                    let (name, version) = (&front_end.name, &front_end.version);
+                    let name = &front_end.name;
+                    let version = &front_end.version;
                     let served = front_end.served_kubernetes_minor;
                     if front_end.kubernetes_minor < u32::from(requested.minor()) {
                         obstacles

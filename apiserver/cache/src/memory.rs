@@ -216,7 +216,8 @@ mod tests {
     #[test]
     fn a_total_follows_its_charges() {
         let total = Total::default();
-        let (first, second) = (total.charge(), total.charge());
+        let first = total.charge();
+        let second = total.charge();
         first.set(10);
         second.set(5);
         first.set(3);

@@ -28,7 +28,8 @@ impl OwnWrites {
         if writes.is_empty() {
             return None;
         }
-        let (key, reached) = (key(), reached());
+        let key = key();
+        let reached = reached();
         let latest = writes.iter().filter(|(_, written)| *written == key).map(|(revision, _)| *revision).max();
         writes.retain(|(revision, _)| *revision > reached);
         latest

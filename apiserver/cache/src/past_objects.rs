@@ -33,7 +33,8 @@ impl Resource {
         if let Some(snapshot) = self.if_cached(|resource| resource.existing_snapshot(revision)).unwrap_or(Ok(None))? {
             return Ok(snapshot);
         }
-        let (mut range, mut objects) = (self.range_at(revision, &Scope::default(), ""), Vec::new());
+        let mut range = self.range_at(revision, &Scope::default(), "");
+        let mut objects = Vec::new();
         while let Some(batch) = range.next_batch(usize::MAX, deadline).await? {
             objects.extend(batch.iter().cloned());
             // The resource may have been much larger then.

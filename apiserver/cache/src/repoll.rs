@@ -83,7 +83,9 @@ mod tests {
 
     /// Polls a future that wakes itself `times` times. Returns the polls, the task, and the future's waker.
     fn poll_once(times: usize) -> (usize, Arc<Task>, Waker) {
-        let (task, mut polls, mut waker) = (Arc::new(Task::default()), 0, None);
+        let task = Arc::new(Task::default());
+        let mut polls = 0;
+        let mut waker = None;
         let future = repolled(poll_fn(|cx| {
             polls += 1;
             if polls <= times {

@@ -139,7 +139,8 @@ impl SnapshotCursor {
         let rank = self.ranks.next()?;
         if rank >= self.leaf_rank + self.leaf.len() {
             let (leaf, within) = self.objects.leaf(rank);
-            (self.leaf, self.leaf_rank) = (leaf.clone(), rank - within);
+            self.leaf = leaf.clone();
+            self.leaf_rank = rank - within;
         }
         self.leaf.at(rank - self.leaf_rank)
     }
@@ -176,10 +177,13 @@ impl SnapshotCursor {
 
     /// Returns the size of the remaining objects in JSON. Beyond `exact_max`, it is extrapolated.
     pub fn json_bytes(&self, exact_max: usize) -> usize {
-        let (mut cursor, mut bytes, mut objects) = (self.clone(), 0, 0);
+        let mut cursor = self.clone();
+        let mut bytes = 0;
+        let mut objects = 0;
         while bytes <= exact_max {
             let Some(object) = cursor.next_object() else { return bytes };
-            (bytes, objects) = (bytes + object.json_len(), objects + 1);
+            bytes += object.json_len();
+            objects += 1;
         }
         bytes + bytes / objects * cursor.remaining()
     }
@@ -193,7 +197,8 @@ impl SnapshotCursor {
 
     /// Returns a cursor that keeps only the remaining objects alive, unless they have more JSON than `bytes_max`.
     pub(crate) fn detached(&self, mut bytes_max: usize) -> Option<Self> {
-        let (mut rest, mut objects) = (self.clone(), Vec::new());
+        let mut rest = self.clone();
+        let mut objects = Vec::new();
         while let Some(object) = rest.next_object() {
             bytes_max = bytes_max.checked_sub(object.json_len())?;
             objects.push(object.clone());

@@ -10,7 +10,8 @@ impl Resource {
     pub fn stats(&self) -> (u64, u64) {
         let state = self.shared.state.load();
         let objects = state.objects.len() as u64;
-        let (mut sampled, mut bytes) = (0u64, 0u64);
+        let mut sampled = 0u64;
+        let mut bytes = 0u64;
         for object in state.objects.sample(SAMPLE_MAX) {
             sampled += 1;
             bytes += object.json_len() as u64;

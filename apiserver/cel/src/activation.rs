@@ -132,7 +132,8 @@ mod tests {
         let doubled =
             |i: usize| if i == 0 { "1".to_owned() } else { format!("variables.v{0} + variables.v{0}", i - 1) };
         let variables: Vec<_> = (0..5000).map(|i| (format!("v{i}"), program(&doubled(i)))).collect();
-        let (near, far) = (program("variables.v40 == 1099511627776"), program("variables.v4999"));
+        let near = program("variables.v40 == 1099511627776");
+        let far = program("variables.v4999");
         let activation = Activation::new(&[], &variables, &[], 10_000);
         assert_eq!(activation.evaluate(&near).unwrap().as_bool(), Some(true));
         assert!(activation.evaluate(&far).unwrap_err().to_string().ends_with("nested too deeply"));

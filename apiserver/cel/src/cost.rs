@@ -29,7 +29,9 @@ pub(crate) type SizeLimits<'a> = &'a dyn Fn(&[&str]) -> Option<u64>;
 /// Returns the worst-case cost of one evaluation.
 pub(crate) fn estimate(root: &Node, checked: &CheckedTypes, limits: SizeLimits<'_>) -> u64 {
     let node_count = checked.types.len();
-    let (paths, sizes, entries) = (vec![None; node_count], vec![None; node_count], vec![None; node_count]);
+    let paths = vec![None; node_count];
+    let sizes = vec![None; node_count];
+    let entries = vec![None; node_count];
     Estimator { checked, limits, variables: HashMap::new(), paths, sizes, entries }.estimate_node(root)
 }
 
@@ -108,7 +110,8 @@ impl<'a> Estimator<'a> {
                     cost = cost
                         .saturating_add(self.estimate_node(&entry.key))
                         .saturating_add(self.estimate_node(&entry.value));
-                    let (key, value) = (self.size_or_unknown(&entry.key), self.size_or_unknown(&entry.value));
+                    let key = self.size_or_unknown(&entry.key);
+                    let value = self.size_or_unknown(&entry.value);
                     sizes =
                         Some(sizes.map_or((key, value), |previous| (previous.0.union(key), previous.1.union(value))));
                 }
@@ -125,7 +128,8 @@ impl<'a> Estimator<'a> {
                 self.enter_accumulator(comprehension);
                 let cost = cost.saturating_add(self.estimate_node(&comprehension.result));
                 // Compute the sizes while the name is still in scope.
-                let (size, entry) = (self.size(&comprehension.result), self.entry(&comprehension.result));
+                let size = self.size(&comprehension.result);
+                let entry = self.entry(&comprehension.result);
                 self.leave(&comprehension.accumulator);
                 self.record_sizes(node, size, entry);
                 cost
@@ -253,18 +257,21 @@ impl<'a> Estimator<'a> {
     fn estimate_call(&mut self, node: &'a Node, call: &'a Call) -> u64 {
         if let ("dyn", [value]) = (call.function.as_str(), call.args.as_slice()) {
             let cost = self.estimate_node(value);
-            let (size, entry) = (self.size(value), self.entry(value));
+            let size = self.size(value);
+            let entry = self.entry(value);
             self.record_sizes(node, size, entry);
             return cost.saturating_add(1);
         }
-        let (mut costs, mut args) = (Vec::with_capacity(call.args.len()), Vec::with_capacity(call.args.len()));
+        let mut costs = Vec::with_capacity(call.args.len());
+        let mut args = Vec::with_capacity(call.args.len());
         for arg in &call.args {
             costs.push(self.estimate_node(arg));
             args.push(self.operand(arg));
         }
         let before = call.target.as_deref().map_or(0, |target| self.estimate_node(target));
         let target = call.target.as_deref().map(|target| self.operand(target));
-        let (mut max_cost, mut size) = (0, None);
+        let mut max_cost = 0;
+        let mut size = None;
         let checked = self.checked;
         for overload in &checked.calls[node.id] {
             let (cost, result) = self.estimate_overload(node, overload.cost, target.as_ref(), &args, &costs);

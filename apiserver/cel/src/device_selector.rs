@@ -40,7 +40,8 @@ pub fn check_derived_attribute(source: &str, features: Features) -> Result<u64, 
         (Ty::List(item), cost) if has_lists && is_scalar(&item) => Ok(cost),
         (result, cost) if is_scalar(&result) => Ok(cost),
         (other, _) => {
-            let (lists, actual) = (if has_lists { " or a list of these scalars" } else { "" }, type_name(&other));
+            let lists = if has_lists { " or a list of these scalars" } else { "" };
+            let actual = type_name(&other);
             Err(format!("must evaluate to a primitive scalar (string, integer, boolean, semver){lists}, not {actual}"))
         }
     }

@@ -63,7 +63,8 @@ pub(crate) struct Evaluator<'a, 'e> {
 impl<'a, 'e> Evaluator<'a, 'e> {
     pub fn new(plan: &'a Plan, variables: &[(&'a str, Value<'a>)], budget: &'e Budget) -> Self {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
-        let (constants, patterns) = (HashMap::new(), Patterns::new(&plan.patterns));
+        let constants = HashMap::new();
+        let patterns = Patterns::new(&plan.patterns);
         Evaluator { plan, variables, budget, resolver: None, depth: 0, in_constant: false, constants, patterns }
     }
 

@@ -193,7 +193,8 @@ fn check_service(app: &App, reference: &ServiceRef) -> Result<(), Availability> 
             format!("{description} is not listening on port {}", reference.port),
         )
     };
-    let (port_name, slices) = (reference.port_name(&service).ok_or_else(no_port)?, reference.slices(app));
+    let port_name = reference.port_name(&service).ok_or_else(no_port)?;
+    let slices = reference.slices(app);
     if slices.is_empty() {
         return Err(Availability::unavailable(
             "EndpointsNotFound",

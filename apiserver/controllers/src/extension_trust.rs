@@ -109,7 +109,8 @@ pub async fn reconcile(app: &App, client: &Client) -> Result<(), LoopbackError> 
 fn desired_data(app: &App) -> BTreeMap<String, String> {
     let bundle = |ca: &ClientCa| Some(merge_bundles("", &String::from_utf8_lossy(&ca.pem()?), unix_now()));
     let [client_ca, proxy_ca] = cas(app).map(|ca| ca.and_then(bundle));
-    let (flags, features) = (&app.config.authentication, app.features());
+    let flags = &app.config.authentication;
+    let features = app.features();
     let mut data = BTreeMap::new();
     if let Some(ca) = client_ca {
         data.insert("client-ca-file".to_owned(), ca);
@@ -161,7 +162,8 @@ mod tests {
     #[test]
     fn merging_keeps_existing_entries() {
         let certificate = |body: &str| format!("-----BEGIN CERTIFICATE-----\n{body}\n-----END CERTIFICATE-----\n");
-        let (a, b) = (certificate("AAAA"), certificate("BBBB"));
+        let a = certificate("AAAA");
+        let b = certificate("BBBB");
         assert_eq!(merge_bundles("", &a, 0), a);
         assert_eq!(merge_bundles(&a, &format!("# comment\n{b}{a}"), 0), format!("{a}{b}"));
         assert_eq!(merge_bundles(&certificate("!"), &format!("{}\n{b}", &a[..30]), 0), b);
@@ -171,7 +173,8 @@ mod tests {
     #[test]
     fn a_ca_is_removed_five_minutes_after_its_expiry() {
         let params = rcgen::CertificateParams::default();
-        let (expiry, key) = (params.not_after.unix_timestamp(), rcgen::KeyPair::generate().unwrap());
+        let expiry = params.not_after.unix_timestamp();
+        let key = rcgen::KeyPair::generate().unwrap();
         let ca = params.self_signed(&key).unwrap().pem();
         assert_eq!(merge_bundles(&ca, &ca, expiry + 299), ca);
         assert_eq!(merge_bundles(&ca, &ca, expiry + 300), "");

@@ -101,7 +101,8 @@ fn type_check(spec: &ValidatingAdmissionPolicySpec, scope: &Scope<'_>) -> Vec<((
     let check = |source: &str, variables: &check::Variables| {
         check::check(source, &Scope { variables: Some(variables), ..*scope })
     };
-    let (mut variables, mut errors) = (check::Variables::default(), Vec::new());
+    let mut variables = check::Variables::default();
+    let mut errors = Vec::new();
     for variable in spec.variables() {
         let kind = check(variable.expression(), &variables).unwrap_or(Type::Dyn);
         variables.declare(variable.name(), kind);

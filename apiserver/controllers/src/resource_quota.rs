@@ -238,7 +238,9 @@ fn unknown_usage(name: &str, recorded: &Quantity) -> Quantity {
 /// Admission changes the usage with each create. As upstream, only the resync corrects one that somebody else has written.
 fn is_only_usage_changed(change: Change<'_>) -> bool {
     let Change { before: Some(before), after: Some(after) } = change else { return false };
-    let (before, after) = (before.value(), after.value());
-    let (before, after) = (ResourceQuota::of(&before), ResourceQuota::of(&after));
+    let before = before.value();
+    let after = after.value();
+    let before = ResourceQuota::of(&before);
+    let after = ResourceQuota::of(&after);
     **before.spec() == **after.spec() && before.status().hard().raw() == after.status().hard().raw()
 }

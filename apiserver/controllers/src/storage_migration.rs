@@ -169,8 +169,10 @@ impl StorageVersionMigrator {
 
     /// Returns a version through which the objects can be written. The storage version needs the fewest conversions.
     fn served_kind(&self, migration: &Migration) -> Result<Arc<Kind>, RewriteError> {
-        let (group, plural) = (migration.spec().resource().group(), migration.spec().resource().resource());
-        let (served, name) = (self.app.kinds.load(), qualified_resource(migration));
+        let group = migration.spec().resource().group();
+        let plural = migration.spec().resource().resource();
+        let served = self.app.kinds.load();
+        let name = qualified_resource(migration);
         let kinds = served.registry.group(group).into_iter().flat_map(|group| group.kinds());
         let versions = kinds.filter(|kind| kind.descriptor.plural == plural);
         let has_crd = || custom::crd_resource(&self.app).is_ok_and(|(_, crds)| crds.get("", &name).is_some());

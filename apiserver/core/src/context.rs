@@ -188,7 +188,8 @@ impl Request {
 
     /// Waits for `bytes` of a memory budget, or fails with 429.
     pub async fn reserve_memory(&self, queue: &FairQueue, bytes: usize) -> Result<Permit, ApiError> {
-        let (owner, rejection) = (self.owner(), Overloaded::from(Cause::Memory));
+        let owner = self.owner();
+        let rejection = Overloaded::from(Cause::Memory);
         let turn = async {
             let mut permit = queue.enqueue(&owner, bytes, false).ok_or(rejection)?;
             timeout_at(queue_deadline(self.deadline), permit.granted()).await.map_err(|_| rejection)?;

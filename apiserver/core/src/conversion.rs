@@ -84,7 +84,8 @@ pub async fn convert_all(
     objects: &[Arc<Object>],
     deadline: Instant,
 ) -> Result<Vec<Variant>, ApiError> {
-    let (mut converted, mut missing) = (Vec::new(), Vec::new());
+    let mut converted = Vec::new();
+    let mut missing = Vec::new();
     for object in objects.iter().filter(|object| needs_webhook(kind, object)) {
         match object.variant(kind) {
             Some(cached) => converted.push(cached),
@@ -99,7 +100,8 @@ pub async fn convert_all(
         let lock = tokio::time::timeout_at(deadline, webhook.lock.lock()).await;
         let _lock = lock
             .map_err(|_| ApiError::timeout(format!("conversion webhook for {} is busy", kind.qualified_resource())))?;
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         while bytes < BATCH_BYTES_MAX
             && let Some(object) = missing.next()
         {

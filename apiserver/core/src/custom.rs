@@ -111,7 +111,10 @@ pub enum Freshness {
 
 /// Resolves the kind of a request.
 pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<ResolvedKind, ApiError> {
-    let (app, info, query, deadline) = (&request.app, request.info(), request.query(), request.deadline);
+    let app = &request.app;
+    let info = request.info();
+    let query = request.query();
+    let deadline = request.deadline;
     let find = || app.kinds.load().registry.resource(info.group, info.version, info.resource).cloned();
     let kind = find().or_else(|| {
         request.parts().extensions.get::<Loopback>()?;

@@ -173,7 +173,8 @@ impl<'a> ObjectStorage<'a> {
         written: Option<Written<'_>>,
     ) -> Result<EncodedObject, ApiError> {
         let Some(restore) = self.request.kind.descriptor.hooks.restore_stored else { return self.encode(object).await };
-        let (mut converted, mut json) = (object.clone(), Vec::new());
+        let mut converted = object.clone();
+        let mut json = Vec::new();
         self.request.kind.to_storage(&mut converted);
         restore(&mut converted, &old.decoded(&self.stored.schema).map_err(|e| unreadable(old, &e))?, written);
         let offset = codec::encode_stored(&converted, &self.stored.schema, &mut json);
@@ -242,7 +243,8 @@ impl<'a> ObjectStorage<'a> {
 
     /// Builds the 409 for a failed UID or `resourceVersion` precondition, with kube-apiserver's message and etcd key.
     pub fn precondition_failed(&self, field: &str, expected: &str, actual: &str, dry_run: bool) -> ApiError {
-        let (descriptor, name) = (&self.request.kind.descriptor, self.request.info.name());
+        let descriptor = &self.request.kind.descriptor;
+        let name = self.request.info.name();
         let mut key = self.etcd_key();
         if dry_run {
             // Upstream then checks above the layer that adds the prefix.
@@ -282,7 +284,8 @@ pub async fn fence(app: &App, deadline: tokio::time::Instant) -> Result<u64, Api
 
 /// Waits for the initial load, before which the caches would look empty. Fails after a second without a store.
 pub async fn wait_loaded(request: &Request) -> Result<(), ApiError> {
-    let (app, deadline) = (&request.app, request.deadline);
+    let app = &request.app;
+    let deadline = request.deadline;
     while !app.is_loaded() {
         let next_check = deadline.min(tokio::time::Instant::now() + std::time::Duration::from_secs(1));
         let timed_out = tokio::time::timeout_at(next_check, app.wait_loaded()).await.is_err();

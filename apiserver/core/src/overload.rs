@@ -83,7 +83,8 @@ pub enum Permit<'a> {
 
 impl Overload {
     pub fn new(config: &Config, cores: usize) -> Self {
-        let (read_only, mutating) = (config.max_requests_inflight, config.max_mutating_requests_inflight);
+        let read_only = config.max_requests_inflight;
+        let mutating = config.max_mutating_requests_inflight;
         let seats = match config.enable_priority_and_fairness {
             true => Seats::Fairness(Fairness::new(read_only.saturating_add(mutating))),
             false => Seats::InFlight(InFlight::new(read_only, mutating)),

@@ -123,7 +123,8 @@ impl ApiError {
 
     /// Replaces the code and reason.
     pub fn with_code(mut self, code: StatusCode, reason: &str) -> Self {
-        (self.0.code, self.0.reason) = (code.as_u16(), reason.to_owned().into());
+        self.0.code = code.as_u16();
+        self.0.reason = reason.to_owned().into();
         self
     }
 

@@ -19,7 +19,8 @@ const PAUSE_FACTOR: u32 = 3;
 
 /// Warms up each stored kind once. A CRD gets new kinds when it changes.
 pub async fn run(app: Arc<App>) {
-    let (mut served, mut done) = (app.crds.served(), HashSet::new());
+    let mut served = app.crds.served();
+    let mut done = HashSet::new();
     loop {
         let kinds: Vec<_> = app.kinds.load().registry.stored().cloned().collect();
         let is_due = |kind: &&Arc<Kind>| !done.contains(&kind.id) && (kind.custom.is_none() || kind.is_revised());
@@ -36,16 +37,19 @@ pub async fn run(app: Arc<App>) {
 }
 
 async fn warm_up(kind: &Arc<Kind>, resource: &Resource) {
-    let (mut start, mut began) = (String::new(), Instant::now());
+    let mut start = String::new();
+    let mut began = Instant::now();
     while let Some(next) = prepare_batch(kind, resource, &start) {
         tokio::time::sleep(PAUSE_FACTOR * began.elapsed()).await;
-        (start, began) = (next, Instant::now());
+        start = next;
+        began = Instant::now();
     }
 }
 
 /// Returns the key at which the next batch begins. Each takes its own snapshot, so that no old version stays in memory.
 fn prepare_batch(kind: &Arc<Kind>, resource: &Resource, start: &str) -> Option<String> {
-    let (mut cursor, mut bytes) = (resource.snapshot().cursor("", start), 0);
+    let mut cursor = resource.snapshot().cursor("", start);
+    let mut bytes = 0;
     loop {
         let object = cursor.next_object()?;
         if bytes >= BATCH_BYTES {

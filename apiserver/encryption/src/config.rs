@@ -207,7 +207,8 @@ impl Config {
         let file = configuration::File::parse(text)?;
         let (version, kind) = file.version_and_kind();
         if !VERSIONS.contains(&(version, kind)) {
-            let (expected_kind, expected_version) = (VERSIONS[0].1, VERSIONS[0].0);
+            let expected_kind = VERSIONS[0].1;
+            let expected_version = VERSIONS[0].0;
             let detail = format!(
                 "no kind {kind:?} is registered for version {version:?}: want {expected_kind} in {expected_version}"
             );
@@ -354,7 +355,8 @@ fn check_masking(config: &Config) -> Result<(), ConfigError> {
         for pattern in &rule.resources {
             let wildcard = |group: &str| earlier.iter().find(|p| p.resource == "*" && p.group == group);
             if let Some(by) = wildcard(&pattern.group).or_else(|| wildcard("*")) {
-                let (pattern, by) = (pattern.to_string(), by.to_string());
+                let pattern = pattern.to_string();
+                let by = by.to_string();
                 return Err(ConfigError::Invalid(format!(
                     "error while building transformers: resource {pattern:?} is masked by earlier rule {by:?}"
                 )));

@@ -51,7 +51,8 @@ impl NonceKey {
 
     fn expand<const N: usize>(&self, label: &[u8], digest: &[u8]) -> [u8; N] {
         const { assert!(N <= 32) };
-        let (info, mut block) = ([label, digest], [0; 32]);
+        let info = [label, digest];
+        let mut block = [0; 32];
         self.0.expand(&info, HKDF_SHA256).and_then(|key| key.fill(&mut block)).expect("HKDF yields a whole block");
         std::array::from_fn(|index| block[index])
     }

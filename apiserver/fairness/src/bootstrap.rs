@@ -108,7 +108,8 @@ fn build_flow_schemas() -> Vec<BootstrapObject> {
         SUBJECTS: [nodes],
         RESOURCE_RULES: [all_verbs("", json!(["nodes", "nodes/status"])), leases(json!(["*"]))],
     });
-    let (by_user, by_namespace) = (Some("ByUser"), Some("ByNamespace"));
+    let by_user = Some("ByUser");
+    let by_namespace = Some("ByNamespace");
     // Name, matching precedence, priority level, distinguisher method, rule.
     [
         (EXEMPT, 1, EXEMPT, None, everything(json!([group("system:masters")]))),

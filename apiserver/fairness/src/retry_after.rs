@@ -53,7 +53,8 @@ impl RejectionHistory {
         while self.history.front().is_some_and(|(past_second, _)| second.saturating_sub(*past_second) > SECONDS_MAX) {
             self.history.pop_front();
         }
-        (self.current, self.rejected) = (second, 1);
+        self.current = second;
+        self.rejected = 1;
         let recent = self.history.iter().filter(|(past_second, _)| second.saturating_sub(*past_second) <= self.seconds);
         let rejected: u64 = recent.map(|(_, count)| count).sum();
         let cooled_down = self.last_raised.is_none_or(|past_second| second.saturating_sub(past_second) >= self.seconds);

@@ -69,7 +69,8 @@ impl Demand {
         if !stats.has_elapsed {
             return;
         }
-        (self.average, self.deviation) = (stats.average, stats.deviation);
+        self.average = stats.average;
+        self.deviation = stats.deviation;
         let envelope = stats.average + stats.deviation;
         self.smoothed = envelope.max(SMOOTHING * self.smoothed + (1.0 - SMOOTHING) * envelope);
     }
@@ -157,7 +158,8 @@ fn fair_fraction(seats: f64, claims: &[&Claim]) -> f64 {
     breakpoints.sort_by(f64::total_cmp);
     let mut fraction = 0.0;
     for breakpoint in breakpoints {
-        let (low, high) = (total(fraction), total(breakpoint));
+        let low = total(fraction);
+        let high = total(breakpoint);
         if high >= seats {
             return if high > low {
                 fraction + (breakpoint - fraction) * (seats - low) / (high - low)

@@ -94,7 +94,8 @@ impl PriorityLevel {
     /// Reads a PriorityLevelConfiguration. It only fails for objects that API validation would reject.
     pub fn from_json(object: &Value) -> Result<Self, String> {
         let level = v1::PriorityLevelConfiguration::of(object);
-        let (name, spec) = (level.metadata().name().to_owned(), level.spec());
+        let name = level.metadata().name().to_owned();
+        let spec = level.spec();
         if (spec.r#type() == "Exempt") != (name == EXEMPT) {
             return Err(format!("type must be Exempt if and only if the name is {EXEMPT:?}"));
         }
@@ -130,7 +131,8 @@ fn limit_response(response: &v1::LimitResponse) -> Result<LimitResponse, String>
     match (response.r#type(), response.queuing().present()) {
         ("Reject", None) => Ok(LimitResponse::Reject),
         ("Queue", Some(queuing)) => {
-            let (queues, hand_size) = (unsigned(queuing.queues())?, unsigned(queuing.hand_size())?);
+            let queues = unsigned(queuing.queues())?;
+            let hand_size = unsigned(queuing.hand_size())?;
             let dealer = Dealer::new(queues.min(QUEUES_MAX), hand_size)
                 .ok_or_else(|| format!("invalid handSize {hand_size} for {queues} queues"))?;
             Ok(LimitResponse::Queue { dealer, length_max: unsigned(queuing.queue_length_limit())?.max(1) as usize })

@@ -115,7 +115,8 @@ fn deprecation_warning(crd: &CustomResourceDefinition, version: &CustomResourceD
     if let Some(custom_warning) = version.deprecation_warning() {
         return custom_warning.to_owned();
     }
-    let (group, kind) = (crd.spec().group(), crd.spec().names().kind());
+    let group = crd.spec().group();
+    let kind = crd.spec().names().kind();
     let name = version.name();
     let replacement = crd
         .spec()

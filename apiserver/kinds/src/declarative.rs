@@ -198,7 +198,9 @@ impl Validator<'_> {
 
     /// Reports a change that an update may not make.
     fn makes(&mut self, transition: Transition, subject: &Subject) -> bool {
-        let (new, old, path) = (subject.new, subject.old.unwrap_or(&Value::Null), subject.path);
+        let new = subject.new;
+        let old = subject.old.unwrap_or(&Value::Null);
+        let path = subject.path;
         let invalid = |detail| vec![FieldError::invalid(path, &Value::Null, detail)];
         let errors = match (transition, is_set(subject.field, old), is_set(subject.field, new)) {
             (Transition::Set, false, true) => invalid("field cannot be set once created"),
@@ -241,7 +243,8 @@ impl Validator<'_> {
     }
 
     fn scalar(&mut self, rule: &ScalarRule, value: &Value, old: Option<&Value>, path: Path) {
-        let (text, number) = (value.as_str().unwrap_or_default(), value.as_i64().unwrap_or_default());
+        let text = value.as_str().unwrap_or_default();
+        let number = value.as_i64().unwrap_or_default();
         let out_of_range = |detail: String| FieldError::invalid(path, &number.into(), &detail);
         let error = match (rule, old.and_then(Value::as_i64)) {
             (ScalarRule::Format(validate), _) => return validate(text, path, self.errors),

@@ -17,7 +17,8 @@ const STEPS_PER_LINE_MAX: usize = 500;
 
 /// Returns the hunks of the diff, or an empty string if the inputs are equal.
 pub fn unified(before: &str, after: &str) -> String {
-    let (a, b): (Vec<&str>, Vec<&str>) = (before.lines().collect(), after.lines().collect());
+    let a: Vec<&str> = before.lines().collect();
+    let b: Vec<&str> = after.lines().collect();
     let edits = edits(&a, &b);
     let mut out = String::new();
     for hunk in hunks(&edits) {
@@ -29,7 +30,8 @@ pub fn unified(before: &str, after: &str) -> String {
             format_range(first.new.0, last.new.1)
         );
         for edit in &hunk {
-            let (old, new) = (a.get(edit.old.0..edit.old.1), b.get(edit.new.0..edit.new.1));
+            let old = a.get(edit.old.0..edit.old.1);
+            let new = b.get(edit.new.0..edit.new.1);
             if edit.equal {
                 for line in old.into_iter().flatten() {
                     let _ = writeln!(out, " {line}");
@@ -95,12 +97,14 @@ fn hunks(edits: &[Edit]) -> Vec<Vec<Edit>> {
 /// Partitions both inputs into alternating equal and unequal runs.
 fn edits(a: &[&str], b: &[&str]) -> Vec<Edit> {
     let mut edits = Vec::new();
-    let (mut i, mut j) = (0, 0);
+    let mut i = 0;
+    let mut j = 0;
     for (at_a, at_b, length) in matching_runs(a, b) {
         if at_a > i || at_b > j {
             edits.push(Edit { equal: false, old: (i, at_a), new: (j, at_b) });
         }
-        (i, j) = (at_a + length, at_b + length);
+        i = at_a + length;
+        j = at_b + length;
         if length > 0 {
             edits.push(Edit { equal: true, old: (at_a, i), new: (at_b, j) });
         }

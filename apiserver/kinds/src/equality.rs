@@ -40,7 +40,8 @@ pub fn equal_objects(a: &Value, b: &Value) -> bool {
 
 /// Like [`equal_field`], for structs of the type `parent`. A member that the type lacks is compared exactly.
 pub(crate) fn equal_member(parent: &Schema, a: &Value, b: &Value, key: impl AsKey) -> bool {
-    let (a, b) = (&a[&key], &b[&key]);
+    let a = &a[&key];
+    let b = &b[&key];
     match parent.as_object().and_then(|object| object.field(&key)) {
         Some(field) if field.pointer() && a.is_null() != b.is_null() => false,
         Some(field) => equal_values(field.schema(), a, b),
@@ -59,7 +60,8 @@ pub(crate) fn equal_values(schema: &Schema, a: &Value, b: &Value) -> bool {
             keys(a).chain(only_in_b).all(|key| equal_member(schema, a, b, key))
         }
         Node::List(list) => {
-            let (a, b) = (Items::<&Value>::of(a), Items::<&Value>::of(b));
+            let a = Items::<&Value>::of(a);
+            let b = Items::<&Value>::of(b);
             a.len() == b.len() && a.iter().zip(b).all(|(a, b)| equal_values(list.items(), a, b))
         }
         Node::Map(map) => {
@@ -122,7 +124,8 @@ mod tests {
     #[test]
     fn untyped_json_is_compared_exactly() {
         for member in [json!({}), json!([]), json!(null), json!(""), json!(0)] {
-            let (with, without) = (json!({"parameters": {"a": member}}), json!({"parameters": {}}));
+            let with = json!({"parameters": {"a": member}});
+            let without = json!({"parameters": {}});
             assert_symmetric(OpaqueDeviceConfiguration::of, &with, &without, false);
         }
     }
@@ -153,7 +156,8 @@ mod tests {
             let errors = claims.validate_update(&claim(size), &claim("1Gi"), &Context::default());
             assert_eq!(!errors.is_empty(), rejected, "{size}: {errors:?}");
             let set = |size: &str| json!({"metadata": {"name": "s", "generation": 3}, "spec": {"volumeClaimTemplates": [claim(size)]}});
-            let (mut old, mut new) = (set("1Gi"), set(size));
+            let mut old = set("1Gi");
+            let mut new = set(size);
             sets.default(&mut old);
             sets.default(&mut new);
             sets.prepare_update(&mut new, &old, &Context::default());

@@ -164,7 +164,8 @@ impl FieldError {
     }
 
     fn with_summary(kind: ErrorKind, field: impl Into<String>, summary: &str, detail: &str) -> Self {
-        let (summary, detail) = (abbreviate_value(summary), abbreviate_value(detail));
+        let summary = abbreviate_value(summary);
+        let detail = abbreviate_value(detail);
         let message = if detail.is_empty() { summary.into_owned() } else { format!("{summary}: {detail}") };
         FieldError { kind, field: field.into(), message }
     }

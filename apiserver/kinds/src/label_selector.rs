@@ -106,7 +106,8 @@ pub fn validate_with(selector: &LabelSelector, any_value: bool, field: &Path, er
 
 /// Checks the number of values against the operator. Returns `false` if the operator is unknown.
 pub fn validate_value_count(requirement: &LabelSelectorRequirement, path: &Path, errors: &mut Errors) -> bool {
-    let (field_path, any) = (path.child(LabelSelectorRequirement::VALUES), !requirement.values().is_empty());
+    let field_path = path.child(LabelSelectorRequirement::VALUES);
+    let any = !requirement.values().is_empty();
     match requirement.operator() {
         "In" | "NotIn" if !any => {
             errors.push(FieldError::required(field_path, "must be specified when `operator` is 'In' or 'NotIn'"));

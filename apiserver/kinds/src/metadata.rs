@@ -126,7 +126,8 @@ pub fn validate_at(
 }
 
 fn validate_names(meta: &ObjectMeta, field: &Path, rule: NameRule, errors: &mut Errors) {
-    let (prefix, name) = (meta.generate_name(), meta.name());
+    let prefix = meta.generate_name();
+    let name = meta.name();
     if !prefix.is_empty() {
         invalid_each(field.child(ObjectMeta::GENERATE_NAME), prefix, rule(prefix, true), errors);
     }
@@ -170,7 +171,8 @@ pub fn validate_template(meta: &ObjectMeta, field: &Path, errors: &mut Errors) {
 
 /// Validates the metadata of an object that replaces `old`. Upstream: `ValidateObjectMetaAccessorUpdate`.
 pub fn validate_update(new: &Value, old: &Value, features: Features, errors: &mut Errors) {
-    let (new, old) = (object_meta(new), object_meta(old));
+    let new = object_meta(new);
+    let old = object_meta(old);
     if old.deletion_timestamp().is_some() {
         validate_no_new_finalizers(new, old, errors);
     }
@@ -186,7 +188,8 @@ pub fn validate_update(new: &Value, old: &Value, features: Features, errors: &mu
         ObjectMeta::DELETION_TIMESTAMP,
         ObjectMeta::DELETION_GRACE_PERIOD_SECONDS,
     ] {
-        let (new, old) = (&new[key], &old[key]);
+        let new = &new[key];
+        let old = &old[key];
         if new != old {
             let invalid = if key == ObjectMeta::UID { FieldError::invalid_named } else { FieldError::invalid };
             errors.push(invalid(format!("metadata.{key}"), new, "field is immutable"));
@@ -412,7 +415,8 @@ pub fn bump_generation(new: &mut Value, old: &Value) {
 
 /// Restores labels, annotations, owners and finalizers on a status update. Upstream: `ResetObjectMetaForStatus`.
 pub fn reset_for_status(new: &mut Value, old: &Value) {
-    let (meta, before) = (object_meta_mut(new), object_meta(old));
+    let meta = object_meta_mut(new);
+    let before = object_meta(old);
     for key in [
         ObjectMeta::DELETION_TIMESTAMP,
         ObjectMeta::GENERATION,

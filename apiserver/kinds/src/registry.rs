@@ -95,7 +95,8 @@ impl Registry {
     ///
     /// As [`Registry::builtin`].
     pub fn build(features: Features, is_served: &dyn Fn(&ResourceDescriptor) -> bool) -> Result<Self, UnknownKind> {
-        let (mut groups, mut disabled) = (Vec::<Group>::new(), Vec::new());
+        let mut groups = Vec::<Group>::new();
+        let mut disabled = Vec::new();
         for gv in GROUP_VERSIONS {
             let mut served = Vec::new();
             for descriptor in gv.kinds {
@@ -255,7 +256,8 @@ impl Group {
             index.sort_by(|&a, &b| key(&self.kinds[a as usize]).cmp(&key(&self.kinds[b as usize])));
             index
         };
-        (self.by_resource, self.by_kind) = (order(resource_key), order(kind_key));
+        self.by_resource = order(resource_key);
+        self.by_kind = order(kind_key);
         self
     }
 

@@ -84,7 +84,8 @@ pub fn reword_errors(errors: &mut Errors, group: &str, release: Release) {
             // A map key in the field may contain the separator.
             let separator = text.match_indices(": ").nth(error.field.matches(": ").count());
             if let Some((end, separator)) = separator {
-                let (field, message) = (text[..end].to_owned(), text[end + separator.len()..].to_owned());
+                let field = text[..end].to_owned();
+                let message = text[end + separator.len()..].to_owned();
                 *error = FieldError { kind: reason.unwrap_or(error.kind), field, message };
             }
         }

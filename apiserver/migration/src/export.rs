@@ -26,7 +26,8 @@ pub fn export(source: &dyn Source, options: Options, sink: &mut dyn Sink) -> Res
     if source.records(&options.prefix.key(INCOMPLETE_KEY)).next().transpose()?.is_some() {
         return Err(Error::Incomplete(options.prefix));
     }
-    let (clusters, superseded) = (find_clusters(source, &options.prefix)?, find_superseded(source, &options.prefix)?);
+    let clusters = find_clusters(source, &options.prefix)?;
+    let superseded = find_superseded(source, &options.prefix)?;
     let versions = EarlierVersions::new(find_release(source, &options.prefix)?);
     let converter = Converter { options: &options, clusters, superseded, versions };
     let mut report = Report::new(&options.prefix, source.revision());
@@ -46,7 +47,8 @@ fn find_release(source: &dyn Source, prefix: &Prefix) -> Result<Release, Error> 
 
 /// Returns `own` and the other clusters in kuorum's format, whose keys would otherwise pass for foreign ones.
 fn find_clusters(source: &dyn Source, own: &Prefix) -> Result<BTreeSet<Prefix>, Error> {
-    let (mut clusters, foreign) = (BTreeSet::from([own.clone()]), own.key(keys::FOREIGN));
+    let mut clusters = BTreeSet::from([own.clone()]);
+    let foreign = own.key(keys::FOREIGN);
     for record in source.records(b"") {
         let key = record?.key;
         clusters.extend(Prefix::identified_by(&key).filter(|_| !key.starts_with(&foreign)));
@@ -80,7 +82,8 @@ struct Converter<'a> {
 
 impl Converter<'_> {
     fn convert(&self, mut record: Record) -> Outcome {
-        let (key, prefix) = (record.key.clone(), &self.options.prefix);
+        let key = record.key.clone();
+        let prefix = &self.options.prefix;
         if Prefix::owner(&self.clusters, &key).is_some_and(|owner| owner != prefix) {
             return Outcome::LeftOut { key, reason: Reason::OtherCluster };
         }
@@ -106,7 +109,8 @@ impl Converter<'_> {
 
     fn convert_object(&self, path: &[u8], record: &Record) -> Result<Converted, ReencryptError> {
         let key = ObjectKey::from_store(path).ok_or_else(|| unreadable("this release does not know its resource"))?;
-        let (store_prefix, encryption) = (&key.resource.store_prefix, &self.options.encryption);
+        let store_prefix = &key.resource.store_prefix;
+        let encryption = &self.options.encryption;
         let plaintext = encryption.decrypt(store_prefix, key.registry_key().as_bytes(), &record.value)?;
         let json = plaintext.slice_ref(object::to_etcd(&plaintext).map_err(unreadable)?);
         let json = self.versions.convert(store_prefix, json).map_err(unreadable)?;

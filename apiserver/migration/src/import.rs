@@ -219,7 +219,9 @@ impl Converter<'_> {
     }
 
     fn convert_object(&self, key: &ObjectKey<'_>, record: &Record) -> Result<(Converted, Value), ReencryptError> {
-        let (resource, encryption, registry_key) = (&key.resource, &self.options.encryption, key.registry_key());
+        let resource = &key.resource;
+        let encryption = &self.options.encryption;
+        let registry_key = key.registry_key();
         let plaintext = encryption.decrypt(&resource.store_prefix, &record.key, &record.value)?;
         let decoded = self.decoder.decode(&resource.group, &resource.plural, &plaintext).map_err(unreadable)?;
         let value =

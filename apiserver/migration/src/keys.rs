@@ -188,7 +188,8 @@ struct BuiltIn {
 static BUILT_IN: LazyLock<BuiltIn> = LazyLock::new(|| {
     let mut built_in = BuiltIn::default();
     for kind in Registry::builtin().expect("the catalog has every built-in kind").stored() {
-        let (descriptor, etcd_directory) = (&kind.descriptor, kind.etcd_directory());
+        let descriptor = &kind.descriptor;
+        let etcd_directory = kind.etcd_directory();
         let resource = Resource::new(descriptor.group, descriptor.plural, &etcd_directory, Some(descriptor.scope));
         let store_directory = kind.storage_prefix[REGISTRY.len()..].trim_end_matches('/');
         built_in.groups.extend(store_directory.split('/').next().map(Vec::from));

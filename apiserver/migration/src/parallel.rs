@@ -51,7 +51,8 @@ pub fn convert_in_order<T: Send>(
 }
 
 fn next_batch(records: &mut Records<'_>) -> Result<Vec<Record>, Error> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     while batch.len() < BATCH_RECORDS_MAX && bytes < BATCH_BYTES_MAX {
         let Some(record) = records.next().transpose()? else { break };
         bytes += record.value.len();
@@ -68,7 +69,8 @@ mod tests {
 
     #[test]
     fn order_is_kept_and_reading_stays_close_to_writing() {
-        let (read, mut consumed) = (Cell::new(0), 0);
+        let read = Cell::new(0);
+        let mut consumed = 0;
         let records = (0..50_000).inspect(|n| read.set(*n)).map(|version| Ok(Record { version, ..Record::default() }));
         let consume = |version: u64| {
             assert_eq!(version, consumed);

@@ -22,7 +22,8 @@ struct Store(BTreeMap<Bytes, Record>);
 impl Store {
     /// Adds a key at the next revision.
     fn with(mut self, key: &str, value: impl Into<Bytes>) -> Self {
-        let (key, revision) = (Bytes::from(key.to_owned()), self.revision() + 1);
+        let key = Bytes::from(key.to_owned());
+        let revision = self.revision() + 1;
         let record =
             Record { key, value: value.into(), create_revision: 1, mod_revision: revision, version: 2, ttl_seconds: 0 };
         self.put(&record).unwrap();
@@ -91,7 +92,8 @@ fn encrypting(prefix: &str, resource: &str, providers: &str) -> Options {
 }
 
 fn object(api_version: &str, kind: &str, name: &str, mut fields: Value) -> String {
-    (fields["apiVersion"], fields["kind"]) = (api_version.into(), kind.into());
+    fields["apiVersion"] = api_version.into();
+    fields["kind"] = kind.into();
     fields["metadata"] = json!({"name": name, "uid": name, "creationTimestamp": "2020-01-01T00:00:00Z"});
     fields.to_string()
 }
@@ -132,7 +134,8 @@ fn a_kind_that_the_oldest_release_lacks_in_v1_is_exported_as_beta() {
         "signerName": "a.io/b", "podName": "p", "podUID": "1", "serviceAccountName": "s", "serviceAccountUID": "2",
         "nodeName": "n", "nodeUID": "3", "maxExpirationSeconds": 3600, "stubPKCS10Request": "YQ==",
     });
-    let (bundle, migration) = (json!({"trustBundle": "a"}), json!({"resource": {"group": "apps", "resource": "a"}}));
+    let bundle = json!({"trustBundle": "a"});
+    let migration = json!({"resource": {"group": "apps", "resource": "a"}});
     // The versions that etcd may hold start with the one that is exported.
     for (group, kind, path, versions, spec) in [
         ("resource", "DeviceTaintRule", "devicetaintrules/a", "v1beta2 v1alpha3 v1", taint),
@@ -302,7 +305,8 @@ fn overridden_resources_come_from_their_own_source() {
 
 #[tokio::test]
 async fn values_are_encrypted_under_their_new_keys() {
-    let (etcd_key, aesgcm) = ("/p/secrets/a/s", format!("{{aesgcm: {KEYS}}}"));
+    let etcd_key = "/p/secrets/a/s";
+    let aesgcm = format!("{{aesgcm: {KEYS}}}");
     let etcd = Store::default().with(etcd_key, gcm(etcd_key, &core("Secret", "s")));
     let decrypt = |record: &Record, key: &str| {
         Cipher::gcm(KEY).unwrap().decrypt(&record.value[GCM_PREFIX.len()..], key.as_bytes())
@@ -335,7 +339,8 @@ async fn every_provider_encrypts_reproducibly() {
 
 #[tokio::test]
 async fn an_unreadable_value_stops_the_import_or_is_reported() {
-    let (key, secret) = ("/registry/secrets/a/s", core("Secret", "s"));
+    let key = "/registry/secrets/a/s";
+    let secret = core("Secret", "s");
     let rule = |resource| encrypting("/registry", resource, &format!("{{aesgcm: {KEYS}}}"));
     let large = object("v1", "Secret", "s", json!({"data": {"a": "AAAA".repeat(5000)}}));
     type Case<'a> = (Vec<u8>, &'a dyn Fn() -> Options, &'a str);

@@ -37,7 +37,8 @@ impl Config {
         if self.endpoint_reconciler_type == EndpointReconciler::None || self.bind_address.is_loopback() {
             return None;
         }
-        let (address, is_ipv6) = (self.advertised_address(), self.is_service_ipv6());
+        let address = self.advertised_address();
+        let is_ipv6 = self.is_service_ipv6();
         let family = if is_ipv6 { "IPv6" } else { "IPv4" };
         (address.is_loopback() || address.is_ipv6() != is_ipv6).then(|| {
             format!(

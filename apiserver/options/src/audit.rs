@@ -239,7 +239,8 @@ impl BackendFlags<'_> {
             return invalid(format!("invalid audit truncate {name} max event size 0, {positive}"));
         }
         if truncate.batch_bytes_max < truncate.event_bytes_max {
-            let (batch, event) = (truncate.batch_bytes_max, truncate.event_bytes_max);
+            let batch = truncate.batch_bytes_max;
+            let event = truncate.event_bytes_max;
             let reason = format!("must be greater than max event size ({event})");
             return invalid(format!("invalid audit truncate {name} max batch size {batch}, {reason}"));
         }

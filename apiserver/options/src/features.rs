@@ -96,7 +96,8 @@ impl FeatureGates {
     }
 
     fn problem(&self, gate: Gate, features: Features) -> Option<String> {
-        let (release, is_named) = (features.release(), self.0.contains_key(gate.name()));
+        let release = features.release();
+        let is_named = self.0.contains_key(gate.name());
         let Some(spec) = gate.spec(release) else {
             return is_named.then(|| format!("does not exist in Kubernetes {release}"));
         };

@@ -133,7 +133,8 @@ fn is_served(key: &str) -> bool {
 
 fn has_known_version(key: &str) -> bool {
     let mut parts = key.split('/');
-    let (group, version) = (parts.next().unwrap_or_default(), parts.next().unwrap_or_default());
+    let group = parts.next().unwrap_or_default();
+    let version = parts.next().unwrap_or_default();
     [ALL, GA, BETA, ALPHA].contains(&key)
         || is_served(&format!("{group}/{version}"))
         || OTHER_VERSIONS.iter().any(|(other, versions)| *other == group && versions.contains(&version))
@@ -142,7 +143,8 @@ fn has_known_version(key: &str) -> bool {
 /// A key without a value is on, and the core group may lack its prefix `api/`.
 fn parse_setting(setting: &str) -> Result<(String, bool), String> {
     let (key, value) = setting.split_once('=').unwrap_or((setting, ""));
-    let (key, value) = (key.trim().trim_start_matches('/'), value.trim());
+    let key = key.trim().trim_start_matches('/');
+    let value = value.trim();
     let enabled = if value.is_empty() { Some(true) } else { parse_bool(value) };
     let enabled = enabled.ok_or_else(|| format!("the value of {key} is neither true nor false"))?;
     let key = if key == "v1" || key.starts_with("v1/") { format!("api/{key}") } else { key.to_owned() };

@@ -47,7 +47,8 @@ impl Config {
 
     fn authentication_errors(&self, features: Features) -> [Option<&'static str>; 4] {
         let flags = &self.authentication;
-        let (has_issuer, uid_headers) = (!flags.oidc_issuer_url.is_empty(), &flags.requestheader_uid_headers);
+        let has_issuer = !flags.oidc_issuer_url.is_empty();
+        let uid_headers = &flags.requestheader_uid_headers;
         let has_standard_header = uid_headers.iter().any(|name| name.eq_ignore_ascii_case("X-Remote-Uid"));
         [
             (has_issuer && flags.oidc_username_claim.is_empty()).then_some("--oidc-username-claim is empty"),
@@ -61,7 +62,8 @@ impl Config {
     }
 
     fn service_account_errors(&self) -> Vec<String> {
-        let (issuers, flags) = (&self.service_account_issuer, &self.authentication);
+        let issuers = &self.service_account_issuer;
+        let flags = &self.authentication;
         let mut errors = Vec::new();
         for (index, issuer) in issuers.iter().enumerate() {
             if issuers[..index].contains(issuer) {

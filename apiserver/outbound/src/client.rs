@@ -190,7 +190,9 @@ impl Client {
         body: Bytes,
         backoff: Backoff,
     ) -> Result<Response<Bytes>, GuardError<CallError>> {
-        let (client, owner, mut task) = (self.clone(), owner.to_owned(), JoinSet::new());
+        let client = self.clone();
+        let owner = owner.to_owned();
+        let mut task = JoinSet::new();
         task.spawn(async move {
             let _slot = client.queue.acquire(&owner).await?;
             let endpoint = endpoint()?;
@@ -212,7 +214,8 @@ impl Client {
     ) -> Result<Response<Bytes>, CallError> {
         let timed_out = |_| CallError::Timeout(endpoint.timeout);
         let attempt = |deadline| timeout_at(deadline, self.post_once(endpoint, body.clone(), Redirects::SameServer));
-        let (mut deadline, mut delays) = (Instant::now() + endpoint.timeout, backoff.delays());
+        let mut deadline = Instant::now() + endpoint.timeout;
+        let mut delays = backoff.delays();
         for _ in 0..RETRIES_MAX {
             let error = match attempt(deadline).await.map_err(timed_out)? {
                 Err(error) if error.is_retryable() => error,
@@ -314,10 +317,12 @@ impl Client {
                 if redirects != Redirects::AnyServer {
                     return Err(CallError::BadResponse("a redirect to another host is not followed".to_owned()));
                 }
-                (anonymous, headers) = (Some(self.without_credentials()), HeaderMap::new());
+                anonymous = Some(self.without_credentials());
+                headers = HeaderMap::new();
             }
             if !keeps_body {
-                (method, body) = (Method::GET, Bytes::new());
+                method = Method::GET;
+                body = Bytes::new();
             }
             endpoint.url = next;
         }
@@ -355,7 +360,9 @@ impl Client {
         headers.extend(endpoint.host.clone().map(|host| (HOST, host)));
         headers.insert(USER_AGENT, HeaderValue::from_static(concat!("kuorum/", env!("CARGO_PKG_VERSION"))));
         let mut request = Request::new(body);
-        (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, endpoint.url.clone(), headers);
+        *request.method_mut() = method;
+        *request.uri_mut() = endpoint.url.clone();
+        *request.headers_mut() = headers;
         let exchange = async {
             let (parts, body) = self.send_buffered(request).await?.into_parts();
             let body = Limited::new(body, endpoint.response_bytes_max).collect().await.map_err(|error| {
@@ -393,7 +400,9 @@ impl Client {
     }
 
     async fn send(&self, mut request: Request<Body>) -> Result<Response<Incoming>, CallError> {
-        let (method, url, started) = (request.method().clone(), request.uri().clone(), std::time::Instant::now());
+        let method = request.method().clone();
+        let url = request.uri().clone();
+        let started = std::time::Instant::now();
         let (authorization, exec_credentials) = self.authorization().await?;
         let headers = request.headers_mut();
         headers.extend(self.headers.clone());

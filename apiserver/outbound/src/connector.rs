@@ -31,7 +31,8 @@ pub struct Connector {
 
 impl Connector {
     pub fn new(tls: ClientConfig, proxies: Proxies, route: Route) -> Self {
-        let (tcp, tunnel) = (tcp_connector(route), route.network.and_then(egress::tunnel));
+        let tcp = tcp_connector(route);
+        let tunnel = route.network.and_then(egress::tunnel);
         let proxy = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
         Connector { proxy: proxy.wrap_connector(tcp.clone()), tcp, timeout: route.connect_timeout, proxies, tunnel }
     }
@@ -56,7 +57,8 @@ impl Service<Uri> for Connector {
             let connecting = self.tcp.call(to);
             return Box::pin(async move { Ok(Stream::new(connecting.await?, false)) });
         };
-        let (proxy_uri, is_socks) = (proxy.uri.clone(), proxy.is_socks());
+        let proxy_uri = proxy.uri.clone();
+        let is_socks = proxy.is_socks();
         if !is_socks && to.scheme_str() == Some("http") {
             let connecting = self.proxy.call(proxy_uri);
             return Box::pin(async move { Ok(Stream::new(connecting.await?, true)) });

@@ -58,7 +58,8 @@ fn parse_object(json: &[u8]) -> Result<Value, CallError> {
 /// value of the wrong type is an error, so that a garbled denial is not mistaken for an absent one.
 pub fn review_status(review: &Value, mut response: Value) -> Result<Value, CallError> {
     let text = |key| review.get(key).and_then(Value::as_str).unwrap_or_default();
-    let (group, kind) = (text("apiVersion").split('/').next().unwrap_or_default(), text("kind"));
+    let group = text("apiVersion").split('/').next().unwrap_or_default();
+    let kind = text("kind");
     if response["kind"].as_str().is_some_and(|received| !received.is_empty() && received != kind) {
         return Err(CallError::BadResponse(format!("the response is not of kind {kind}")));
     }

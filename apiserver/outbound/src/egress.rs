@@ -166,7 +166,8 @@ fn tolerated_errors(file: configuration::File) -> Vec<String> {
 
 fn connection_error(connection: &Value) -> Option<&'static str> {
     let transport = &connection["transport"];
-    let (url, tls) = (transport["tcp"]["url"].as_str(), &transport["tcp"]["tlsConfig"]);
+    let url = transport["tcp"]["url"].as_str();
+    let tls = &transport["tcp"]["tlsConfig"];
     let has = |field: &str| tls[field].as_str().is_some_and(|path| !path.is_empty());
     Some(match url.map(|url| url.split_once("://").unwrap_or_default().0) {
         _ if connection["proxyProtocol"] == "Direct" && !transport.is_null() => "transport is ignored with Direct",
@@ -186,7 +187,8 @@ fn connection_error(connection: &Value) -> Option<&'static str> {
 
 impl Tunnel {
     fn from_config(connection: &Value) -> anyhow::Result<Option<Self>> {
-        let (socket, tcp) = (connection["transport"]["uds"]["udsName"].as_str(), &connection["transport"]["tcp"]);
+        let socket = connection["transport"]["uds"]["udsName"].as_str();
+        let tcp = &connection["transport"]["tcp"];
         Ok(Some(match (connection["proxyProtocol"].as_str().unwrap_or_default(), socket, tcp["url"].as_str()) {
             ("Direct", None, None) => return Ok(None),
             ("GRPC", Some(socket), None) => Tunnel::Konnectivity(socket.to_owned()),

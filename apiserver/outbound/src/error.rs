@@ -130,7 +130,8 @@ impl CallError {
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
         let retry_after = header(http::header::RETRY_AFTER).and_then(|seconds| seconds.parse().ok());
         let is_text = header(http::header::CONTENT_TYPE).is_none_or(|content_type| content_type.starts_with("text/"));
-        let (code, body) = (response.status(), response.body());
+        let code = response.status();
+        let body = response.body();
         let quoted =
             if is_text { String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)]) } else { "unknown".into() };
         let status: Value = serde_json::from_slice(body).unwrap_or_default();

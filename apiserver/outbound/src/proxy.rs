@@ -96,7 +96,8 @@ impl Proxies {
 
     pub fn proxy_for(&self, to: &Uri) -> Option<&Proxy> {
         let (proxy, port) = if to.scheme_str() == Some("http") { (&self.0.http, 80) } else { (&self.0.https, 443) };
-        let (host, port) = (to.host().unwrap_or_default(), to.port_u16().unwrap_or(port));
+        let host = to.host().unwrap_or_default();
+        let port = to.port_u16().unwrap_or(port);
         proxy.as_ref().filter(|_| !self.0.no_proxy.as_ref().is_some_and(|no_proxy| no_proxy.contains(host, port)))
     }
 

@@ -49,7 +49,8 @@ pub fn resolve(from: &Uri, host: Option<&str>, location: &str) -> Result<Uri, Ca
 
 /// Resolves a URL reference (RFC 3986, section 5.2).
 fn absolute(from: &Uri, reference: &str) -> String {
-    let (scheme, authority) = (from.scheme_str().unwrap_or("https"), from.authority().map_or("", Authority::as_str));
+    let scheme = from.scheme_str().unwrap_or("https");
+    let authority = from.authority().map_or("", Authority::as_str);
     let (path, query) = reference.split_at(reference.find(['?', '#']).unwrap_or(reference.len()));
     let directory = from.path().rsplit_once('/').unwrap_or_default().0;
     match path {

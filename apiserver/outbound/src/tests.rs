@@ -268,7 +268,8 @@ async fn pending_calls_to_a_silent_server_are_bounded() {
 async fn the_timeout_starts_when_the_call_is_sent() {
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = Client::new(&format!("http://{}/", silent.local_addr().unwrap()), None).unwrap();
-    let (long, short) = (Duration::from_secs(10), Duration::from_secs(1));
+    let long = Duration::from_secs(10);
+    let short = Duration::from_secs(1);
     tokio::time::pause();
     let started = tokio::time::Instant::now();
     let ahead = futures_util::future::join_all((0..128).map(|_| client.get(long)));

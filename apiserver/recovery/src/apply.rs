@@ -55,7 +55,9 @@ impl Outcome {
 impl Plan {
     /// Writes the objects, and returns the outcome of each step. A failure stops only the steps that depend on it.
     pub fn apply(&self, api: &dyn Api) -> Vec<Outcome> {
-        let (mut outcomes, mut uids, mut failed) = (Vec::new(), Uids::new(), HashSet::new());
+        let mut outcomes = Vec::new();
+        let mut uids = Uids::new();
+        let mut failed = HashSet::new();
         let existing = self.steps.iter().filter_map(|step| Some((uid(&step.object), uid(step.live.as_ref()?))));
         uids.extend(existing.map(|(old, new)| (old.to_owned(), new.to_owned())));
         for steps in self.steps.chunk_by(|a, b| a.place.wave == b.place.wave) {
@@ -138,7 +140,8 @@ impl<'a> Wave<'a> {
             if let Some(reason) = step.creation.withheld.or(step.is_left_out.then_some(RECREATED)) {
                 return Ok(Outcome { action: Action::Skip(reason), uid: None, ..outcome });
             }
-            (outcome.action, outcome.warnings) = (Action::Create, step.creation.notes.clone());
+            outcome.action = Action::Create;
+            outcome.warnings = step.creation.notes.clone();
             response = self.create(step, may_change_addresses, &mut outcome.warnings)?;
         }
         if response.failure().is_some_and(|status| status.reason() == "AlreadyExists") {

@@ -56,8 +56,8 @@ impl Converter {
                 let stored = registry.storage_of(kind);
                 stored.qualified_resource() == resource && stored.descriptor.group == kind.descriptor.group
             };
-            let (built_in, crd) =
-                (Vec::from_iter(registry.iter().filter(is_version)), ObjectId::new(CRDS, "", resource));
+            let built_in = Vec::from_iter(registry.iter().filter(is_version));
+            let crd = ObjectId::new(CRDS, "", resource);
             let versions = if built_in.is_empty() {
                 let former = items.get(&crd);
                 let is_replaced = overwrite && former.is_some_and(|crd| crd.role == Role::Target);
@@ -200,7 +200,8 @@ fn collect_lost(whole: &Value, pruned: &Value, path: &str, lost: &mut BTreeSet<S
 /// An object stays stored when validation becomes stricter, but cannot be created again. This is only a warning, since
 /// a mutating webhook or a feature gate may make it valid.
 fn validate(kind: &Kind, id: &ObjectId, stored: &Value) -> Option<String> {
-    let (mut object, context) = (manifest::for_create(id, stored), Context::default());
+    let mut object = manifest::for_create(id, stored);
+    let context = Context::default();
     object_meta_mut(&mut object).uid_mut().set(uid(stored));
     kind.default(&mut object);
     kind.prepare_create(&mut object, &context);

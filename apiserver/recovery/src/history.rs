@@ -62,7 +62,8 @@ impl View {
             object_meta_mut(&mut shown).managed_fields_mut().remove();
         }
         if !self.secrets && Secret::of(object).kind() == "Secret" {
-            let (secret, other) = (Secret::of_mut(&mut shown), Secret::of(other.unwrap_or(object)));
+            let secret = Secret::of_mut(&mut shown);
+            let other = Secret::of(other.unwrap_or(object));
             mask(secret.data_mut().existing(), other.data(), label);
             // Tools copy whole manifests into annotations.
             mask(object_meta_mut(secret).annotations_mut().existing(), other.metadata().annotations(), label);
@@ -93,7 +94,8 @@ mod tests {
 
     #[test]
     fn diff_of_a_secret_shows_which_values_changed_but_none_of_them() {
-        let (old, new) = (secret("b2xk"), secret("bmV3"));
+        let old = secret("b2xk");
+        let new = secret("bmV3");
         let masked = View::default().diff(Some(&old), Some(&new));
         assert!(
             masked.contains("-  password: '*** (before)'\n+  password: '*** (after)'\n   user: '***'\n"),

@@ -131,7 +131,8 @@ pub(crate) fn address_warning(address: &str) -> String {
 
 /// Gives a Service the cluster IPs of the `live` one, since they cannot change. Returns a warning if they differed.
 pub(crate) fn keep_cluster_ips(service: &mut Service, live: &Service) -> Option<String> {
-    let (old, new) = (service.spec().cluster_ip(), live.spec().cluster_ip());
+    let old = service.spec().cluster_ip();
+    let new = live.spec().cluster_ip();
     if old.is_empty() || new.is_empty() || old == new {
         return None;
     }

@@ -97,7 +97,8 @@ impl Plan {
 
     fn make(selection: &Selection, api: &dyn Api, options: Options, previous: &[Step]) -> Result<Self> {
         let previous: HashMap<&ObjectId, &Value> = previous.iter().map(|step| (&step.id, &step.object)).collect();
-        let (items, rules) = (&selection.items, Rules::new(selection, options));
+        let items = &selection.items;
+        let rules = Rules::new(selection, options);
         let places = Vec::from_iter(order::places(items));
         let needed: HashSet<&ObjectId> = places.iter().flat_map(|(_, place)| &place.prerequisites).collect();
         let converter = Converter::new(items, options.overwrite, api)?;
@@ -223,7 +224,8 @@ impl Step {
         if self.action.is_write() {
             self.notes.extend(warnings);
             if let Some(obstacle) = obstacle {
-                (self.action, self.object) = (Action::Blocked(obstacle), converted);
+                self.action = Action::Blocked(obstacle);
+                self.object = converted;
             }
         }
         Ok(())

@@ -52,7 +52,8 @@ impl Reader<'_> {
         let parts = object.split_once('/').filter(|(kind, name)| !kind.is_empty() && !name.is_empty());
         let parts = parts.filter(|(_, name)| !name.contains('/'));
         let (kind, name) = parts.ok_or_else(|| Error::NotAnObject(object.to_owned()))?;
-        let (mut resources, mut unreadable) = (Resources::built_in(), BTreeMap::new());
+        let mut resources = Resources::built_in();
+        let mut unreadable = BTreeMap::new();
         if resources.find(kind).is_err() {
             self.replay(&self.directories([(CRDS, "")]), &mut |version| {
                 version.readable().into_iter().for_each(|crd| resources.add_crd(crd));
@@ -138,7 +139,8 @@ impl Reader<'_> {
 
     /// Returns the latest readable version of an object in each cluster of a shared store. It reads all keys.
     pub(crate) fn in_all_clusters(&self, id: &ObjectId) -> Result<Vec<(Prefix, Value)>> {
-        let (mut found, suffix) = (Vec::new(), id.key());
+        let mut found = Vec::new();
+        let suffix = id.key();
         let latest = *self.source.ranges()?.last().ok_or(Error::Compacted)?.end();
         self.source.state(latest, &Keys::all(), &mut |Change { key, value, revision, .. }| {
             if key.ends_with(suffix.as_bytes()) {
@@ -179,7 +181,8 @@ impl Reader<'_> {
             let object = decoded.map(Result::unwrap_or_default);
             visit(Version { id, object, unreadable, revision, is_create: create_revision == revision, time_ms })
         };
-        let (mut seen, mut retries) = (Seen::default(), 0);
+        let mut seen = Seen::default();
+        let mut retries = 0;
         loop {
             let ranges = self.source.ranges()?.into_iter().filter(|range| *range.end() >= since);
             let mut ranges = ranges.map(|range| since.max(*range.start())..=*range.end());
@@ -235,7 +238,8 @@ impl Reader<'_> {
 
     fn decode(&self, id: &ObjectId, stored: &Bytes, revision: u64) -> Result<Value, String> {
         // Front-ends authenticate the key with the default prefix, whatever their --etcd-prefix.
-        let (resource, key) = (REGISTRY.to_owned() + &directory(&id.resource), REGISTRY.to_owned() + &id.key());
+        let resource = REGISTRY.to_owned() + &directory(&id.resource);
+        let key = REGISTRY.to_owned() + &id.key();
         let plaintext =
             self.encryption.decrypt(&resource, key.as_bytes(), stored).map_err(|error| error.to_string())?;
         let (_, json) = kuorum_cache::value::unpack(&plaintext).map_err(|error| error.to_string())?;

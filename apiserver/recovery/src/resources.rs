@@ -69,7 +69,8 @@ impl Resources {
         if self.built_in.iter().any(|resource| resource.stored_as == crd.metadata().name()) {
             return;
         }
-        let (spec, names) = (crd.spec(), crd.spec().names());
+        let spec = crd.spec();
+        let names = crd.spec().names();
         let all_names = [names.plural(), names.singular(), names.kind()].into_iter().chain(names.short_names());
         let mut resource = Resource {
             stored_as: crd.metadata().name().to_owned(),

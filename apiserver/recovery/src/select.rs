@@ -96,14 +96,17 @@ fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> R
             .warnings
             .push(format!("{target} was being deleted at revision {revision}, so an earlier one is used"));
     }
-    let (mut began, mut was_deleted, mut was_unreadable) = (None, false, false);
+    let mut began = None;
+    let mut was_deleted = false;
+    let mut was_unreadable = false;
     reader.versions(target, &mut |version| {
         let is_deleted = version.object.as_ref().is_none_or(is_terminating);
         if is_deleted && !was_deleted && revision.is_none_or(|revision| version.revision <= revision) {
             // A terminating version is better than an unreadable one before it.
             began = Some((version.revision + u64::from(was_unreadable && version.object.is_some()), version.time_ms));
         }
-        (was_deleted, was_unreadable) = (is_deleted, version.unreadable.is_some());
+        was_deleted = is_deleted;
+        was_unreadable = version.unreadable.is_some();
         Ok(())
     })?;
     let (began, time_ms) = began.ok_or_else(|| Error::NotDeleted(target.clone()))?;
@@ -148,7 +151,8 @@ struct Loader<'a> {
 
 impl Loader<'_> {
     fn load(&mut self, keys: &Keys, role: Role) -> Result<()> {
-        let (Selection { revision, items, .. }, mut errors) = (&mut self.selection, Vec::new());
+        let Selection { revision, items, .. } = &mut self.selection;
+        let mut errors = Vec::new();
         let role_of = |id: &ObjectId| if id == self.target { Role::Target } else { role };
         self.reader.state(*revision, keys, &mut |id, object| {
             match object {
@@ -178,7 +182,8 @@ impl Loader<'_> {
     fn load_prerequisites(&mut self) -> Result<()> {
         let mut requested = BTreeSet::new();
         loop {
-            let (mut containers, mut owners) = (BTreeSet::new(), BTreeSet::new());
+            let mut containers = BTreeSet::new();
+            let mut owners = BTreeSet::new();
             let selected = self.selection.items.iter();
             for (id, item) in
                 selected.filter(|(_, item)| item.left_out.is_none() || matches!(item.role, Role::Target | Role::Owner))
@@ -213,7 +218,9 @@ impl Loader<'_> {
         let Selection { revision, items, .. } = &mut self.selection;
         self.reader.state(*revision, &self.reader.keys(&workloads::irreplaceable(items)), &mut |id, object| {
             if let Some(item) = items.get_mut(&id) {
-                (item.object, item.left_out, item.is_adopted) = (object?, None, true);
+                item.object = object?;
+                item.left_out = None;
+                item.is_adopted = true;
             }
             Ok(())
         })

@@ -108,7 +108,8 @@ fn names_resolve_as_in_kubectl_even_after_the_crd_is_deleted() {
 
 #[test]
 fn namespace_returns_in_order_without_what_controllers_recreate() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.terminate(NAMESPACE);
     history.delete_all("/shop");
     let plan = plan(&history, &api, NAMESPACE, None, false);
@@ -145,7 +146,8 @@ fn recovery_resumes_after_an_interruption_at_any_write() {
 
 #[test]
 fn object_brings_its_dependents_and_prerequisites_only() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.delete(CRD);
     history.delete(DATABASE);
     history.delete_all("/shop");
@@ -160,7 +162,8 @@ fn object_brings_its_dependents_and_prerequisites_only() {
 
 #[test]
 fn existing_object_is_overwritten_only_on_request() {
-    let (history, api) = (shop(), MockApi::default());
+    let history = shop();
+    let api = MockApi::default();
     api.insert(SETTINGS, json!({"data": {"a": "2"}}));
     api.insert(NAMESPACE, json!({"spec": {"finalizers": ["new"]}}));
     for (overwrite, action, value) in [(false, Action::Keep { differs: true }, "2"), (true, Action::Overwrite, "1")] {
@@ -172,7 +175,8 @@ fn existing_object_is_overwritten_only_on_request() {
 
 #[test]
 fn object_that_appears_after_the_plan_is_kept_unless_it_is_a_blank_default_account() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let account = "core/serviceaccounts/shop/default";
     history.put([object(account, "ServiceAccount", json!({"imagePullSecrets": [{"name": "registry"}]}))]);
     history.delete_all("/shop");
@@ -186,7 +190,8 @@ fn object_that_appears_after_the_plan_is_kept_unless_it_is_a_blank_default_accou
 
 #[test]
 fn terminating_object_returns_as_it_was_before_its_deletion() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let mut settings = object(SETTINGS, "ConfigMap", json!({}));
     settings["metadata"]["finalizers"] = json!(["example.com/a"]);
     history.put([settings]);
@@ -210,7 +215,8 @@ fn terminating_object_returns_as_it_was_before_its_deletion() {
 
 #[test]
 fn namespace_that_is_still_terminating_blocks_its_contents() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.terminate(NAMESPACE);
     api.insert(NAMESPACE, json!({"metadata": {"uid": "u", "deletionTimestamp": "now"}}));
     api.insert(SETTINGS, history.get(SETTINGS));
@@ -225,9 +231,11 @@ fn namespace_that_is_still_terminating_blocks_its_contents() {
 
 #[test]
 fn objects_lose_what_ties_them_to_their_former_uid() {
-    let (mut history, api) = (shop(), MockApi::default());
-    let (job, token, claim) =
-        ("batch/jobs/shop/report", "core/secrets/shop/token", "core/persistentvolumeclaims/shop/db-0");
+    let mut history = shop();
+    let api = MockApi::default();
+    let job = "batch/jobs/shop/report";
+    let token = "core/secrets/shop/token";
+    let claim = "core/persistentvolumeclaims/shop/db-0";
     let template = json!({"metadata": {"labels": {"controller-uid": "old", "app": "report"}}});
     let set = object("apps/statefulsets/shop/db", "StatefulSet", json!({}));
     history.put([
@@ -254,7 +262,8 @@ fn objects_lose_what_ties_them_to_their_former_uid() {
 
 #[test]
 fn cycle_of_owners_is_closed_again() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let [a, b] = ["a", "b"].map(|name| object(&format!("core/configmaps/shop/{name}"), "ConfigMap", json!({})));
     history.put([owned(a.clone(), &b), owned(b, &a)]);
     history.delete_all("/shop");
@@ -271,7 +280,8 @@ fn deletion_in_a_gap_of_the_backup_recovers_the_last_known_version() {
     history.put([object(SETTINGS, "ConfigMap", json!({"data": {"a": "lost"}}))]);
     history.delete(SETTINGS);
     history.ranges = vec![0..=known, history.revision()..=history.revision()];
-    let (mut operations, mut previous) = (Vec::new(), None);
+    let mut operations = Vec::new();
+    let mut previous = None;
     let mut visit = |version| {
         operations.push(operation(previous.as_ref(), &version));
         previous = Some(version);

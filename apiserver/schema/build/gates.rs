@@ -6,7 +6,8 @@ pub fn source(table: &str) -> String {
     let header = lines.next().expect("the table has a header");
     let releases = &header[3..];
     let minor = |at: usize| releases.get(at).and_then(|release| release.split('.').nth(1)).expect("a release");
-    let (oldest, latest) = (minor(0), minor(releases.len() - 1));
+    let oldest = minor(0);
+    let latest = minor(releases.len() - 1);
     let tags: Vec<String> = releases.iter().map(|release| format!("v{release}")).collect();
     let gates: Vec<Vec<&str>> = lines.collect();
     let variants: String = gates.iter().map(|cells| format!("{},\n", cells[0])).collect();
@@ -44,7 +45,8 @@ fn row(cells: &[&str]) -> String {
 
 fn spec(cell: &str) -> String {
     let words: Vec<&str> = cell.split(' ').collect();
-    let (default, locked) = (words.contains(&"on"), words.contains(&"locked"));
+    let default = words.contains(&"on");
+    let locked = words.contains(&"locked");
     match words[0] {
         "-" => "None".to_owned(),
         stage => {

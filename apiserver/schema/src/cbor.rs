@@ -57,7 +57,8 @@ fn encode_members(members: &Map, out: &mut Vec<u8>) {
 /// Encodes a document whose member `key` is a list of `len` items, between the members `before` and `after`. Returns
 /// the bytes that precede the items and those that follow them.
 pub fn around_list(before: &Map, key: &str, len: usize, after: &Map) -> (Vec<u8>, Vec<u8>) {
-    let (mut head, mut tail) = (MAGIC.to_vec(), Vec::new());
+    let mut head = MAGIC.to_vec();
+    let mut tail = Vec::new();
     encode_length(MAP, before.len() + 1 + after.len(), &mut head);
     encode_members(before, &mut head);
     encode_item(&key.into(), None, &mut head);
@@ -128,7 +129,8 @@ fn parse(body: &[u8]) -> Result<Cbor, DecodeError> {
         other => DecodeError::Syntax(format!("cbor: {other}")),
     })?;
     if !rest.is_empty() {
-        let (extra_bytes, offset) = (rest.len(), body.len() - rest.len());
+        let extra_bytes = rest.len();
+        let offset = body.len() - rest.len();
         return Err(DecodeError::Syntax(format!(
             "cbor: {extra_bytes} bytes of extraneous data starting at index {offset}"
         )));

@@ -236,7 +236,8 @@ impl Features {
     }
 
     fn set(mut self, gate: Gate, enabled: bool) -> Features {
-        let (byte, bit) = (&mut self.enabled[gate as usize / 8], gate as usize % 8);
+        let byte = &mut self.enabled[gate as usize / 8];
+        let bit = gate as usize % 8;
         *byte = (*byte & !(1 << bit)) | (u8::from(enabled) << bit);
         self
     }

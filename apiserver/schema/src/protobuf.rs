@@ -154,7 +154,8 @@ impl<'a> Reader<'a> {
     fn read(&mut self) -> Result<(u32, WireValue<'a>), DecodeError> {
         let key = self.varint()?;
         // Truncate to 32 bits, as Go does.
-        let (number, wire_type) = ((key >> 3) as i32, key & 7);
+        let number = (key >> 3) as i32;
+        let wire_type = key & 7;
         if wire_type == 4 {
             return Err(DecodeError::Syntax(format!("proto: {}: wiretype end group for non-group", self.1)));
         }
@@ -314,7 +315,8 @@ fn add_field(
             push_item(out, field, number_value(number, list.items()))
         }
         (Node::Map(map), WireValue::Bytes(entry)) => {
-            let (mut key, mut item) = (Str::default(), None);
+            let mut key = Str::default();
+            let mut item = None;
             for field in Reader(entry, name) {
                 match field? {
                     (1, WireValue::Bytes(text)) => key = utf8(text),
@@ -423,7 +425,9 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
             codec::canonicalize_quantity(&text).map(Value::from).map_err(DecodeError::Type)
         }
         ScalarKind::Time | ScalarKind::MicroTime => {
-            let (mut seconds, mut nanos, mut set) = (0i64, 0i64, false);
+            let mut seconds = 0i64;
+            let mut nanos = 0i64;
+            let mut set = false;
             for field in Reader(bytes, "Timestamp") {
                 match field? {
                     (1, WireValue::Varint(number)) => (seconds, set) = (number as i64, true),
@@ -449,7 +453,9 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
 }
 
 fn decode_int_or_string(bytes: &[u8]) -> Result<Value, DecodeError> {
-    let (mut is_text, mut number, mut text) = (false, 0i32, Str::default());
+    let mut is_text = false;
+    let mut number = 0i32;
+    let mut text = Str::default();
     for field in Reader(bytes, "IntOrString") {
         match field? {
             (1, WireValue::Varint(kind)) => is_text = kind == 1,

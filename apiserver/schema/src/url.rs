@@ -88,7 +88,8 @@ impl Url {
                     authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
                 check_host(host, &url.scheme)?;
                 user.map_or(Ok(()), check_user)?;
-                (url.user, url.host) = (user.map(str::to_owned), host.to_owned());
+                url.user = user.map(str::to_owned);
+                url.host = host.to_owned();
                 path
             }
             None => rest,

@@ -78,7 +78,8 @@ pub struct Connections {
 impl Connections {
     /// Runs a connection in a task of its own.
     pub fn spawn(&mut self, is_local: bool, drain: Arc<Drain>, connection: impl Future<Output = ()> + Send + 'static) {
-        let (open, position) = (self.open.clone(), Position { is_local, id: self.next_id });
+        let open = self.open.clone();
+        let position = Position { is_local, id: self.next_id };
         self.next_id += 1;
         open.lock().insert(position, drain);
         self.tasks.spawn(connection.map(move |()| drop(open.lock().remove(&position))));
@@ -168,10 +169,12 @@ mod tests {
 
     /// Returns the millisecond at which each connection's drain begins and finishes. The first connection is local.
     async fn schedule(count: usize, grace_seconds: u64) -> Vec<(u128, u128)> {
-        let (mut connections, start) = (Connections::default(), Instant::now());
+        let mut connections = Connections::default();
+        let start = Instant::now();
         let times = Arc::new(Mutex::new(vec![(0, 0); count]));
         for index in 0..count {
-            let (drain, times) = (Arc::new(Drain::default()), times.clone());
+            let drain = Arc::new(Drain::default());
+            let times = times.clone();
             drain.requested.notify_one();
             connections.spawn(index == 0, drain.clone(), async move {
                 drain.begun().await;

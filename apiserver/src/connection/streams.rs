@@ -36,7 +36,8 @@ impl Streams {
         let mut deadline = Instant::now() + timeout;
         loop {
             tokio::time::sleep_until(deadline).await;
-            let (counts, now) = (self.0.lock(), Instant::now());
+            let counts = self.0.lock();
+            let now = Instant::now();
             let idle_since = if counts.open > 0 { Some(now) } else { counts.idle_since };
             match idle_since {
                 Some(since) if since + timeout > now => deadline = since + timeout,
@@ -77,7 +78,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_connection_is_idle_only_after_its_last_stream() {
-        let (streams, started) = (Streams::default(), Instant::now());
+        let streams = Streams::default();
+        let started = Instant::now();
         streams.idle_for(TIMEOUT).await;
         assert!(started.elapsed() >= TIMEOUT);
 

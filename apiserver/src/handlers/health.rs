@@ -11,7 +11,8 @@ use kuorum_apiserver_core::response::{HandlerResponse, respond};
 
 /// Runs all checks of an endpoint.
 pub async fn summary(request: Request) -> HandlerResponse {
-    let (app, endpoint) = (&request.app, request.info().path.trim_start_matches('/'));
+    let app = &request.app;
+    let endpoint = request.info().path.trim_start_matches('/');
     HandlerResponse(run_all(app, endpoint, health::checks_of(app, endpoint), request.query()))
 }
 

@@ -58,7 +58,8 @@ pub async fn scrape_slis(request: Request) -> HandlerResponse {
 /// Records the release that is served, and the value of each of its gates.
 fn record_release(features: Features) {
     let release = features.release();
-    let (minor, version) = (release.minor().to_string(), git_version(release));
+    let minor = release.minor().to_string();
+    let version = git_version(release);
     gauge!("kubernetes_build_info", "major" => "1", "minor" => minor, "git_version" => version).set(1.0);
     for (gate, spec) in Gate::all().filter_map(|gate| Some((gate, gate.spec(release)?))) {
         let stage = match spec.stage {
@@ -74,7 +75,8 @@ fn record_release(features: Features) {
 
 /// Records what the caches hold, and what lists and watches pin beyond that.
 fn record_memory(app: &App) {
-    let (usage, shares) = (app.store.memory_usage(), app.store.memory_shares());
+    let usage = app.store.memory_usage();
+    let shares = app.store.memory_shares();
     for (part, bytes, budget) in
         [("objects", usage.objects, shares.objects()), ("history", usage.history, shares.history())]
     {
@@ -97,7 +99,8 @@ fn resources(app: &App) -> Vec<(Arc<Kind>, Resource)> {
 }
 
 fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
-    let (group, plural) = (kind.descriptor.group.to_owned(), kind.descriptor.plural.to_owned());
+    let group = kind.descriptor.group.to_owned();
+    let plural = kind.descriptor.plural.to_owned();
     if resource.is_evicted() {
         let reason = if matches!(resource.policy(), CachePolicy::Never(_)) { "flag" } else { "memory" };
         gauge!("kuorum_uncached_resource", "resource" => kind.qualified_resource(), "reason" => reason).set(1.0);

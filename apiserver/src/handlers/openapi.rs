@@ -20,7 +20,8 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     let Some(encoding) = encoding else { return Ok(HandlerResponse(empty(StatusCode::NOT_ACCEPTABLE))) };
     custom::wait_for_discovery(&request).await?;
     let served = request.app.kinds.load_full();
-    let (documents, merged) = (served.documents.openapi.clone(), request.app.extensions.merged(&served));
+    let documents = served.documents.openapi.clone();
+    let merged = request.app.extensions.merged(&served);
     if let Some(requested) = path.strip_prefix("/openapi/v3/")
         && let Some(extension) = request
             .app

@@ -77,7 +77,8 @@ async fn dispatch(
     resolved: &custom::ResolvedKind,
     payload: Payload,
 ) -> Result<Response, ApiError> {
-    let (app, info) = (&request.app, request.info());
+    let app = &request.app;
+    let info = request.info();
     let Some(kind) = &resolved.kind else { return respond_unknown_kind(app, info) };
     if info.verb == Verb::Proxy {
         return Err(ApiError::no_such_path());
@@ -167,7 +168,8 @@ fn respond_unknown_kind(app: &App, info: &RequestInfo<'_>) -> Result<Response, A
 
 /// Responds to a path (`route` is `None`) or method that the kind does not support.
 fn respond_unsupported(request: &Request, kind: &Kind, route: Option<Route>) -> Result<Response, ApiError> {
-    let (descriptor, info) = (&kind.descriptor, request.info());
+    let descriptor = &kind.descriptor;
+    let info = request.info();
     let watches = route.is_some() && info.verb == Verb::Watch;
     if watches || kind.is_unstructured() {
         warn_of_deprecation(request, kind);

@@ -42,8 +42,10 @@ pub fn paths(app: &App) -> impl Iterator<Item = String> {
 pub async fn statusz(request: Request) -> Result<HandlerResponse, ApiError> {
     let features = request.app.features();
     let started = unix_seconds(request.app.config.observability.process.started);
-    let (start_time, uptime) = (Timestamp { seconds: started, nanos: 0 }.to_rfc3339(), (unix_now() - started).max(0));
-    let (release, version) = (features.release().to_string(), git_version(features.release()));
+    let start_time = Timestamp { seconds: started, nanos: 0 }.to_rfc3339();
+    let uptime = (unix_now() - started).max(0);
+    let release = features.release().to_string();
+    let version = git_version(features.release());
     let version = version.trim_start_matches('v');
     let mut paths = vec!["/healthz", "/livez", "/metrics", "/readyz", STATUSZ.path, "/ui/", "/version"];
     if features.enabled(FLAGZ.gate) {

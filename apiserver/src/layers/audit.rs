@@ -53,7 +53,10 @@ impl Drop for AnnotateOnDrop<'_> {
 /// Begins the audit record of a request. Returns `None` if the request is not audited.
 fn begin_record(request: &ReceivedRequest, user: &User, deadline: Instant) -> Option<Arc<Record>> {
     let auditor = request.app.auditor.get()?;
-    let (peer, parts, info, id) = (&request.peer, request.parts(), request.info(), &request.id);
+    let peer = &request.peer;
+    let parts = request.parts();
+    let info = request.info();
+    let id = &request.id;
     let details = || RequestDetails {
         audit_id: String::from_utf8_lossy(id.as_bytes()).into_owned(),
         request_uri: parts.uri.path_and_query().map_or_else(String::new, |uri| uri.as_str().to_owned()),
@@ -161,7 +164,8 @@ fn body_as_json(response: &mut Response) -> Option<Vec<u8>> {
 
 fn protobuf_as_json(message: &[u8]) -> Option<Vec<u8>> {
     let envelope = protobuf::decode_envelope(message).ok()?;
-    let (api_version, kind) = (&envelope.type_meta.api_version, &envelope.type_meta.kind);
+    let api_version = &envelope.type_meta.api_version;
+    let kind = &envelope.type_meta.kind;
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let schema = kuorum_schema::catalog().kind(group, version, kind)?;
     let mut value = protobuf::decode(envelope.raw, &schema).ok()?;
@@ -205,7 +209,8 @@ mod tests {
 
     #[test]
     fn a_status_is_recognized_in_each_format() {
-        let (json, mut message) = (ApiError::deadline_exceeded().status().to_json(), Vec::new());
+        let json = ApiError::deadline_exceeded().status().to_json();
+        let mut message = Vec::new();
         assert!(kuorum_apiserver_core::response::protobuf::encode_body(&json, &mut message));
         assert!(is_status(&json) && is_status(&message));
         assert!(!is_status(br#"{"kind":"StatusPage","apiVersion":"v1"}"#));

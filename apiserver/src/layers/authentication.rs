@@ -21,7 +21,8 @@ impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
             Ok(request) => {
                 let mut response = self.0.run(&request, payload).await?;
                 if is_revocable {
-                    let (app, peer) = (request.app.clone(), request.peer.clone());
+                    let app = request.app.clone();
+                    let peer = request.peer.clone();
                     response.body_mut().end_after(async move { app.authenticator.revoked(&peer).await });
                 }
                 Ok(response)
@@ -37,7 +38,8 @@ impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
 }
 
 async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiError> {
-    let (app, info) = (&request.app, request.info());
+    let app = &request.app;
+    let info = request.info();
     let deadline = deadline::deadline(info, request.query(), app.config.request_timeout)?;
     let caller = timeout_at(deadline, app.authenticator.authenticate(&request.peer, &request.credentials, info.path));
     let caller = caller.await.map_err(|_| ApiError::deadline_exceeded())??;

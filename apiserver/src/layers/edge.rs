@@ -29,7 +29,8 @@ pub struct Edge<N> {
 
 impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Response> for Edge<N> {
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
-        let (app, parts) = (&request.app, request.parts());
+        let app = &request.app;
+        let parts = request.parts();
         let rejects =
             app.rejects_while_draining() && request.peer.watches.as_ref().is_some_and(WatchDrain::has_ended_all);
         let rejection = if rejects { reject_while_draining(parts) } else { None };

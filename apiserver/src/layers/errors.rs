@@ -20,7 +20,8 @@ impl<N: Stage<Arc<ReceivedRequest>>> Stage<Arc<ReceivedRequest>, Response> for E
             if let Some(advice) = error.advice() {
                 request.warnings.add(advice);
             }
-            let (headers, pretty) = (&request.parts().headers, request.query().get("pretty"));
+            let headers = &request.parts().headers;
+            let pretty = request.query().get("pretty");
             let mut response = respond::from_error(
                 &error,
                 &Accept::for_errors(headers, pretty, request.app.features().enabled(Gate::CBORServingAndStorage)),

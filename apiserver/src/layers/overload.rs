@@ -83,7 +83,8 @@ fn needs_node_graph(request: &Request) -> bool {
 }
 
 async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Result<(), Overloaded> {
-    let (overload, owner) = (&request.app.overload, request.owner());
+    let overload = &request.app.overload;
+    let owner = request.owner();
     let mut until = queue_deadline(request.deadline);
     if needs_node_graph(request) {
         let _ = timeout_at(until, request.app.wait_for_node_graph()).await;
@@ -109,8 +110,11 @@ pub async fn pace_rejection(request: &ReceivedRequest) {
 }
 
 async fn wait_for_seats<'a>(request: &'a Request, flow: Option<&Classification>) -> Result<Permit<'a>, Overloaded> {
-    let (overload, parts, info, user, deadline) =
-        (&request.app.overload, request.parts(), request.info(), &request.user, request.deadline);
+    let overload = &request.app.overload;
+    let parts = request.parts();
+    let info = request.info();
+    let user = &request.user;
+    let deadline = request.deadline;
     let work = |seats_max, metrics: &FlowMetrics| work::estimate(request, seats_max, metrics);
     let asking = SeatRequest { parts, info, user, classification: flow, deadline, work: &work };
     let _wait = request.excluded_time.begin_wait();

@@ -71,7 +71,9 @@ impl<N: Stage<Arc<ReceivedRequest>, Response>> Stage<Arc<ReceivedRequest>, Respo
     async fn run(&self, request: &Arc<ReceivedRequest>, payload: Payload) -> Response {
         let started = Instant::now();
         let mut response = self.next.run(request, payload).await;
-        let (parts, query, info) = (request.parts(), request.query(), request.info());
+        let parts = request.parts();
+        let query = request.query();
+        let info = request.info();
         let served = request.app.kinds.load();
         let kind = served
             .registry

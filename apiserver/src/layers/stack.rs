@@ -66,7 +66,8 @@ struct Stack<S>(Arc<S>);
 impl<S: Stage<Arc<ReceivedRequest>, Response> + 'static> HandlerChain for Stack<S> {
     fn handle(&self, app: Arc<App>, peer: Arc<Peer>, request: http::Request<Payload>) -> BoxFuture<'_, Response> {
         let (parts, payload) = request.into_parts();
-        let (stages, executor) = (self.0.clone(), app.executor.clone());
+        let stages = self.0.clone();
+        let executor = app.executor.clone();
         let request = Arc::new(ReceivedRequest::new(app, peer, parts));
         Box::pin(async move {
             let (response, account) = executor.run(async move { stages.run(&request, payload).await }).await;

@@ -48,7 +48,9 @@ pub fn end(request: &ReceivedRequest, code: StatusCode) {
 
 /// Sets the name and attributes. The query and a proxied path are left out, because they may contain secrets.
 fn describe(request: &ReceivedRequest) {
-    let (span, parts, info) = (&request.span, request.parts(), request.info());
+    let span = &request.span;
+    let parts = request.parts();
+    let info = request.info();
     let set_header = |key, value: &HeaderValue| span.set_text(key, value.to_str().unwrap_or_default());
     span.set_name(&span_name(&parts.method, info));
     span.set_text("http.request.method", parts.method.as_str());

@@ -12,7 +12,8 @@ use kuorum_encryption::Encryption;
 
 /// Reloads certificates, keys and configuration files when they change.
 pub fn watch_files(tasks: &Background, certificates: Arc<Certificates>) {
-    let (app, authenticator) = (&tasks.app, &tasks.app.authenticator);
+    let app = &tasks.app;
+    let authenticator = &tasks.app.authenticator;
     tasks.spawn_blocking("certificate-expiry", app, move |app| {
         let certificates = certificates.clone();
         async move { app.expiries.monitor(&app.config, &certificates).await }

@@ -37,7 +37,8 @@ pub struct Stalled(Vec<&'static str>);
 /// Waits for as long as clients are better off with a predecessor: it listens, and this front-end is not ready.
 pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
     tracing::info!("another process serves the port; taking it over once this one is ready");
-    let (mut loaded_bytes, mut progressed) = (0, Instant::now());
+    let mut loaded_bytes = 0;
+    let mut progressed = Instant::now();
     while port.has_other_listener() && !health::is_ready(app) {
         // Once the objects are loaded, their size only follows the writes.
         let bytes = app.store.memory_usage().objects;

@@ -58,7 +58,8 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
 
 /// Returns the indexes in `ipFamilies` that need an address. An existing address is never changed.
 fn indexes_to_allocate(service: &Value, old: Option<&Value>) -> Range<usize> {
-    let (service, old) = (Service::of(service).spec(), old.map(|old| Service::of(old).spec()));
+    let service = Service::of(service).spec();
+    let old = old.map(|old| Service::of(old).spec());
     let is_headless = |spec: &ServiceSpec| spec.cluster_ip() == "None";
     let is_external = |spec: &ServiceSpec| spec.r#type() == "ExternalName";
     let families = |spec: &ServiceSpec| spec.ip_families().len();
@@ -150,7 +151,8 @@ fn find_range(address: IpAddr, ranges: &[CidrRange]) -> Result<&CidrRange, Strin
 /// Returns the writes that create the IPAddresses that `service` gains over `old` and delete those it loses.
 pub async fn claim(request: &ResourceRequest<'_>, service: &Value, old: &Value) -> Result<Txn, ApiError> {
     let mut txn = Txn::new();
-    let (current, before) = (cluster_ips(service), cluster_ips(old));
+    let current = cluster_ips(service);
+    let before = cluster_ips(old);
     if current == before {
         return Ok(txn);
     }

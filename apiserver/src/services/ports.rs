@@ -197,7 +197,8 @@ fn update_node_ports(
 /// Returns the writes that create the port keys that `service` gains over `old` and delete those it loses.
 pub fn claim(request: &ResourceRequest<'_>, service: &Value, old: &Value) -> Result<Txn, ApiError> {
     let mut txn = Txn::new();
-    let (current, before) = (node_ports(service), node_ports(old));
+    let current = node_ports(service);
+    let before = node_ports(old);
     if current == before {
         return Ok(txn);
     }

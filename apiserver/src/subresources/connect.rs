@@ -29,7 +29,8 @@ pub async fn respond(
     kind: &Arc<Kind>,
     payload: Payload,
 ) -> Result<Response, ApiError> {
-    let (request, info) = (&ResourceRequest::new(base, kind), base.info());
+    let request = &ResourceRequest::new(base, kind);
+    let info = base.info();
     let Some(options_kind) = kind.descriptor.subresource(info.subresource()).and_then(|subresource| subresource.kind)
     else {
         return logs::stream_logs(request).await;
@@ -54,7 +55,8 @@ pub async fn respond(
 
 /// Converts the query to the options object that admission receives and may mutate.
 fn connect_options(request: &ResourceRequest<'_>, kind: &str) -> Result<Value, ApiError> {
-    let (query, info) = (request.query, request.info);
+    let query = request.query;
+    let info = request.info;
     let mut options = json!({"apiVersion": "v1", "kind": kind});
     match info.subresource() {
         "proxy" => {

@@ -49,7 +49,8 @@ pub async fn evict(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     let from_query: Vec<&str> = request.query.all("dryRun").collect();
     let from_body: Vec<&str> = delete_options.dry_run().iter().collect();
     if !from_query.is_empty() && !from_body.is_empty() && from_query != from_body {
-        let (from_query, from_body) = (from_query.join(" "), from_body.join(" "));
+        let from_query = from_query.join(" ");
+        let from_body = from_body.join(" ");
         let message = format!("Non-matching dry-run options in request and content: [{from_query}] and [{from_body}]");
         return Err(ApiError::plain_500(message));
     }
@@ -75,8 +76,10 @@ async fn attempt(
     options: &WriteOptions,
     charged_uid: &OnceLock<String>,
 ) -> Result<(), AttemptError> {
-    let (request, pod) = (objects.request, observed.existing().await?);
-    let (key, uid) = (objects.key(request.info.name()), object_meta(&pod.value).uid());
+    let request = objects.request;
+    let pod = observed.existing().await?;
+    let key = objects.key(request.info.name());
+    let uid = object_meta(&pod.value).uid();
     let mut transaction = observed.transaction(key.clone());
     let mut charges = false;
     if needs_budget(Pod::of(&pod.value)) && charged_uid.get().is_none_or(|charged| charged != uid) {
@@ -132,7 +135,8 @@ fn needs_budget(pod: &Pod) -> bool {
 /// Returns the charge that decrements the budget covering the pod, if that is needed.
 fn budget_charge(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<StatusCharge, ApiError> {
     let ready = Pod::of(&pod.value).status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True");
-    let (pod, features) = (pod.object.clone(), request.app.features());
+    let pod = pod.object.clone();
+    let features = request.app.features();
     StatusCharge::new(request, ("policy", "poddisruptionbudgets"), move |budgets| {
         let budgets = budgets.iter().map(PodDisruptionBudget::of).enumerate();
         let mut covering = budgets.filter(|(_, budget)| covers(budget, pod.labels()));

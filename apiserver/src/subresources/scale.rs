@@ -207,7 +207,8 @@ fn to_parent(request: &ResourceRequest<'_>, scale: &Value, current: &Value) -> R
 
 /// Upstream: `ValidateScale`.
 fn validate(request: &ResourceRequest<'_>, scale: &Value) -> Result<(), ApiError> {
-    let (meta, mut errors) = (object_meta(scale), Errors::new());
+    let meta = object_meta(scale);
+    let mut errors = Errors::new();
     metadata::validate_at(meta, &Path::METADATA, true, name_is_dns_subdomain, request.app.features(), &mut errors);
     metadata::validate_standard_finalizers(meta, &mut errors);
     let replicas = Scale::of(scale).spec().replicas();
@@ -223,7 +224,8 @@ fn validate(request: &ResourceRequest<'_>, scale: &Value) -> Result<(), ApiError
 
 /// Treats the UID in a patched Scale as a precondition.
 fn check_uid(request: &ResourceRequest<'_>, scale: &Value, object: &Value) -> Result<(), ApiError> {
-    let (desired, uid) = (object_meta(scale).uid(), object_meta(object).uid());
+    let desired = object_meta(scale).uid();
+    let uid = object_meta(object).uid();
     if desired.is_empty() || desired == uid {
         return Ok(());
     }
@@ -258,7 +260,8 @@ fn to_scale(kind: &Kind, object: &Value) -> Value {
             (number(&custom.replicas), number(&custom.status_replicas), selector.unwrap_or_default().to_owned())
         }
         None => {
-            let (spec, status) = (&object[SPEC], &object[STATUS]);
+            let spec = &object[SPEC];
+            let status = &object[STATUS];
             (spec[REPLICAS].as_i64(), status[REPLICAS].as_i64(), selector_text(&spec[SELECTOR]))
         }
     };

@@ -189,7 +189,8 @@ async fn resolve_bound_object(
     if requested.is_null() {
         return Ok(BoundTo::Nothing);
     }
-    let (kind, name) = (requested.kind(), requested.name());
+    let kind = requested.kind();
+    let name = requested.name();
     let (group, version) = match requested.api_version() {
         "" => ("", ""),
         text => text.split_once('/').unwrap_or(("", text)),

@@ -112,7 +112,8 @@ impl DeleteAttempt<'_> {
         decision: DeleteDecision,
         transaction: Transaction,
     ) -> Result<DeleteResult, AttemptError> {
-        let (objects, current) = (self.objects, self.current);
+        let objects = self.objects;
+        let current = self.current;
         let still_exists = !matches!(decision, DeleteDecision::Remove(_));
         let responds_with_object = still_exists || objects.request.kind.descriptor.return_deleted_object;
         let object = match decision {

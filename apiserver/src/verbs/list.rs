@@ -192,7 +192,8 @@ impl Page {
     }
 
     fn is_larger_than(&self, limit: usize, size: impl Fn(&Object) -> usize) -> bool {
-        let (mut items, mut bytes) = (self.items.clone(), 0);
+        let mut items = self.items.clone();
+        let mut bytes = 0;
         while bytes <= limit && items.visit_next(|object| bytes += size(object)) {}
         bytes > limit
     }

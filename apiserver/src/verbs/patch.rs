@@ -106,7 +106,8 @@ fn check_convertible(
 ) -> Result<(), ApiError> {
     let Err(mut message) = request.kind.check_convertible(new, old) else { return Ok(()) };
     if let PatchBody::Apply(config) = patch {
-        let (meta, kind) = (object_meta(&config.object), request.kind);
+        let meta = object_meta(&config.object);
+        let kind = request.kind;
         let object =
             format!("{}/{}; {}, Kind={}", meta.namespace(), meta.name(), kind.api_version, kind.descriptor.kind);
         message = format!("failed to convert to unversioned ({object}): {message}");

@@ -227,7 +227,8 @@ impl Stream for EventStream {
             return Poll::Ready(None);
         }
         loop {
-            let (format, limits) = (this.encoder.format(), this.encoder.limits());
+            let format = this.encoder.format();
+            let limits = this.encoder.limits();
             let next = match &mut this.converting {
                 Some(converting) => converting.poll_chunk(cx, &mut this.watcher, format, limits),
                 None => this.watcher.poll_chunk(cx, format, limits).map_err(final_error),

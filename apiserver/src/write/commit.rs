@@ -29,7 +29,8 @@ impl<'a> Draft<'a> {
     /// Returns the old object if this update removes the last finalizer that blocks its deletion. Upstream:
     /// `ShouldDeleteDuringUpdate`.
     pub fn deleted_by_update(&self) -> Option<&'a CurrentObject> {
-        let (old, meta) = (self.old?, object_meta(&self.object));
+        let old = self.old?;
+        let meta = object_meta(&self.object);
         if meta.deletion_timestamp().is_none() || !meta.finalizers().is_empty() {
             return None;
         }
@@ -50,7 +51,8 @@ impl<'a> Draft<'a> {
         old: &CurrentObject,
         transaction: Transaction,
     ) -> Result<WriteResult, AttemptError> {
-        let (request, encoded) = (self.write.request, self.objects.encode(&self.object).await?);
+        let request = self.write.request;
+        let encoded = self.objects.encode(&self.object).await?;
         if !self.write.options.dry_run {
             services::release_and_delete(request, self.key(), &old.value, transaction).await?;
         }
@@ -141,7 +143,9 @@ impl<'a> Draft<'a> {
         mut transaction: Transaction,
     ) -> Result<u64, AttemptError> {
         use PreconditionReason::{Address, Crd, Namespace};
-        let (request, old, mut rebuilds) = (self.write.request, self.old.map(|old| &*old.object), 0);
+        let request = self.write.request;
+        let old = self.old.map(|old| &*old.object);
+        let mut rebuilds = 0;
         let revision = loop {
             self.objects.enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
@@ -171,7 +175,8 @@ impl<'a> Draft<'a> {
         encoded: &mut EncodedObject,
         current: Option<&Object>,
     ) -> Result<Transaction, ApiError> {
-        let (request, old) = (self.write.request, self.old_value());
+        let request = self.write.request;
+        let old = self.old_value();
         match current {
             Some(current) if request.app.store.wait_for_revision(current.revision(), request.deadline).await => {}
             _ => _ = self.objects.fence().await?,
@@ -224,7 +229,8 @@ impl<'a> Draft<'a> {
         let sent_version = object_meta(&self.object).resource_version();
         if revision == 0 && !sent_version.is_empty() {
             // The dry run of a create repeats whatever version it was sent.
-            let (mut object, mut out) = (codec::parse(&json).map_err(ApiError::internal)?, Vec::new());
+            let mut object = codec::parse(&json).map_err(ApiError::internal)?;
+            let mut out = Vec::new();
             object_meta_mut(&mut object).resource_version_mut().set(sent_version);
             codec::encode(&object, &self.write.request.kind.schema, &mut out);
             json = out.into();
@@ -235,7 +241,8 @@ impl<'a> Draft<'a> {
 
 /// Builds the 409 for a name that `existing` already has. A client that used `generateName` is told to retry.
 fn already_exists(request: &ResourceRequest<'_>, object: &Value, existing: Option<&Object>) -> ApiError {
-    let (descriptor, name) = (&request.kind.descriptor, object_meta(object).name());
+    let descriptor = &request.kind.descriptor;
+    let name = object_meta(object).name();
     let mut text = format!("{} {name:?} already exists", request.kind.qualified_resource());
     let generates = !object_meta(object).generate_name().is_empty();
     if generates {

@@ -37,7 +37,8 @@ impl<'a> Draft<'a> {
         mut object: Value,
         old: Option<&'a CurrentObject>,
     ) -> Self {
-        let (schema, release) = (&write.request.kind.schema, write.request.app.features().release());
+        let schema = &write.request.kind.schema;
+        let release = write.request.app.features().release();
         gated::drop_unknown(&mut object, schema, old.map_or(&Value::Null, |old| &old.value), release);
         Draft {
             had_labels: !object_meta(&object).labels().is_empty(),
@@ -78,7 +79,8 @@ impl<'a> Draft<'a> {
     /// Runs the mutating plugins, policies and webhooks.
     pub async fn run_mutating_admission(&mut self) -> Result<(), ApiError> {
         let Write { request, admission: Some(admission), .. } = *self.write else { return Ok(()) };
-        let (name, old) = (self.name().to_owned(), self.old_value());
+        let name = self.name().to_owned();
+        let old = self.old_value();
         if old.is_none() {
             custom::check_not_terminating(request, &name)?;
         }
@@ -117,7 +119,9 @@ impl<'a> Draft<'a> {
         let text = object_meta(&self.object).resource_version();
         let requested = if text.is_empty() { 0 } else { parse_uint(text).map_err(ApiError::plain_500)? };
         let Some(old) = self.old else { return Ok(()) };
-        let (descriptor, name, revision) = (&self.write.request.kind.descriptor, self.name(), old.object.revision());
+        let descriptor = &self.write.request.kind.descriptor;
+        let name = self.name();
+        let revision = old.object.revision();
         if requested == 0 && !descriptor.unconditional_update {
             let error = FieldError::invalid("metadata.resourceVersion", &0.into(), "must be specified for an update");
             return Err(ApiError::invalid(descriptor.group, descriptor.plural, name, &[error]));
@@ -144,7 +148,8 @@ impl<'a> Draft<'a> {
     }
 
     pub async fn allocate_addresses(&mut self, transaction: &mut Transaction) -> Result<(), ApiError> {
-        let (old, dry_run) = (self.old_value(), self.write.options.dry_run);
+        let old = self.old_value();
+        let dry_run = self.write.options.dry_run;
         self.unallocated = services::allocate(self.write.request, &mut self.object, old, dry_run, transaction).await?;
         Ok(())
     }
@@ -152,7 +157,8 @@ impl<'a> Draft<'a> {
     /// Sets server-managed fields, and restores those that this request may not change. Upstream: `PrepareForCreate`
     /// and `PrepareForUpdate`.
     pub fn prepare(&mut self) {
-        let (request, time) = (self.write.request, now());
+        let request = self.write.request;
+        let time = now();
         let context = self.context(&time);
         if let Some(old) = self.old_value() {
             // Keep the new `managedFields`.
@@ -170,7 +176,10 @@ impl<'a> Draft<'a> {
 
     /// Runs the kind's validation and adds its warnings.
     pub fn validate(&self) -> Result<(), ApiError> {
-        let (request, object, old, time) = (self.write.request, &self.object, self.old_value(), now());
+        let request = self.write.request;
+        let object = &self.object;
+        let old = self.old_value();
+        let time = now();
         let release = request.app.features().release();
         let mut errors = match old {
             None => request.kind.validate_create(object, &self.context(&time)),

@@ -61,7 +61,8 @@ impl MockResponses {
 
     /// Records a request, and returns the code and the body of its response.
     fn respond(&self, parts: http::request::Parts, body: &[u8]) -> (u16, String) {
-        let (path, headers) = (parts.uri.path().to_owned(), parts.headers);
+        let path = parts.uri.path().to_owned();
+        let headers = parts.headers;
         let authorization = headers.get(AUTHORIZATION).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
         let body = serde_json::from_slice(body).unwrap_or_default();
         let mut state = self.0.lock();
@@ -140,7 +141,9 @@ impl TestServer {
         let shared = responses.clone();
         let task = tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let (handshake, serve, responses) = (acceptor.accept(socket), serve.clone(), shared.clone());
+                let handshake = acceptor.accept(socket);
+                let serve = serve.clone();
+                let responses = shared.clone();
                 tokio::spawn(async move {
                     let Ok(connection) = handshake.await else { return };
                     let serving = serve(connection, responses);
@@ -194,7 +197,8 @@ async fn respond(
 
 /// Serves one request. Like many hand-written servers, it only knows `Content-Length` in this spelling.
 async fn serve_minimally(connection: Connection, responses: MockResponses) -> std::io::Result<()> {
-    let (mut connection, mut head) = (BufReader::new(connection), String::new());
+    let mut connection = BufReader::new(connection);
+    let mut head = String::new();
     while connection.read_line(&mut head).await? > "\r\n".len() {}
     let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];

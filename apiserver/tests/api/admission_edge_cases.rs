@@ -180,7 +180,8 @@ async fn a_webhook_or_policy_that_cannot_be_decrypted_denies_until_it_is_deleted
 
 #[tokio::test]
 async fn a_deletecollection_spares_the_system_priority_classes() {
-    let (server, classes) = (Server::start().await, "/apis/scheduling.k8s.io/v1/priorityclasses");
+    let server = Server::start().await;
+    let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
     server.post(classes, &json!({"metadata": {"name": "system-node-critical"}, "value": 2_000_001_000})).await;
     server.delete(classes).await.is(403);
     server.get(&format!("{classes}/system-node-critical")).await.is(200);
@@ -208,7 +209,8 @@ async fn pod_level_requests_include_the_defaults_of_a_limit_range() {
 
 #[tokio::test]
 async fn the_server_manages_the_usage_that_it_charges() {
-    let (server, quotas) = (Server::start().await, "/api/v1/namespaces/default/resourcequotas");
+    let server = Server::start().await;
+    let quotas = "/api/v1/namespaces/default/resourcequotas";
     server.post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}})).await.is(201);
     let status = json!({"status": {"hard": {"pods": "1"}, "used": {"pods": "0"}}});
     server.patch(&format!("{quotas}/q/status"), MERGE, &status).await.is(200);

@@ -33,11 +33,13 @@ fn named(name: &str) -> Value {
 #[tokio::test]
 async fn a_validating_policy_guards_webhook_configurations_against_every_verb() {
     for (kind, resource) in WEBHOOK_KINDS {
-        let (server, collection) = (Server::start().await, format!("{ADMISSION}/{resource}"));
+        let server = Server::start().await;
+        let collection = format!("{ADMISSION}/{resource}");
         let mut object = server.post(&collection, &named("w")).await.is(201).json();
         deny_everything(&server).await;
         object["metadata"]["labels"] = json!({"a": "b"});
-        let (path, labels) = (format!("{collection}/w"), json!({"name": "w", "labels": {"a": "b"}}));
+        let path = format!("{collection}/w");
+        let labels = json!({"name": "w", "labels": {"a": "b"}});
         let applied = json!({"apiVersion": "admissionregistration.k8s.io/v1", "kind": kind, "metadata": labels});
         for response in [
             server.post(&collection, &named("other")).await,
@@ -88,7 +90,8 @@ async fn a_policy_that_cannot_be_decrypted_guards_webhook_configurations() {
 
 #[tokio::test]
 async fn concurrent_writes_of_webhook_configurations_all_succeed() {
-    let (server, collection) = (Server::start().await, format!("{ADMISSION}/validatingwebhookconfigurations"));
+    let server = Server::start().await;
+    let collection = format!("{ADMISSION}/validatingwebhookconfigurations");
     let objects = Vec::from_iter((0..300).map(|number| named(&format!("w{number}"))));
     for response in join_all(objects.iter().map(|object| server.post(&collection, object))).await {
         response.is(201);

@@ -134,8 +134,8 @@ async fn only_a_policy_from_a_file_guards_the_admission_configuration() {
     let directory =
         Directory::new(POLICIES, &denying_policy(NAME, rule("DELETE", "validatingadmissionpolicies"), "keep"));
     let server = directory.serve().await;
-    let (policies, bindings) =
-        (format!("{ADMISSION}/validatingadmissionpolicies"), format!("{ADMISSION}/validatingadmissionpolicybindings"));
+    let policies = format!("{ADMISSION}/validatingadmissionpolicies");
+    let bindings = format!("{ADMISSION}/validatingadmissionpolicybindings");
     let [policy, binding] = denying_policy("api", rule("UPDATE", "validatingadmissionpolicies"), "frozen");
     server.post(&policies, &policy).await.is(201);
     server.post(&bindings, &binding).await.is(201);
@@ -275,7 +275,8 @@ async fn the_directory_must_be_absolute_and_readable() {
 #[tokio::test]
 async fn the_gate_allows_manifests_and_reserves_their_names() {
     let directory = Directory::new(POLICIES, &no_secrets("no"));
-    let (path, [policy, _]) = (format!("{ADMISSION}/validatingadmissionpolicies"), no_secrets("no"));
+    let path = format!("{ADMISSION}/validatingadmissionpolicies");
+    let [policy, _] = no_secrets("no");
     for release in Release::all().filter(|release| *release >= Release::new(36)) {
         let gate = |enabled: bool| vec![format!("ManifestBasedAdmissionControlConfig={enabled}")];
         let error = start_error(Config { feature_gates: gate(false), ..directory.config(release) });

@@ -23,7 +23,8 @@ pub struct AuditedServer {
 /// Starts a server that audits to a file. Bootstrap requests are not logged.
 pub async fn audited(policy: &str) -> AuditedServer {
     let dir = tempfile::tempdir().unwrap();
-    let (policy_file, log) = (dir.path().join("policy.yaml"), dir.path().join("audit.log"));
+    let policy_file = dir.path().join("policy.yaml");
+    let log = dir.path().join("audit.log");
     std::fs::write(&policy_file, format!("apiVersion: audit.k8s.io/v1\nkind: Policy\n{policy}")).unwrap();
     let options = AuditOptions {
         audit_policy_file: Some(policy_file),
@@ -171,7 +172,8 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
     const STRATEGIC: &str = "application/strategic-merge-patch+json";
     const JSON: &str = "application/json";
     let a = audited(&format!("{COMPLETE}rules: [{{level: Metadata, users: [admin]}}]")).await;
-    let (secrets, config_map) = (SECRET.trim_end_matches("/o"), &format!("{CONFIG_MAPS}/o"));
+    let secrets = SECRET.trim_end_matches("/o");
+    let config_map = &format!("{CONFIG_MAPS}/o");
     // The value is valid base64, so a Secret stores it as it is.
     for collection in [secrets, CONFIG_MAPS] {
         a.server.post(collection, &json!({"metadata": {"name": "o"}, "data": {"k": "31415926"}})).await.is(201);
@@ -181,7 +183,8 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
     a.take();
     let mut requests =
         vec![("POST", "/apis/example.com/v1/namespaces/default/widgets", JSON, r#"{"spec":"31415926"}"#)];
-    let (strict, applied) = (format!("{SECRET}?fieldValidation=Strict"), format!("{SECRET}?fieldManager=m"));
+    let strict = format!("{SECRET}?fieldValidation=Strict");
+    let applied = format!("{SECRET}?fieldManager=m");
     for path in [SECRET, config_map] {
         requests.extend([
             ("PATCH", path, MERGE, r#"{"immutable":"yes"}"#),

@@ -101,7 +101,8 @@ async fn with_insecure_requests_a_node_asks_for_the_certificate_of_another() {
 async fn without_the_uid_header_an_extension_server_gets_no_uid() {
     for (enabled, expected) in [(true, Some("admin")), (false, None)] {
         let server = server(Gate::RemoteRequestHeaderUID, enabled).await;
-        let (extension, path) = (TestServer::start(MockResponses::default()).await, format!("{BASE}/things"));
+        let extension = TestServer::start(MockResponses::default()).await;
+        let path = format!("{BASE}/things");
         extension.responses.set(&path, 200, json!({"items": []}));
         register(&server, &extension).await;
         server.wait_until(&path, |response| response["items"].is_array()).await;

@@ -213,8 +213,8 @@ async fn every_verb_of_every_resource_needs_exactly_its_permission() {
             assert!(!is_denied(&server, "nobody", permission).await, "{}", permission.path);
             continue;
         }
-        let (case, user) =
-            (format!("{} {} ({})", permission.verb, permission.resource, permission.path), format!("user-{i}"));
+        let case = format!("{} {} ({})", permission.verb, permission.resource, permission.path);
+        let user = format!("user-{i}");
         assert!(is_denied(&server, "nobody", permission).await, "{case} is open to everybody");
         grant(&server, &user, &[rule(&[permission.verb], &permission.group, &[&permission.resource])]).await;
         assert!(!is_denied(&server, &user, permission).await, "{case} is denied despite the permission");

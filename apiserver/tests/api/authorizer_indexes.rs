@@ -47,7 +47,8 @@ async fn no_request_is_denied_during_a_reload() {
         ["rbac.authorization.k8s.io/clusterroles", "rbac.authorization.k8s.io/clusterrolebindings", "core/pods"]
             .map(|resource| server.store.resource(&format!("/registry/{resource}/")).unwrap());
     resources.iter().for_each(|resource| resource.add_event_handler(reloads.clone()));
-    let (app, done) = (server.app.clone(), Arc::new(AtomicBool::new(false)));
+    let app = server.app.clone();
+    let done = Arc::new(AtomicBool::new(false));
     let is_done = done.clone();
     let requests = std::thread::spawn(move || {
         let users = [User::new("zoe", &[]), node()];

@@ -176,7 +176,8 @@ async fn a_node_creates_only_its_own_slices() {
     let kubelet = [("impersonate-user", "system:node:n1"), ("impersonate-group", "system:nodes")];
     for version in VERSIONS {
         for (node, code) in [("n1", 201), ("n2", 403)] {
-            let (path, body) = (format!("{}?dryRun=All", slices(version)), slice(version, node, json!({})).to_string());
+            let path = format!("{}?dryRun=All", slices(version));
+            let body = slice(version, node, json!({})).to_string();
             server.call_with("POST", &path, &kubelet, Some(body)).await.is(code);
         }
     }

@@ -91,7 +91,8 @@ async fn crd_deletion_bypasses_webhooks() {
     let server = Server::start().await;
     let mut crd = widget_crd(json!({"type": "object"}));
     let mut other_version = crd["spec"]["versions"][0].clone();
-    (other_version["name"], other_version["storage"]) = (json!("v2"), json!(false));
+    other_version["name"] = json!("v2");
+    other_version["storage"] = json!(false);
     crd["spec"]["versions"].as_array_mut().unwrap().insert(0, other_version);
     let conversion_webhook = json!({"service": {"namespace": "default", "name": "missing"}});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": {"clientConfig": conversion_webhook, "conversionReviewVersions": ["v1"]}});

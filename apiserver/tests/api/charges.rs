@@ -111,7 +111,8 @@ async fn each_object_has_its_own_revision_at_every_feature_level() {
         if shares_revisions {
             backend(&server).share_revisions();
         }
-        let (before, mut versions) = (backend(&server).transactions(), HashSet::new());
+        let before = backend(&server).transactions();
+        let mut versions = HashSet::new();
         let responses = join_all((0..20).map(|index| create(&server, index))).await;
         let transactions = backend(&server).transactions() - before;
         assert!(if shares_revisions { transactions == 20 } else { transactions <= 10 }, "{transactions}");
@@ -127,8 +128,10 @@ async fn each_object_has_its_own_revision_at_every_feature_level() {
 async fn failed_requests_are_not_charged_and_delay_no_other() {
     let server = distant("configmaps", 100).await;
     join_all((0..10).map(|index| create(&server, format!("old{index}")))).await;
-    let (dry_run, late) = (format!("{CONFIG_MAPS}?dryRun=All"), format!("{CONFIG_MAPS}?timeout=1ms"));
-    let (started, other) = (Instant::now(), config_map("other"));
+    let dry_run = format!("{CONFIG_MAPS}?dryRun=All");
+    let late = format!("{CONFIG_MAPS}?timeout=1ms");
+    let started = Instant::now();
+    let other = config_map("other");
     let (existing, twins, cancelled, dry_run, late, elapsed) = tokio::join!(
         join_all((0..10).map(|index| create(&server, format!("old{index}")))),
         join_all((0..10).map(|_| create(&server, "twin"))),
@@ -162,7 +165,8 @@ async fn a_write_that_fails_in_the_store_leaves_its_room_to_another() {
 async fn a_client_does_not_wait_for_the_event_of_its_last_charge() {
     let server = distant("configmaps", 5).await;
     backend(&server).hold_events();
-    let (started, before) = (Instant::now(), backend(&server).transactions());
+    let started = Instant::now();
+    let before = backend(&server).transactions();
     for index in 0..5 {
         create(&server, index).await.is(201);
     }
@@ -200,7 +204,8 @@ async fn updates_are_charged_in_batches() {
         let created = server.post(SERVICES, &service).await.is(201).json();
         format!("{SERVICES}/{}", created["metadata"]["name"].as_str().unwrap())
     };
-    let (paths, patch) = (join_all((0..10).map(path)).await, json!({"spec": {"type": "NodePort"}}));
+    let paths = join_all((0..10).map(path)).await;
+    let patch = json!({"spec": {"type": "NodePort"}});
     let started = Instant::now();
     let responses = join_all(paths.iter().map(|path| server.patch(path, MERGE, &patch))).await;
     assert!(started.elapsed() < COMMIT * 4, "{:?}", started.elapsed());
@@ -251,7 +256,8 @@ async fn conflicts_on_shared_keys_do_not_repeat_admission() {
 #[tokio::test]
 async fn a_requested_address_or_port_is_never_replaced() {
     let server = distant("pods", 1).await;
-    let (mut by_address, mut by_port) = (service("s", 1), service("s", 1));
+    let mut by_address = service("s", 1);
+    let mut by_port = service("s", 1);
     by_address["spec"]["clusterIP"] = "10.0.0.9".into();
     by_port["spec"]["ports"][0]["nodePort"] = 30_009.into();
     for body in [by_address, by_port] {

@@ -39,7 +39,8 @@ async fn concurrent_services_get_different_addresses_and_ports() {
             (created["spec"]["clusterIP"].to_string(), created["spec"]["ports"][0]["nodePort"].to_string())
         })
     });
-    let (mut addresses, mut ports) = (HashSet::new(), HashSet::new());
+    let mut addresses = HashSet::new();
+    let mut ports = HashSet::new();
     for create in creates.collect::<Vec<_>>() {
         let (address, port) = create.await.unwrap();
         assert!(addresses.insert(address) && ports.insert(port));

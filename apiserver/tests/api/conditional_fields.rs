@@ -42,7 +42,8 @@ struct Leaf<'s> {
 }
 
 fn leaves(schema: &Schema) -> Vec<Leaf<'_>> {
-    let (mut found, mut pending) = (Vec::new(), vec![Leaf { path: String::new(), fields: Vec::new(), schema }]);
+    let mut found = Vec::new();
+    let mut pending = vec![Leaf { path: String::new(), fields: Vec::new(), schema }];
     while let Some(at) = pending.pop() {
         match at.schema.node() {
             Node::List(list) => pending.push(Leaf { path: at.path + "[0]", schema: list.items(), ..at }),
@@ -102,7 +103,8 @@ impl Leaf<'_> {
 /// Whether `value` would be stored at `leaf` of the kind's sample: it is neither dropped nor named by an error.
 fn is_stored(kind: &Kind, sample: &Value, leaf: &Leaf<'_>, value: Value, features: Features) -> bool {
     let context = Context { features, now: "2026-01-01T00:00:00Z", ..Context::default() };
-    let (mut old, mut object) = (sample.clone(), sample.clone());
+    let mut old = sample.clone();
+    let mut object = sample.clone();
     let errors = if leaf.path.starts_with("status.") && kind.descriptor.has_status() {
         kind.default(&mut old);
         kind.prepare_create(&mut old, &context);
@@ -120,7 +122,8 @@ fn is_stored(kind: &Kind, sample: &Value, leaf: &Leaf<'_>, value: Value, feature
     // The errors of resource.k8s.io/v1beta1 have the paths of v1.
     let normalized = |path: &str| path.replace(".[", "[").replace(".exactly.", ".").replace(".basic.", ".");
     let is_named = |field: &str| {
-        let (field, path) = (normalized(field), normalized(&leaf.path));
+        let field = normalized(field);
+        let path = normalized(&leaf.path);
         path.starts_with(&field) || field.starts_with(path.trim_end_matches("[k]"))
     };
     !leaf.get(&object).is_null() && !errors.iter().any(|error| is_named(&error.field))
@@ -136,7 +139,8 @@ fn consecutive_releases() -> impl Iterator<Item = (Release, Release)> {
 
 #[test]
 fn every_new_field_is_validated_or_dropped_by_its_gate() {
-    let (mut checked, mut unchecked) = (0, BTreeSet::new());
+    let mut checked = 0;
+    let mut unchecked = BTreeSet::new();
     // Up to the baseline, generated requests check the fields against kube-apiserver, which leaves some unvalidated.
     for (previous, release) in consecutive_releases().filter(|(_, release)| *release > Release::BASELINE) {
         for features in [Features::defaults(release), with_all_gates(release)] {
@@ -238,7 +242,8 @@ fn every_new_field_of_a_request_that_is_not_stored_is_dropped() {
 }
 
 async fn serving(minor: u8, gates: &str) -> Server {
-    let (emulated_version, feature_gates) = (Some(Release::new(minor)), vec![gates.to_owned()]);
+    let emulated_version = Some(Release::new(minor));
+    let feature_gates = vec![gates.to_owned()];
     Server::with_config(Config { emulated_version, feature_gates, ..without_service_accounts() }).await
 }
 
@@ -251,7 +256,8 @@ fn pod(name: &str, spec: Value) -> Value {
 #[tokio::test]
 async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_is_dropped_silently() {
     let volumes = |empty_dir: Value| json!({"volumes": [{"name": "v", "emptyDir": empty_dir}]});
-    let (given, path) = (pod("p", volumes(json!({"mode": 448}))), format!("{PODS}/p"));
+    let given = pod("p", volumes(json!({"mode": 448})));
+    let path = format!("{PODS}/p");
     let unknown = r#"unknown field "spec.volumes[0].emptyDir.mode""#;
     for (minor, is_unknown) in [(36, true), (37, false)] {
         let server = serving(minor, "").await;
@@ -263,7 +269,8 @@ async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_
         stored["spec"]["volumes"] = given["spec"]["volumes"].clone();
 
         let strict = "?fieldValidation=Strict&fieldManager=test&dryRun=All";
-        let (collection, path) = (format!("{PODS}{strict}"), format!("{path}{strict}"));
+        let collection = format!("{PODS}{strict}");
+        let path = format!("{path}{strict}");
         let undeclared = r#".spec.volumes[name="v"].emptyDir.mode: field not declared in schema"#;
         for (response, code, message) in [
             (server.post(&collection, &pod("q", given["spec"].clone())).await, 400, unknown),
@@ -291,7 +298,8 @@ async fn the_gates_of_a_spec_and_of_a_status_follow_the_flag() {
         let server = serving(37, &format!("DeploymentReplicaSetTerminatingReplicas={enabled}")).await;
         let sample = samples().into_iter().find(|sample| sample.text("kind") == "Deployment").unwrap();
         server.post(&sample.collection, &sample.object).await.is(201);
-        let (path, status) = (sample.path() + "/status", json!({"status": {"terminatingReplicas": 1}}));
+        let path = sample.path() + "/status";
+        let status = json!({"status": {"terminatingReplicas": 1}});
         let patched = server.patch(&path, MERGE, &status).await.is(200).json();
         assert_eq!(patched["status"]["terminatingReplicas"].is_set(), enabled);
     }

@@ -101,7 +101,8 @@ async fn all_write_verbs_succeed_under_contention() {
 async fn concurrent_evictions_under_one_budget_succeed() {
     const BUDGETS: &str = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
     let cluster = Cluster::start(1).await;
-    let (server, labels) = (&cluster.0[0], json!({"app": "a"}));
+    let server = &cluster.0[0];
+    let labels = json!({"app": "a"});
     let budget = json!({"metadata": {"name": "b"}, "spec": {"minAvailable": 1, "selector": {"matchLabels": labels}}});
     server.post(BUDGETS, &budget).await.is(201);
     let status = json!({"observedGeneration": 1, "disruptionsAllowed": 20, "currentHealthy": 21, "desiredHealthy": 1});
@@ -137,7 +138,8 @@ async fn writers_that_hang_do_not_block_a_new_one() {
         let _guard = server.app.key_locks.lock("/registry/core/configmaps/default/a".to_owned()).await;
         std::future::pending::<()>().await;
     };
-    let (path, patch) = (format!("{CONFIG_MAPS}/a"), json!({"data": {"k": "w"}}));
+    let path = format!("{CONFIG_MAPS}/a");
+    let patch = json!({"data": {"k": "w"}});
     tokio::select! {
         biased;
         _ = join_all((0..100).map(|_| hang())) => unreachable!(),

@@ -101,7 +101,8 @@ async fn a_list_stops_at_its_deadline() {
 #[tokio::test]
 async fn watcher_yields_while_its_filter_matches_nothing() {
     let server = Server::start().await;
-    let (resource, before) = (populate(&server, 0).await, server.store.revision());
+    let resource = populate(&server, 0).await;
+    let before = server.store.revision();
     let watch = async |start| {
         let last =
             Filter { accepts: Arc::new(|object| object.name() == "c0999"), reads_bodies: false, required_label: None };

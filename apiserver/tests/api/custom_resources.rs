@@ -137,7 +137,8 @@ async fn crd_update_takes_effect_on_every_front_end_immediately() {
     create_crd(&first, &widget_crd(json!({"type": "object"}))).await;
     let mut properties = json!({});
     for round in 0..20 {
-        let (field, name) = (format!("f{round}"), format!("w{round}"));
+        let field = format!("f{round}");
+        let name = format!("w{round}");
         properties[&field] = json!({"type": "integer", "default": round});
         update_crd_versions(&first, versions(json!({"type": "object", "properties": properties}))).await;
         let created = second.post(WIDGETS, &widget(&name, json!({field: 7}))).await.is(201).json();
@@ -166,7 +167,8 @@ async fn discovery_lists_every_established_crd() {
     bootstrap::run(first.app.clone(), 6443).await;
     let second = Server::on_store(without_service_accounts(), store);
     for round in 0..30 {
-        let (plural, group) = (format!("things{round}"), format!("g{}.example.com", round % 3));
+        let plural = format!("things{round}");
+        let group = format!("g{}.example.com", round % 3);
         let mut crd = widget_crd(json!({"type": "object"}));
         crd["metadata"]["name"] = format!("{plural}.{group}").into();
         crd["spec"]["group"] = group.as_str().into();
@@ -222,7 +224,8 @@ async fn defaults_apply_after_a_storage_version_change() {
     let server = Server::start().await;
     let version = |name: &str, storage: bool, properties: Value| {
         let mut version = versions(json!({"type": "object", "properties": properties}))[0].clone();
-        (version["name"], version["storage"]) = (name.into(), storage.into());
+        version["name"] = name.into();
+        version["storage"] = storage.into();
         version
     };
     let old = json!({"a": {"type": "string"}});
@@ -346,7 +349,8 @@ async fn creates_are_rejected_while_the_crd_terminates() {
 #[tokio::test]
 async fn object_that_outlived_its_crd_is_pruned_and_defaulted_by_a_write() {
     let server = Server::start().await;
-    let (crd, path) = (format!("{CRDS}/widgets.example.com"), format!("{WIDGETS}/held"));
+    let crd = format!("{CRDS}/widgets.example.com");
+    let path = format!("{WIDGETS}/held");
     create_crd(&server, &widget_crd(json!({"type": "object", "properties": {"old": {"type": "integer"}}}))).await;
     let mut held = widget("held", json!({"old": 1}));
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);

@@ -41,7 +41,8 @@ async fn a_device_gains_fields_only_with_their_gate_and_keeps_them_without() {
         let on = Server::with_config(with_gate(gate, true)).await;
         let off = join(&on, with_gate(gate, false)).await;
         for version in VERSIONS {
-            let (mut sent, path) = (slice(version, version, fields.clone()), slices(version));
+            let mut sent = slice(version, version, fields.clone());
+            let path = slices(version);
             let dropped = off.post(&format!("{path}?dryRun=All"), &sent).await.is(201).json();
             assert_eq!(dropped["spec"], slice(version, version, json!({}))["spec"], "{gate}");
             assert_eq!(on.post(&path, &sent).await.is(201).json()["spec"], sent["spec"], "{gate}");

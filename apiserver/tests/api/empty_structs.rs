@@ -43,7 +43,8 @@ struct Place {
 }
 
 fn places(schema: &Schema) -> Vec<Place> {
-    let (mut found, mut pending) = (Vec::new(), vec![(String::new(), schema)]);
+    let mut found = Vec::new();
+    let mut pending = vec![(String::new(), schema)];
     while let Some((path, schema)) = pending.pop() {
         match schema.node() {
             Node::List(list) => pending.push((path + "/0", list.items())),
@@ -102,7 +103,8 @@ fn is_rejected(kind: &Kind, subresource: &str, new: &Value, old: &Value) -> bool
 
 #[test]
 fn no_pointer_of_an_immutable_part_can_be_set_or_cleared() {
-    let (kinds, mut accepted) = (stored_kinds(context("").features), Vec::new());
+    let kinds = stored_kinds(context("").features);
+    let mut accepted = Vec::new();
     for (name, subresource, part) in IMMUTABLE_PARTS {
         let (kind, sample) = kinds.iter().find(|(kind, _)| kind.descriptor.kind == name).unwrap();
         let mut pointers = places(&kind.schema);
@@ -124,7 +126,8 @@ fn no_pointer_of_an_immutable_part_can_be_set_or_cleared() {
 
 #[test]
 fn the_generation_rises_for_a_pointer_and_for_no_other_empty_struct() {
-    let (mut raised, mut wrong) = (0, Vec::new());
+    let mut raised = 0;
+    let mut wrong = Vec::new();
     for (kind, sample) in stored_kinds(context("").features).iter().filter(|(kind, _)| kind.descriptor.generation) {
         for place in places(&kind.schema).iter().filter(|place| place.path.starts_with("/spec/")) {
             let [mut new, old] = place.variants(kind, sample);

@@ -82,7 +82,8 @@ async fn a_front_end_has_one_lease_that_a_restart_renews() {
     for lease in leases {
         assert_eq!(lease["metadata"]["labels"]["apiserver.kubernetes.io/identity"], "kube-apiserver");
         assert_eq!(lease["spec"]["leaseDurationSeconds"], 3600);
-        let (name, holder) = (&lease["metadata"]["name"], &lease["spec"]["holderIdentity"]);
+        let name = &lease["metadata"]["name"];
+        let holder = &lease["spec"]["holderIdentity"];
         assert!(holder.as_str().unwrap().starts_with(name.as_str().unwrap()), "{lease}");
     }
 }

@@ -167,8 +167,10 @@ impl Client {
 
     /// Creates, reads, lists, watches, replaces, patches, applies and deletes an object.
     async fn run_lifecycle(&mut self, sample: &Sample) {
-        let (api_version, kind) = (sample.text("apiVersion").to_owned(), sample.text("kind").to_owned());
-        let (media_type, path) = (self.format.content_type(), sample.path());
+        let api_version = sample.text("apiVersion").to_owned();
+        let kind = sample.text("kind").to_owned();
+        let media_type = self.format.content_type();
+        let path = sample.path();
 
         let body = self.format.write(&sample.object, &schema(&api_version, &kind));
         let (created, _) = self.object(sample, "POST", &sample.collection, media_type, Some(body)).await;
@@ -253,7 +255,8 @@ async fn run_lifecycles(release: Release, format: Format) {
     let mut config = Config { emulated_version: Some(release), ..serving_every_kind() };
     config.feature_gates.push("CBORServingAndStorage=true".to_owned());
     let mut client = Client { server: Server::with_config(config).await, format, responses: 0 };
-    let (mut samples, served) = (samples(), client.server.app.kinds.load_full());
+    let mut samples = samples();
+    let served = client.server.app.kinds.load_full();
     samples.retain(|sample| {
         let is_of_kind = |kind: &Arc<Kind>| {
             kind.api_version == sample.text("apiVersion") && kind.descriptor.kind == sample.text("kind")

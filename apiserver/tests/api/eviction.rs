@@ -146,7 +146,8 @@ async fn a_resource_that_must_be_cached_stops_growing_and_can_be_deleted() {
 
 #[tokio::test]
 async fn all_resources_share_the_budget_for_history() {
-    let (server, shares) = (Server::start().await, MemoryShares::of(64 << 20));
+    let server = Server::start().await;
+    let shares = MemoryShares::of(64 << 20);
     server.store.set_memory(shares);
     for path in [CONFIG_MAPS, "/api/v1/namespaces/default/secrets", "/api/v1/namespaces/default/serviceaccounts"] {
         server.post(path, &json!({"metadata": {"name": "a"}})).await.is(201);

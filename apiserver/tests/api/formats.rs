@@ -224,7 +224,8 @@ async fn an_empty_table_has_null_rows_if_its_kind_has_no_printer() {
 #[tokio::test]
 async fn duplicate_yaml_keys_are_one_error_or_several_warnings() {
     let server = Server::start().await;
-    let (yaml, body) = ([("content-type", "application/yaml")], "metadata:\n  name: a\n  name: b\n  name: c\n");
+    let yaml = [("content-type", "application/yaml")];
+    let body = "metadata:\n  name: a\n  name: b\n  name: c\n";
     let strict = format!("{CONFIG_MAPS}?fieldValidation=Strict");
     let message = server.call_with("POST", &strict, &yaml, Some(body)).await.is(400).message();
     assert!(

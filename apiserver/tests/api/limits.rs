@@ -114,10 +114,8 @@ async fn the_deepest_crd_is_served_and_published() {
         let document = server.call_with("GET", path, &[("accept", accept)], None::<String>).await.is(200);
         assert!(String::from_utf8_lossy(&document.body).contains("color"), "{accept}");
     }
-    let (crd, protobuf) = (
-        "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/trees.example.org",
-        "application/vnd.kubernetes.protobuf",
-    );
+    let crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/trees.example.org";
+    let protobuf = "application/vnd.kubernetes.protobuf";
     let read = server.call_with("GET", crd, &[("accept", protobuf)], None::<String>).await.is(200);
     let put = server.call_with("PUT", crd, &[("content-type", protobuf)], Some(read.body)).await;
     // A controller may have written the status in between.

@@ -66,7 +66,8 @@ async fn a_kubelet_renews_its_lease_at_once_and_resumes_its_watches_later() {
 
 #[tokio::test(start_paused = true)]
 async fn single_objects_are_read_and_written_but_no_collection_looks_empty() {
-    let (server, path) = (loading("pods", without_service_accounts()).await, format!("{PODS}/a"));
+    let server = loading("pods", without_service_accounts()).await;
+    let path = format!("{PODS}/a");
     server.post(PODS, &pod()).await.is(201);
     for query in ["", "?dryRun=All"] {
         server.post(&format!("{PODS}{query}"), &pod()).await.is(409);

@@ -126,7 +126,8 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
         server.post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.is(201);
         server.post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding).await.is(201);
         let directory = tempfile::tempdir().unwrap();
-        let (rules, log) = (directory.path().join("policy.yaml"), directory.path().join("audit.log"));
+        let rules = directory.path().join("policy.yaml");
+        let log = directory.path().join("audit.log");
         let text =
             "{apiVersion: audit.k8s.io/v1, kind: Policy, omitStages: [RequestReceived], rules: [{level: Metadata}]}";
         std::fs::write(&rules, format!("---\n{text}")).unwrap();

@@ -29,10 +29,8 @@ async fn watch_list() {
     for enabled in [true, false] {
         let server = Server::with_config(with_gate("WatchList", enabled)).await;
         server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
-        let (streamed, plain) = (
-            format!("{CONFIG_MAPS}?{STREAMED_LIST}&timeoutSeconds=1"),
-            format!("{CONFIG_MAPS}?watch=1&allowWatchBookmarks=true&timeoutSeconds=1"),
-        );
+        let streamed = format!("{CONFIG_MAPS}?{STREAMED_LIST}&timeoutSeconds=1");
+        let plain = format!("{CONFIG_MAPS}?watch=1&allowWatchBookmarks=true&timeoutSeconds=1");
         let (streamed, plain) = tokio::join!(server.get(&streamed), server.get(&plain));
         let streamed = String::from_utf8(streamed.is(if enabled { 200 } else { 422 }).body).unwrap();
         assert!(streamed.contains(if enabled { "initial-events-end" } else { "unless the WatchList feature gate" }));

@@ -212,7 +212,8 @@ async fn fetches_of_an_oidc_issuers_keys_are_dated() {
     std::fs::write(&ca, &issuer.ca_pem).unwrap();
     let mut config = Config::default();
     let options = &mut config.authentication;
-    (options.oidc_issuer_url, options.oidc_client_id) = (issuer.url.clone(), "kuorum".to_owned());
+    options.oidc_issuer_url = issuer.url.clone();
+    options.oidc_client_id = "kuorum".to_owned();
     options.oidc_ca_file = Some(ca.path().to_owned());
     let server = Server::with_config(config.clone()).await;
     let oidc = server.app.authenticator.tokens.oidc.load()[0].clone();

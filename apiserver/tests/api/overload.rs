@@ -57,7 +57,8 @@ async fn read_objects(response: &mut Response, link: &Mutex<()>) {
 
 #[tokio::test(start_paused = true)]
 async fn in_a_flood_of_lists_those_that_start_complete_and_the_rest_get_429() {
-    let (server, link) = (server(1_000_000).await, Mutex::new(()));
+    let server = server(1_000_000).await;
+    let link = Mutex::new(());
     create_large_objects(&server).await;
     // Sharing the link, all of these would take twice their timeout.
     let deadline = Instant::now() + Duration::from_secs(12);

@@ -11,7 +11,9 @@ const OBJECTS: usize = 100;
 
 /// Writes a ConfigMap directly to the store, which is faster than a request.
 pub async fn put(server: &Server, namespace: &str, index: usize, bytes: usize) {
-    let (head, digit, pad) = (r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"#, index % 10, "x".repeat(bytes));
+    let head = r#"{"kind":"ConfigMap","apiVersion":"v1","metadata":{"#;
+    let digit = index % 10;
+    let pad = "x".repeat(bytes);
     let metadata = format!(r#""name":"c{index:03}","namespace":"{namespace}","labels":{{"digit":"{digit}"}}"#);
     let value = value::pack(format!(r#"{head}{metadata}}},"data":{{"k":"{pad}"}}}}"#).as_bytes(), head.len() as u32);
     let txn = Txn::new().put(format!("/registry/core/configmaps/{namespace}/c{index:03}"), value);
@@ -95,7 +97,8 @@ async fn pages_of_a_past_revision_ignore_later_changes() {
             overflow_ring(&server, "other").await;
         }
         for (selector, expected) in lists {
-            let (mut position, mut listed) = (Some(format!("resourceVersion={revision}")), Vec::new());
+            let mut position = Some(format!("resourceVersion={revision}"));
+            let mut listed = Vec::new();
             while let Some(from) = position {
                 let page = list(&server, &format!("{selector}&limit=3&{from}")).await;
                 position = page["metadata"]["continue"].as_str().map(|token| format!("continue={token}"));

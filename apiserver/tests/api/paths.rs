@@ -70,7 +70,11 @@ impl Probe {
         .await;
         let captures = DENIED.captures(&denial.message).unwrap_or_else(|| panic!("{self:?}: {denial:?}"));
         let part = |index| captures.get(index).map_or("", |part| part.as_str()).to_owned();
-        let (verb, resource, subresource, group, namespace) = (part(1), part(2), part(3), part(4), part(5));
+        let verb = part(1);
+        let resource = part(2);
+        let subresource = part(3);
+        let group = part(4);
+        let namespace = part(5);
         AuthorizedAttributes { verb, group, resource, subresource, namespace, name: denial.status_name }
     }
 }
@@ -145,7 +149,8 @@ struct ResponseSummary {
 
 impl ResponseSummary {
     async fn read(response: Response) -> ResponseSummary {
-        let (code, streams) = (response.status().as_u16(), response.body().is_open_ended());
+        let code = response.status().as_u16();
+        let streams = response.body().is_open_ended();
         let body = response.into_body().collect().await.unwrap().to_bytes();
         let documents: Result<Vec<Value>, _> = serde_json::Deserializer::from_slice(&body).into_iter().collect();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
@@ -237,7 +242,8 @@ async fn compare_with_canonical(subject: Subject) -> usize {
     canonical.dedup();
     let expected: HashMap<_, _> = canonical.iter().zip(outcomes(&subject, None, &canonical).await).collect();
     for (probe, got, authorized, canonical) in &served {
-        let (want, context) = (&expected[canonical], format!("{probe:?} is authorized as {authorized:?}"));
+        let want = &expected[canonical];
+        let context = format!("{probe:?} is authorized as {authorized:?}");
         assert_eq!((got.code, got.form, &got.message), (want.code, want.form, &want.message), "{context}");
         // Selectors that are not part of the attributes may narrow the result further.
         assert!(got.objects.is_subset(&want.objects), "{context}: {got:?}");

@@ -104,7 +104,8 @@ async fn resize_obeys_quotas_and_limit_ranges() {
     server.post("/api/v1/namespaces/default/limitranges", &limits).await.is(201);
     let resized =
         |cpu: &str| json!([{"op": "replace", "path": "/spec/containers/0/resources/requests/cpu", "value": cpu}]);
-    let (path, kind) = (format!("{PODS}/a/resize"), "application/json-patch+json");
+    let path = format!("{PODS}/a/resize");
+    let kind = "application/json-patch+json";
     let rejected = server.patch(&path, kind, &resized("600m")).await.is(403).message();
     assert!(rejected.contains("exceeded quota: few, requested: requests.cpu=500m"), "{rejected}");
     let rejected = server.patch(&path, kind, &resized("20m")).await.is(403).message();

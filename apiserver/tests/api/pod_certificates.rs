@@ -60,7 +60,8 @@ fn issued(key: &KeyPair, name: &str, minutes: [i64; 3]) -> Value {
     let now = OffsetDateTime::now_utc().replace_nanosecond(0).unwrap();
     let times = minutes.map(|minutes| now + Duration::minutes(minutes));
     let mut params = CertificateParams::new([name.to_owned()]).unwrap();
-    (params.not_before, params.not_after) = (times[0], times[2]);
+    params.not_before = times[0];
+    params.not_after = times[2];
     let [start, refresh, end] = times.map(|time| time.format(&Rfc3339).unwrap());
     json!({
         "conditions": conditions(&["Issued"]), "certificateChain": params.self_signed(key).unwrap().pem(),
@@ -70,7 +71,8 @@ fn issued(key: &KeyPair, name: &str, minutes: [i64; 3]) -> Value {
 
 #[tokio::test]
 async fn a_request_proves_possession_of_a_strong_key() {
-    let (server, key) = (Server::start().await, KeyPair::generate().unwrap());
+    let server = Server::start().await;
+    let key = KeyPair::generate().unwrap();
     let valid = spec(&key);
     let mut forged = stub(&key);
     *forged.last_mut().unwrap() ^= 1;
@@ -103,7 +105,8 @@ async fn a_request_proves_possession_of_a_strong_key() {
 #[tokio::test]
 async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
     let config = Config { runtime_config: vec!["certificates.k8s.io/v1beta1=true".to_owned()], ..Config::default() };
-    let (server, key) = (Server::with_config(config).await, KeyPair::generate().unwrap());
+    let server = Server::with_config(config).await;
+    let key = KeyPair::generate().unwrap();
     let public_key = STANDARD.encode(key.subject_public_key_info());
     let proving = |uid: &[u8]| {
         let proof = STANDARD.encode(key.sign(uid).unwrap());
@@ -134,7 +137,8 @@ async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
 
 #[tokio::test]
 async fn the_status_is_written_once_with_a_certificate_for_the_key() {
-    let (server, key) = (Server::start().await, KeyPair::generate().unwrap());
+    let server = Server::start().await;
+    let key = KeyPair::generate().unwrap();
     server.post(REQUESTS, &request("a", &spec(&key))).await.is(201);
     let write = async |status: &Value| {
         let patch = json!({"metadata": {"labels": {"a": "b"}}, "status": status});
@@ -217,7 +221,8 @@ async fn cluster() -> (Server, Value, Value) {
         });
         with(&spec(&KeyPair::generate().unwrap()), identities)
     };
-    let (own, other) = (on("n1", "web").await, on("n2", "other").await);
+    let own = on("n1", "web").await;
+    let other = on("n2", "other").await;
     (server, own, other)
 }
 
@@ -297,7 +302,8 @@ fn beta_only() -> Config {
 #[tokio::test]
 async fn the_cleaner_deletes_old_requests_in_either_version() {
     for (config, path) in [(without_service_accounts(), REQUESTS), (beta_only(), BETA_REQUESTS)] {
-        let (server, spec) = (Server::with_config(config).await, spec(&KeyPair::generate().unwrap()));
+        let server = Server::with_config(config).await;
+        let spec = spec(&KeyPair::generate().unwrap());
         server.post(path, &request("new", &spec)).await.is(201);
         // Clients cannot set the creation time, so the old request goes straight into the store.
         let head = r#"{"kind":"PodCertificateRequest","apiVersion":"certificates.k8s.io/v1","metadata":{"#;

@@ -25,11 +25,13 @@ async fn binding_sets_no_annotation_or_label_that_an_update_could_not() {
     const APP_ARMOR: &str = "container.apparmor.security.beta.kubernetes.io";
     let server = Server::start().await;
     let spec = json!({"containers": [{"name": "c", "image": "i"}, {"name": "confined", "image": "i"}]});
-    let (added, existing) = (format!("{APP_ARMOR}/c"), format!("{APP_ARMOR}/confined"));
+    let added = format!("{APP_ARMOR}/c");
+    let existing = format!("{APP_ARMOR}/confined");
     let metadata = json!({"name": "p", "annotations": {(existing.as_str()): "runtime/default"}});
     let created = server.post(PODS, &json!({"metadata": metadata, "spec": spec})).await.is(201).json();
     let binding = |map: &str, key: &str, value: &str| json!({"metadata": {"name": "p", map: {key: value}}, "target": {"name": "n"}});
-    let (path, large) = (format!("{PODS}/p/binding"), "x".repeat(256 * 1024));
+    let path = format!("{PODS}/p/binding");
+    let large = "x".repeat(256 * 1024);
     for (map, key, value, expected) in [
         ("annotations", added.as_str(), "unconfined", "may not add AppArmor annotations"),
         ("annotations", existing.as_str(), "unconfined", "may not remove or update AppArmor annotations"),

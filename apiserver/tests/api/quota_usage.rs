@@ -91,7 +91,8 @@ async fn pod_charge_covers_one_generated_claim() {
     let uid = &created["metadata"]["uid"];
     server.post(CLAIMS, &generated("m", 2, &json!("another-pod"))).await.is(403);
     server.post(CLAIMS, &generated("m", 3, uid)).await.is(403);
-    let (first, second) = (generated("m", 2, uid), generated("n", 2, uid));
+    let first = generated("m", 2, uid);
+    let second = generated("n", 2, uid);
     kuorum_cache_testing::InMemory::memory_backend(&server.store).unwrap().interleave_transactions();
     let (first, second) = tokio::join!(server.post(CLAIMS, &first), server.post(CLAIMS, &second));
     assert_eq!((first.code.min(second.code), first.code.max(second.code)), (201, 403));

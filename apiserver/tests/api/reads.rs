@@ -227,7 +227,8 @@ async fn initial_events_end_with_a_bookmark() {
     assert_eq!(bookmark["object"]["kind"], "ConfigMap");
     assert_eq!(bookmark["object"]["metadata"]["annotations"]["k8s.io/initial-events-end"], "true");
     // Only the first event of a Table watch has column definitions.
-    let (first, second) = (table.next().await.unwrap(), table.next().await.unwrap());
+    let first = table.next().await.unwrap();
+    let second = table.next().await.unwrap();
     assert!(first["object"]["columnDefinitions"].is_array());
     assert_eq!((&second["type"], &second["object"]["columnDefinitions"]), (&json!("BOOKMARK"), &Value::Null));
     server.post(CONFIG_MAPS, &config_map("b")).await.is(201);

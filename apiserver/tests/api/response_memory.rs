@@ -101,7 +101,8 @@ async fn lists_have_the_bytes_of_their_whole_encoding() {
     for index in 0..30 {
         server.post(CONFIG_MAPS, &config_map(&format!("c{index}"))).await.is(201);
     }
-    let (page, empty) = (format!("{CONFIG_MAPS}?limit=1"), format!("{CONFIG_MAPS}?labelSelector=none"));
+    let page = format!("{CONFIG_MAPS}?limit=1");
+    let empty = format!("{CONFIG_MAPS}?labelSelector=none");
     let get = async |path: &str, accept: String| {
         server.call_with("GET", path, &[("accept", &accept)], None::<&str>).await.is(200).body
     };
@@ -114,7 +115,9 @@ async fn lists_have_the_bytes_of_their_whole_encoding() {
         let separator = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{separator}resourceVersion={revision}&resourceVersionMatch=Exact");
         let compact = get(&path, format!("application/json{view}")).await;
-        let (list, mut indented, mut binary) = (codec::parse(&compact).unwrap(), Vec::new(), Vec::new());
+        let list = codec::parse(&compact).unwrap();
+        let mut indented = Vec::new();
+        let mut binary = Vec::new();
         codec::pretty(&compact, &mut indented);
         cbor::encode(&list, &mut binary);
         let encodings = [(INDENTED, indented), (YAML, yaml::write(&list).into_bytes()), (CBOR, binary)];

@@ -81,7 +81,8 @@ async fn one_watch_of_a_connection_ends_after_its_goaway_and_before_the_others()
 
 #[tokio::test]
 async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_current() {
-    let (pki, store) = (Pki::new(), Store::memory());
+    let pki = Pki::new();
+    let store = Store::memory();
     let running = start_on(config(&pki), store.clone()).await;
     wait::until_true("readiness", async || get(&pki, running.address, true, None, "/readyz").await.0 == 200).await;
     let connection = connect(&pki, running.address).await;
@@ -119,7 +120,8 @@ async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_cur
 
 #[tokio::test]
 async fn a_takeover_fails_no_health_check_and_keeps_the_registration() {
-    let (pki, store) = (Pki::new(), Store::memory());
+    let pki = Pki::new();
+    let store = Store::memory();
     let other = Config { advertise_address: Some([10, 1, 0, 2].into()), ..Config::default() };
     let other = Server::on_store(other, store.clone());
     let old = start_on(sharing(&pki, 0), store.clone()).await;
@@ -157,7 +159,8 @@ async fn only_a_running_front_end_at_another_address_can_take_clients() {
 }
 
 fn client_hello(pki: &Pki) -> Vec<u8> {
-    let (config, mut hello) = (Arc::new(pki.client_config(TLS12_AND_13)), Vec::new());
+    let config = Arc::new(pki.client_config(TLS12_AND_13));
+    let mut hello = Vec::new();
     rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap().write_tls(&mut hello).unwrap();
     hello
 }
@@ -166,7 +169,8 @@ fn client_hello(pki: &Pki) -> Vec<u8> {
 async fn stalled_handshakes_delay_no_other() {
     let pki = Pki::new();
     let running = start_ready(&pki, config(&pki)).await;
-    let (hello, mut stalled) = (client_hello(&pki), Vec::new());
+    let hello = client_hello(&pki);
+    let mut stalled = Vec::new();
     for sent in [0, hello.len() / 2, hello.len()].repeat(20) {
         let mut socket = TcpStream::connect(running.address).await.unwrap();
         socket.write_all(&hello[..sent]).await.unwrap();

@@ -29,14 +29,16 @@ async fn assert_resumable(server: &Server, path: &str, version: &str, count: usi
 
 #[tokio::test(start_paused = true)]
 async fn an_object_that_charges_several_quotas() {
-    let (server, quotas) = (Server::start().await, format!("{CORE}/resourcequotas"));
+    let server = Server::start().await;
+    let quotas = format!("{CORE}/resourcequotas");
     for name in ["a", "b", "c"] {
         let hard = json!({"configmaps": "10"});
         server.post(&quotas, &json!({"metadata": {"name": name}, "spec": {"hard": hard}})).await.is(201);
         let status = json!({"status": {"hard": hard, "used": {"configmaps": "0"}}});
         server.patch(&format!("{quotas}/{name}/status"), MERGE, &status).await.is(200);
     }
-    let (before, maps) = (version_of(&server.get(&quotas).await.json()), format!("{CORE}/configmaps"));
+    let before = version_of(&server.get(&quotas).await.json());
+    let maps = format!("{CORE}/configmaps");
     let created = server.post(&maps, &json!({"metadata": {"name": "a"}})).await.is(201).json();
     assert_resumable(&server, &quotas, &before, 3).await;
     assert_eq!(version_of(&server.get(&format!("{maps}/a")).await.json()), version_of(&created));
@@ -46,7 +48,8 @@ async fn an_object_that_charges_several_quotas() {
 async fn a_service_that_takes_and_releases_two_addresses() {
     let ranges = vec!["10.9.0.0/24".to_owned(), "fd00:9::/112".to_owned()];
     let server = Server::with_config(Config { service_cluster_ip_range: ranges, ..Config::default() }).await;
-    let (before, services) = (version_of(&server.get(ADDRESSES).await.json()), format!("{CORE}/services"));
+    let before = version_of(&server.get(ADDRESSES).await.json());
+    let services = format!("{CORE}/services");
     let spec = json!({"type": "NodePort", "ipFamilyPolicy": "RequireDualStack", "ports": [{"port": 80}]});
     let created = server.post(&services, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(201).json();
     let deleted = server.delete(&format!("{services}/a")).await.is(200).json();

@@ -45,7 +45,8 @@ pub fn serving_every_kind() -> Config {
 
 /// Returns the stored kinds that are available under `features`, each with a valid object.
 pub fn stored_kinds(features: Features) -> Vec<(Arc<Kind>, Value)> {
-    let (registry, samples) = (Registry::serving(features, &|_| true).unwrap(), samples());
+    let registry = Registry::serving(features, &|_| true).unwrap();
+    let samples = samples();
     let with_sample = |kind: &Arc<Kind>| {
         let name = (kind.api_version.as_str(), kind.descriptor.kind);
         let sample = samples.iter().find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name);

@@ -119,7 +119,8 @@ async fn the_spellings_of_a_cluster_ip_share_one_allocation() {
 
 #[tokio::test]
 async fn the_generated_name_of_an_ip_address_has_no_suffix() {
-    let (server, path) = (Server::start().await, "/apis/networking.k8s.io/v1/ipaddresses");
+    let server = Server::start().await;
+    let path = "/apis/networking.k8s.io/v1/ipaddresses";
     let address =
         json!({"metadata": {"generateName": "192.0.2.1"}, "spec": {"parentRef": {"resource": "r", "name": "a"}}});
     assert_eq!(server.post(path, &address).await.is(201).json()["metadata"]["name"], "192.0.2.1");

@@ -46,7 +46,8 @@ async fn equal_versions_share_one_conversion_that_precedes_the_first_read() {
         return;
     }
     monitoring::start();
-    let (server, mut crd) = (Server::start().await, widget_crd(json!({"type": "object"})));
+    let server = Server::start().await;
+    let mut crd = widget_crd(json!({"type": "object"}));
     crd["spec"]["versions"][0]["schema"]["openAPIV3Schema"]["properties"]["action"] = json!({"type": "string"});
     create_crd(&server, &crd).await;
     // In the second object, `apiVersion` is not the first member.
@@ -58,7 +59,8 @@ async fn equal_versions_share_one_conversion_that_precedes_the_first_read() {
     let stored = server.get(WIDGETS).await.json()["items"].clone();
     tokio::spawn(warm_up::run(server.app.clone()));
     let mut versions = [crd["spec"]["versions"][0].clone(), crd["spec"]["versions"][0].clone()];
-    (versions[0]["storage"], versions[1]["name"]) = (false.into(), "v2".into());
+    versions[0]["storage"] = false.into();
+    versions[1]["name"] = "v2".into();
     let patch = json!({"spec": {"versions": versions.to_vec()}});
     server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch).await.is(200);
     while count(&server, SLOW_PATH, "conversion").await < 2 {
@@ -91,7 +93,8 @@ async fn a_recount_of_a_quota_reads_only_the_pods_that_have_changed() {
             .await
             .is(201);
     }
-    let (_controllers, quota) = (server.run_controllers("resourcequota-controller"), format!("{QUOTAS}/q"));
+    let _controllers = server.run_controllers("resourcequota-controller");
+    let quota = format!("{QUOTAS}/q");
     server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"cpu": "99"}}})).await.is(201);
     let wait_for_usage = async |name: &str, used: &str| {
         server.wait_until(&quota, |quota| quota["status"]["used"][name] == used).await;

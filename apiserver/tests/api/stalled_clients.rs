@@ -43,7 +43,9 @@ impl Fixture {
     }
 
     async fn with_request_timeout(request_timeout: Duration) -> Self {
-        let (pki, store, shutdown) = (Pki::new(), Store::memory(), CancellationToken::new());
+        let pki = Pki::new();
+        let store = Store::memory();
+        let shutdown = CancellationToken::new();
         std::fs::write(pki.path("tokens.csv"), "admin-token,admin,admin,system:masters\n").unwrap();
         let config = Config { token_auth_file: Some(pki.path("tokens.csv")), request_timeout, ..config(&pki) };
         let (address_tx, address_rx) = tokio::sync::oneshot::channel();
@@ -96,8 +98,8 @@ impl Fixture {
     }
 
     async fn until_aborted(&self, cause: &str, count: usize) {
-        let (client, sample) =
-            (self.http2().await, format!("kuorum_aborted_responses_total{{cause=\"{cause}\"}} {count}\n"));
+        let client = self.http2().await;
+        let sample = format!("kuorum_aborted_responses_total{{cause=\"{cause}\"}} {count}\n");
         let deadline = Instant::now() + WAIT_MAX;
         while !String::from_utf8_lossy(&client.get("/metrics").await).contains(&sample) {
             assert!(Instant::now() < deadline, "never saw {sample}");
@@ -132,7 +134,8 @@ async fn assert_closed_early(mut stream: TlsStream<TcpStream>) {
 #[tokio::test]
 async fn timeouts_end_responses_that_are_not_read() {
     let server = Fixture::with_request_timeout(Duration::from_secs(10)).await;
-    let (list, watch) = (format!("{LIST}?timeout=2s"), format!("{LIST}?watch=1&timeoutSeconds=1"));
+    let list = format!("{LIST}?timeout=2s");
+    let watch = format!("{LIST}?watch=1&timeoutSeconds=1");
     let websocket = "Connection: Upgrade\r\nUpgrade: websocket\r\nOrigin: https://a\r\nSec-WebSocket-Version: 13\r\n\
                      Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n";
     let connections = [
@@ -159,7 +162,8 @@ async fn timeouts_end_responses_that_are_not_read() {
 async fn a_watch_that_is_behind_at_its_timeout_ends_after_a_whole_event() {
     let server = Fixture::start().await;
     let mut watch = server.http2().await.open(&format!("{LIST}?watch=1&timeoutSeconds=1")).await;
-    let (mut events, slow_until) = (Vec::new(), Instant::now() + Duration::from_secs(4));
+    let mut events = Vec::new();
+    let slow_until = Instant::now() + Duration::from_secs(4);
     while let Some(frame) = watch.frame().await {
         events.extend_from_slice(frame.unwrap().data_ref().unwrap());
         if Instant::now() < slow_until {
@@ -179,7 +183,8 @@ async fn an_early_rejection_keeps_an_http1_connection_or_announces_its_end() {
         )
     };
     let requests = [post(""), "x".repeat(500_000), post("Expect: 100-continue\r\n")].concat();
-    let (mut stream, mut responses) = (server.connect(b"http/1.1").await, Vec::new());
+    let mut stream = server.connect(b"http/1.1").await;
+    let mut responses = Vec::new();
     stream.write_all(requests.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
     let _ = stream.read_to_end(&mut responses).await;
@@ -199,7 +204,8 @@ async fn a_body_that_was_read_in_part_ends_an_http1_connection_with_notice() {
         )
     };
     let requests = [post("", "2\r\n{}\r\n0\r\n\r\n"), post("?timeout=200ms", "2\r\n{")].concat();
-    let (mut stream, mut responses) = (server.connect(b"http/1.1").await, Vec::new());
+    let mut stream = server.connect(b"http/1.1").await;
+    let mut responses = Vec::new();
     stream.write_all(requests.as_bytes()).await.unwrap();
     stream.flush().await.unwrap();
     let _ = stream.read_to_end(&mut responses).await;

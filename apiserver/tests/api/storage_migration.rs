@@ -93,7 +93,8 @@ async fn custom_resources_move_to_the_storage_version_and_the_crd_forgets_the_ol
     let server = Server::start().await;
     let mut crd = widget_crd(json!({"type": "object"}));
     let mut second = crd["spec"]["versions"][0].clone();
-    (second["name"], second["storage"]) = ("v2".into(), false.into());
+    second["name"] = "v2".into();
+    second["storage"] = false.into();
     crd["spec"]["versions"].as_array_mut().unwrap().push(second);
     create_crd(&server, &crd).await;
     server.post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({}))).await.is(201);
@@ -119,8 +120,8 @@ async fn a_crd_that_changes_during_its_migration_keeps_its_stored_versions() {
     let crd = create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
     server.post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({}))).await.is(201);
     let backend = add_webhook(&server, "widgets").await;
-    let (migration, path) =
-        (create(&server, MIGRATIONS, "example.com", "widgets").await, format!("{CRDS}/widgets.example.com"));
+    let migration = create(&server, MIGRATIONS, "example.com", "widgets").await;
+    let path = format!("{CRDS}/widgets.example.com");
     server.wait_until(&path, |crd| message(crd, "StorageMigrating").is_some()).await;
     let mut second = crd["spec"]["versions"][0].clone();
     second["name"] = "v2".into();

@@ -206,7 +206,9 @@ async fn client_certificates_authenticate_users() {
 #[tokio::test]
 async fn replaced_cas_are_trusted_and_published() {
     const PATH: &str = "/api/v1/namespaces/kube-system/configmaps/extension-apiserver-authentication";
-    let (pki, next, next_proxy) = (Pki::new(), Pki::new(), Pki::new());
+    let pki = Pki::new();
+    let next = Pki::new();
+    let next_proxy = Pki::new();
     std::fs::copy(Pki::new().path("ca.pem"), pki.path("proxy.pem")).unwrap();
     let mut config = config(&pki);
     config.authentication.requestheader_client_ca_file = Some(pki.path("proxy.pem"));

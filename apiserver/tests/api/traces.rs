@@ -39,7 +39,8 @@ async fn start_server(collector: SocketAddr, rate: u32) -> Server {
 
 /// Sends a request as part of a sampled trace. It is a POST if it has a body.
 async fn send(server: &Server, token: &str, path: &str, body: Option<kuorum_schema::Value>) -> TestResponse {
-    let (bearer, parent) = (format!("Bearer {token}"), format!("00-{TRACE}-{CLIENT_SPAN}-01"));
+    let bearer = format!("Bearer {token}");
+    let parent = format!("00-{TRACE}-{CLIENT_SPAN}-01");
     let headers = [("authorization", &*bearer), ("traceparent", &*parent), ("content-type", "application/json")];
     let method = if body.is_some() { "POST" } else { "GET" };
     server.call_with(method, path, &headers, body.map(|body| body.to_string())).await
@@ -121,8 +122,8 @@ async fn one_trace_runs_from_the_client_through_a_webhook_to_the_commit() {
     // An attempt that lost a race with the new webhook configuration may come before the last one.
     let last = |name: &str| spans.iter().rfind(|span| span.name == name).unwrap();
     for phase in ["Mutating", "Validating"] {
-        let (step, call) =
-            (last(&format!("{phase} admission")), last(&format!("Call {} webhook", phase.to_lowercase())));
+        let step = last(&format!("{phase} admission"));
+        let call = last(&format!("Call {} webhook", phase.to_lowercase()));
         assert_eq!(attribute(&call.attributes, "webhook"), "check.example.com");
         assert!(step.start_time_unix_nano <= call.start_time_unix_nano, "{step:?} {call:?}");
         assert!(call.end_time_unix_nano <= step.end_time_unix_nano, "{step:?} {call:?}");
@@ -140,7 +141,8 @@ async fn a_failed_conversion_fails_its_span_and_that_of_the_request() {
     let backend = TestServer::start(MockResponses::default()).await;
     let mut crd = widget_crd(json!({"type": "object"}));
     let mut beta = crd["spec"]["versions"][0].clone();
-    (beta["name"], beta["storage"]) = ("v1beta1".into(), false.into());
+    beta["name"] = "v1beta1".into();
+    beta["storage"] = false.into();
     crd["spec"]["versions"].as_array_mut().unwrap().push(beta);
     let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": client_config(&backend, "/missing")});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});

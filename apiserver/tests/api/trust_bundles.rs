@@ -54,7 +54,8 @@ pub async fn rows(server: &Server, path: &str) -> Vec<Value> {
 #[tokio::test]
 async fn a_bundle_has_distinct_ca_certificates() {
     let server = Server::start().await;
-    let (one, other) = (ca(), ca());
+    let one = ca();
+    let other = ca();
     for (text, expected) in [
         ("no certificate".to_owned(), "at least one trust anchor must be provided"),
         (format!("{one}{}", certificate(IsCa::ExplicitNoCa)), "entry 1 does not have the CA bit set"),
@@ -76,7 +77,8 @@ async fn a_bundle_has_distinct_ca_certificates() {
 
 #[tokio::test]
 async fn a_bundle_is_named_after_its_signer() {
-    let (server, ca) = (Server::start().await, ca());
+    let server = Server::start().await;
+    let ca = ca();
     for (name, signer, expected) in [
         ("example.com:a:roots", "", r#"without signer name must not have ":" in its name"#),
         ("example.com:b:roots", "example.com/a", "must be named with prefix example.com:a:"),
@@ -103,7 +105,8 @@ async fn writing_the_bundle_of_a_signer_needs_attest() {
     grant(&server, "write", "eve", json!({"verbs": ["create", "patch"], "resources": ["clustertrustbundles"]})).await;
     let eve = async |method: &str, path: &str, body: &Value| as_user(&server, "eve", method, path, Some(body)).await;
     let signed = |name: &str| bundle(&format!("example.com:a:{name}"), "example.com/a", &ca());
-    let (path, replacement) = (format!("{BUNDLES}/example.com:a:old"), json!({"spec": {"trustBundle": ca()}}));
+    let path = format!("{BUNDLES}/example.com:a:old");
+    let replacement = json!({"spec": {"trustBundle": ca()}});
     server.post(BUNDLES, &signed("old")).await.is(201);
 
     eve("POST", BUNDLES, &bundle("roots", "", &ca())).await.is(201);

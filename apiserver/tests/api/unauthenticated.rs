@@ -99,7 +99,8 @@ async fn accepted_sockets_have_tcp_keepalive() {
     let pki = Pki::new();
     let running = start_with(config(&pki)).await;
     let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
-    let (server, client) = (running.address.port(), stream.get_ref().0.local_addr().unwrap().port());
+    let server = running.address.port();
+    let client = stream.get_ref().0.local_addr().unwrap().port();
     // Find the server's socket in the kernel's table. Timer 2 is keepalive, which is only listed while no data is
     // unacknowledged.
     let timer = || {

@@ -48,7 +48,8 @@ struct Fixture {
 
 impl Fixture {
     async fn start(guard: &Guard, held_loads: &[&str]) -> Self {
-        let (backend, store) = (Backend::start().await, Store::memory());
+        let backend = Backend::start().await;
+        let store = Store::memory();
         held_loads.iter().for_each(|prefix| store.memory_backend().unwrap().hold_load(prefix));
         let server = Server::on_store(guard.config(&backend), store);
         bootstrap::run(server.app.clone(), 6443).await;
@@ -107,7 +108,8 @@ async fn outcomes(guard: &Guard, state: State) -> Vec<Outcome> {
 
 /// Returns a line for each request whose outcome differs from the healthy one, and is final.
 async fn violations(guard: &Guard) -> Vec<String> {
-    let (requests, healthy) = (requests::all(), outcomes(guard, State::Healthy).await);
+    let requests = requests::all();
+    let healthy = outcomes(guard, State::Healthy).await;
     for (request, outcome) in requests.iter().zip(&healthy) {
         assert!(outcome.code < 500 && !outcome.is_retryable(), "{}, {}: {outcome:?}", guard.name, request.name);
         if request.name == guard.example.0 {
@@ -140,7 +142,8 @@ async fn a_guard_decides_as_on_a_healthy_server_or_the_client_retries() {
 #[tokio::test]
 async fn one_user_s_burst_leaves_a_webhook_in_force_for_others() {
     let guard = GUARDS.iter().find(|guard| guard.name == "validating webhook").unwrap();
-    let (fixture, create) = (Fixture::start(guard, &[]).await, requests::named("create"));
+    let fixture = Fixture::start(guard, &[]).await;
+    let create = requests::named("create");
     let _burst = fixture.fill_queue(&create).await;
     assert_eq!(create.send(&fixture.server, &Credentials::new(), "").await.code, 403);
 }

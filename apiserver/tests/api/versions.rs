@@ -330,7 +330,8 @@ async fn under_1_34_the_spec_in_an_applied_status_conflicts_with_another_version
         let server = Server::with_config(emulating(release)).await;
         let mut crd = widget_crd(json!({"type": "integer"}));
         let mut v2 = crd["spec"]["versions"][0].clone();
-        (v2["name"], v2["storage"]) = ("v2".into(), false.into());
+        v2["name"] = "v2".into();
+        v2["storage"] = false.into();
         crd["spec"]["versions"].as_array_mut().unwrap().push(v2);
         create_crd(&server, &crd).await;
         server.post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", 1.into())).await.is(201);

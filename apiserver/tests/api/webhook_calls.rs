@@ -53,14 +53,16 @@ impl Fixture {
     /// only `v1beta1` has a default.
     async fn define_widgets(&self) {
         self.serve("/convert", convert);
-        let (number, text) = (json!({"type": "integer"}), json!({"type": "string"}));
+        let number = json!({"type": "integer"});
+        let text = json!({"type": "string"});
         let spec = |properties: Value| widget_crd(json!({"type": "object", "properties": properties}));
         let mut crd = spec(json!({"replicas": number, "color": text, "note": text}));
         let scale = json!({"specReplicasPath": ".spec.replicas", "statusReplicasPath": ".status.replicas"});
         crd["spec"]["versions"][0]["subresources"]["scale"] = scale;
         let mut beta = spec(json!({"size": number, "color": {"type": "string", "default": "red"}, "note": text}));
         let mut beta = beta["spec"]["versions"][0].take();
-        (beta["name"], beta["storage"]) = ("v1beta1".into(), false.into());
+        beta["name"] = "v1beta1".into();
+        beta["storage"] = false.into();
         beta["selectableFields"] = json!([{"jsonPath": ".spec.size"}]);
         crd["spec"]["versions"].as_array_mut().unwrap().push(beta);
         let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": self.client_config("/convert")});
@@ -262,7 +264,8 @@ async fn a_minimal_server_converts_and_mutates() {
 #[tokio::test]
 async fn a_crd_is_established_once_its_ca_bundle_has_a_certificate() {
     let fixture = Fixture::start().await;
-    let (mut crd, path) = (widget_crd(json!({"type": "object"})), format!("{CRDS}/widgets.example.com"));
+    let mut crd = widget_crd(json!({"type": "object"}));
+    let path = format!("{CRDS}/widgets.example.com");
     let placeholder = json!({"url": fixture.backend.url, "caBundle": BASE64_STANDARD.encode("\n")});
     let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": placeholder});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});

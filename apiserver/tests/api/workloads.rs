@@ -117,7 +117,8 @@ async fn v1_annotations_do_not_smuggle_disabled_fields() {
     let conditions = json!([{"type": "AbleToScale", "status": "True", "observedGeneration": 1}]);
     server.patch(&format!("{V1}/a/status"), MERGE, &annotate(CONDITIONS, &conditions)).await.is(200);
     let hpa = server.get(&format!("{V2}/a")).await.json();
-    let (rules, condition) = (&hpa["spec"]["behavior"]["scaleUp"], &hpa["status"]["conditions"][0]);
+    let rules = &hpa["spec"]["behavior"]["scaleUp"];
+    let condition = &hpa["status"]["conditions"][0];
     assert!(rules["policies"][0]["value"] == 1 && rules["tolerance"].is_null(), "{rules}");
     assert!(condition["type"] == "AbleToScale" && condition["observedGeneration"].is_null(), "{condition}");
 }
@@ -146,7 +147,8 @@ async fn privileged_containers_are_rejected_if_the_flag_forbids_them() {
 #[tokio::test]
 async fn the_template_generation_must_be_a_number() {
     const KEY: &str = "deprecated.daemonset.template.generation";
-    let (server, path) = (Server::start().await, format!("{DAEMON_SETS}/d"));
+    let server = Server::start().await;
+    let path = format!("{DAEMON_SETS}/d");
     let mut set = daemon_set(&json!({"containers": [{"name": "c", "image": "i"}]}));
     server.post(DAEMON_SETS, &set).await.is(201);
     set["metadata"]["annotations"] = json!({(KEY): "one"});

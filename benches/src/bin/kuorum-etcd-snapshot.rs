@@ -33,7 +33,8 @@ struct Args {
 }
 
 fn main() -> Result<()> {
-    let (args, registry) = (Args::parse(), Registry::builtin()?);
+    let args = Args::parse();
+    let registry = Registry::builtin()?;
     let template = |plural| {
         let kind = registry.resource("", "v1", plural).context("not a core resource")?;
         Ok((kind, template(kind)?))
@@ -52,10 +53,12 @@ fn main() -> Result<()> {
         if let Some(data) = object.get_mut("data") {
             data["payload"] = STANDARD.encode(rand::random::<[u8; 768]>()).into();
         }
-        let (mut message, mut value) = (Vec::new(), Vec::new());
+        let mut message = Vec::new();
+        let mut value = Vec::new();
         protobuf::encode(object, &kind.schema, &mut message);
         protobuf::wrap_in_envelope("v1", kind.descriptor.kind, &message, &mut value);
-        let (revision, ttl_seconds) = (number + 2, if kind.descriptor.expires { EVENT_TTL_SECONDS } else { 0 });
+        let revision = number + 2;
+        let ttl_seconds = if kind.descriptor.expires { EVENT_TTL_SECONDS } else { 0 };
         let value = value.into();
         writer.put(&Record {
             key,

@@ -11,7 +11,9 @@ fn main() -> Result<()> {
     let args = Args::parse();
     let target = kubeconfig::read(&args.kubeconfig)?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (json, plot_path, phases) = (args.json.clone(), args.plot.clone(), args.phases);
+    let json = args.json.clone();
+    let plot_path = args.plot.clone();
+    let phases = args.phases;
     let report = runtime.block_on(scenario::run(args, target))?;
     if phases {
         return Ok(());

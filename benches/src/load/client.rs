@@ -110,7 +110,8 @@ impl Client {
     ) -> Result<(StatusCode, u64)> {
         let response = self.send(method, path, content_type, body).await?;
         let status = response.status();
-        let (mut body, mut size) = (response.into_body(), 0);
+        let mut body = response.into_body();
+        let mut size = 0;
         while let Some(frame) = body.frame().await {
             if let Some(data) = frame?.data_ref() {
                 size += data.len() as u64;

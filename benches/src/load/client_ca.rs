@@ -20,7 +20,8 @@ impl ClientCa {
 
     /// Returns a certificate with a new P-256 key, which never leaves this process.
     pub fn issue(&self, name: &str, group: Option<&str>) -> Result<Identity> {
-        let (key, mut params) = (KeyPair::generate()?, CertificateParams::default());
+        let key = KeyPair::generate()?;
+        let mut params = CertificateParams::default();
         params.distinguished_name = DistinguishedName::new();
         if let Some(group) = group {
             params.distinguished_name.push(DnType::OrganizationName, group);

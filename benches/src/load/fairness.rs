@@ -53,7 +53,9 @@ pub async fn run(run: &Arc<Run>, target: &Target) -> Result<FairnessResult> {
 
     let flood = Arc::new(Flood::default());
     let thread = std::thread::spawn({
-        let (run, target, flood) = (run.clone(), target.clone(), flood.clone());
+        let run = run.clone();
+        let target = target.clone();
+        let flood = flood.clone();
         move || flood.send(&run, &target)
     });
     let flooded = run_victim(run, victim).await;
@@ -94,7 +96,8 @@ async fn run_victim(run: &Arc<Run>, client: Client) -> Result<VictimStats> {
     let pace = Pace::new(run.args.requests, run.args.seconds, rate);
     let mut requests = Vec::new();
     while let Some(ticket) = pace.ticket().await {
-        let (mut client, (method, path, body)) = (client.clone(), request(run));
+        let mut client = client.clone();
+        let (method, path, body) = request(run);
         requests.push(tokio::spawn(async move {
             let response = client.exchange(method, &path, flood::MERGE_PATCH, body).await;
             (ticket.due.elapsed(), response)

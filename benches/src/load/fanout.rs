@@ -46,7 +46,9 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     let pace = Arc::new(Pace::new(run.args.requests, run.args.seconds, run.args.rate));
     let creators: Vec<_> = (0..run.args.concurrency as usize)
         .map(|i| {
-            let (run, pace, sent) = (run.clone(), pace.clone(), sent.clone());
+            let run = run.clone();
+            let pace = pace.clone();
+            let sent = sent.clone();
             let mut client = clients[i % clients.len()].clone();
             tokio::spawn(async move {
                 let mut created = 0;

@@ -62,7 +62,8 @@ impl Flood {
             for _ in 0..args.connections.min(args.concurrency) {
                 clients.push(with_headers(Client::connect(target).await?, args.flood));
             }
-            let (mut users, mut flows) = (users(args).into_iter().cycle(), Vec::new());
+            let mut users = users(args).into_iter().cycle();
+            let mut flows = Vec::new();
             for client in clients.iter().cycle().take(args.concurrency as usize) {
                 let client = users.next().map_or_else(|| Ok(client.clone()), |user| client.clone().as_user(&user))?;
                 flows.push(self.flow(run, client, flows.len() as u64));

@@ -62,7 +62,8 @@ pub async fn run(
     meter: &mut Meter,
     notes: &mut Vec<String>,
 ) -> Result<Counters> {
-    let (began, client) = (Instant::now(), &mut clients[0].clone());
+    let began = Instant::now();
+    let client = &mut clients[0].clone();
     let ca = run.args.ca_cert.as_deref().zip(run.args.ca_key.as_deref());
     let ca = ca.map(|(cert, key)| ClientCa::read(cert, key)).transpose()?;
     let cluster = Arc::new(Cluster::new(run)?);
@@ -70,7 +71,8 @@ pub async fn run(
     let users = Users { target: target.clone(), ca, one_address: run.args.one_address, statistics: statistics.clone() };
     users.grant_permissions(client, &cluster).await?;
     let agent = if run.args.phases { Some(users.agent(client, &cluster).await?) } else { None };
-    let (pod_bytes, populated) = (client.get(&cluster.pod(0)).await?, began.elapsed());
+    let pod_bytes = client.get(&cluster.pod(0)).await?;
+    let populated = began.elapsed();
 
     let mut threads = start_control_plane(client, &cluster, &users).await?;
     let (kubelets, heartbeats) = start_kubelets(run, &cluster, &users).await?;

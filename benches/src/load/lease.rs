@@ -48,7 +48,8 @@ impl Lease {
         let schema = catalog().kind("coordination.k8s.io", "v1", "Lease").context("Lease is not built in")?;
         let mut lease = decode(decode_envelope(&self.latest)?.raw, &schema)?;
         lease["spec"]["renewTime"] = now().to_rfc3339_micro().into();
-        let (mut message, mut body) = (Vec::new(), Vec::new());
+        let mut message = Vec::new();
+        let mut body = Vec::new();
         encode(&lease, &schema, &mut message);
         wrap_in_envelope(API_VERSION, "Lease", &message, &mut body);
         Ok(body.into())

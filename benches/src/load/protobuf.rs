@@ -13,7 +13,8 @@ pub fn encode(object: &serde_json::Value) -> Result<Bytes> {
     let (api_version, kind) = object["apiVersion"].as_str().zip(object["kind"].as_str()).context("no kind")?;
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     let schema = catalog().kind(group, version, kind).with_context(|| format!("{kind} is not built in"))?;
-    let (mut message, mut body) = (Vec::new(), Vec::new());
+    let mut message = Vec::new();
+    let mut body = Vec::new();
     protobuf::encode(&codec::parse(object.to_string().as_bytes())?, &schema, &mut message);
     protobuf::wrap_in_envelope(api_version, kind, &message, &mut body);
     Ok(body.into())

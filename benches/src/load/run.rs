@@ -79,7 +79,9 @@ pub async fn drive(
     let pace = Arc::new(if run.args.poisson { pace.poisson() } else { pace });
     let workers: Vec<_> = (0..concurrency as usize)
         .map(|i| {
-            let (run, pace, mut client) = (run.clone(), pace.clone(), clients[i % clients.len()].clone());
+            let run = run.clone();
+            let pace = pace.clone();
+            let mut client = clients[i % clients.len()].clone();
             let requests = requests.clone();
             tokio::spawn(async move {
                 let mut counters = Counters::default();

@@ -32,9 +32,11 @@ use fixtures::{APPS, CUSTOM_RESOURCES, DEPLOYMENTS, FIRST_TAG, Fixtures, INFORME
 use senders::Senders;
 
 pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Counters> {
-    let (row, count) = (run.args.row.context("traffic needs --row")?, run.args.requests);
+    let row = run.args.row.context("traffic needs --row")?;
+    let count = run.args.requests;
     ensure!(count > 0, "traffic needs --requests");
-    let (fixtures, administrator) = (Fixtures::new(&run.args), &mut clients[0].clone());
+    let fixtures = Fixtures::new(&run.args);
+    let administrator = &mut clients[0].clone();
     fixtures.prepare(run, clients, row).await?;
     let senders = Senders::new(&run.args, row, target, administrator).await?;
     let watchers = watchers::start(&senders, administrator, &fixtures, row, count).await?;
@@ -49,7 +51,8 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
     };
     let token_requests =
         if row == Row::RequestToken { fixtures.token_requests(administrator).await? } else { Vec::new() };
-    let (salt, leases) = (rand::random(), Mutex::new(leases));
+    let salt = rand::random();
+    let leases = Mutex::new(leases);
     let traffic = Arc::new(Traffic { row, count, fixtures, salt, nodes, token_requests, leases });
 
     meter.restart()?;
@@ -89,7 +92,8 @@ struct Traffic {
 
 impl Requests for Traffic {
     async fn send(&self, client: &mut Client, n: u64, _conflicts: &mut u64) -> Result<u64> {
-        let (fixtures, node) = (&self.fixtures, (n % NODES) as usize);
+        let fixtures = &self.fixtures;
+        let node = (n % NODES) as usize;
         let mut own = self.nodes.get(node).cloned();
         let client = own.as_mut().unwrap_or(client);
         let change = self.salt.wrapping_add(n as u32);

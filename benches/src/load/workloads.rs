@@ -70,7 +70,8 @@ impl PodSpec<'_> {
 /// Gives a Pod the owner, the label and the settings of one of many ReplicaSets.
 pub fn make_replica(pod: &mut Value, template: u64) {
     let hash = format!("{:010x}", template.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 24);
-    let (owner, uid) = (format!("app-{hash}"), format!("00000000-0000-4000-8000-00{hash}"));
+    let owner = format!("app-{hash}");
+    let uid = format!("00000000-0000-4000-8000-00{hash}");
     pod["metadata"]["labels"]["pod-template-hash"] = hash.as_str().into();
     pod["metadata"]["generateName"] = format!("{owner}-").into();
     pod["metadata"]["ownerReferences"] = json!([
@@ -115,7 +116,8 @@ pub fn pod_status(containers: usize, change: u64) -> Bytes {
 
 /// Sends [`pod_status`], and returns the size of the response in bytes.
 pub async fn patch_pod_status(client: &mut Client, pod: &str, containers: usize, change: u64) -> Result<u64> {
-    let (path, patch) = (format!("{pod}/status"), pod_status(containers, change));
+    let path = format!("{pod}/status");
+    let patch = pod_status(containers, change);
     Ok(client.fetch(Method::PATCH, &path, "application/strategic-merge-patch+json", patch).await?.len() as u64)
 }
 

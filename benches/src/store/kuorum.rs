@@ -43,7 +43,8 @@ async fn execute(store: &Store, resource: &Resource, request: &Request) -> Resul
     match request.operation {
         Operation::Create => {
             let name = request.key.rsplit(|b| *b == b'/').next().unwrap_or_default();
-            let (name, payload) = (std::str::from_utf8(name)?, std::str::from_utf8(&request.value)?);
+            let name = std::str::from_utf8(name)?;
+            let payload = std::str::from_utf8(&request.value)?;
             // Wrap the same payload as etcd's in an object, because the cache parses its metadata.
             let head = format!("{{\"metadata\":{{\"name\":\"{name}\",");
             let json = format!("{head}\"namespace\":\"bench\"}},\"data\":{{\"v\":\"{payload}\"}}}}");

@@ -128,12 +128,14 @@ fn encode(method: &Method, body: &Value) -> (HeaderMap, Bytes) {
     let typed = |content_type, bytes: Vec<u8>| {
         (HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_static(content_type))]), bytes.into())
     };
-    let (json, object) = (body.to_string().into_bytes(), PartialObjectMetadata::of(body));
+    let json = body.to_string().into_bytes();
+    let object = PartialObjectMetadata::of(body);
     let (group, version) = object.api_version().split_once('/').unwrap_or(("", object.api_version()));
     match catalog().kind(group, version, object.kind()) {
         _ if method == Method::PATCH => typed("application/merge-patch+json", json),
         Some(schema) if json.len() > REQUEST_BYTES_MAX => {
-            let (mut message, mut envelope) = (Vec::new(), Vec::new());
+            let mut message = Vec::new();
+            let mut envelope = Vec::new();
             protobuf::encode(body, &schema, &mut message);
             protobuf::wrap_in_envelope(object.api_version(), object.kind(), &message, &mut envelope);
             typed("application/vnd.kubernetes.protobuf", envelope)

@@ -143,7 +143,8 @@ fn list(backup: &Backup, out: Output) {
 
 async fn verify(backup: &Backup, out: Output) -> Result<()> {
     let mut table = Table::new(["FROM", "TO", "BASES", "KEYS IN BASES", "CHANGES", "CHAIN", "CLUSTER", "RESULT"]);
-    let (mut ranges, mut all_problems) = (Vec::new(), Vec::new());
+    let mut ranges = Vec::new();
+    let mut all_problems = Vec::new();
     for range in backup.ranges() {
         let verified = backup.verify(range, progress_bar()?).await;
         let problems: Vec<String> = verified.problems.iter().map(ToString::to_string).collect();

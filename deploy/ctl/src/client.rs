@@ -48,7 +48,8 @@ impl Client {
     /// Loads the certificates without connecting.
     pub fn new(args: &ConnectionArgs) -> Result<Self> {
         let target = args.target()?;
-        let (timeout, stream_timeout) = (args.command_timeout, StreamTimeout(args.stream_timeout));
+        let timeout = args.command_timeout;
+        let stream_timeout = StreamTimeout(args.stream_timeout);
         Ok(Self { tls: target.load_tls()?, target, timeout, stream_timeout, failed: Mutex::default() })
     }
 
@@ -131,7 +132,9 @@ impl Client {
     /// delays the next only by its head start.
     pub async fn connect_any(&self) -> Result<(String, Connection, StatusResponse)> {
         let mut untried = self.target.endpoints.iter().filter(|endpoint| !self.has_failed(endpoint)).peekable();
-        let (mut asked, mut failures, mut leaderless) = (FuturesUnordered::new(), Vec::new(), None);
+        let mut asked = FuturesUnordered::new();
+        let mut failures = Vec::new();
+        let mut leaderless = None;
         loop {
             asked.extend(untried.next().map(|endpoint| async move { (endpoint, self.status(endpoint).await) }));
             let (endpoint, response) = tokio::select! {

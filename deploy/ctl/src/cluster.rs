@@ -93,7 +93,8 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
     check_failures(failures)?;
     // Hashes are comparable only at the same revision and compact revision.
     let differ = responses.windows(2).any(|pair| {
-        let (a, b) = (&pair[0].1, &pair[1].1);
+        let a = &pair[0].1;
+        let b = &pair[1].1;
         (a.revision, a.compact_revision) == (b.revision, b.compact_revision) && a.hash != b.hash
     });
     if differ {
@@ -169,7 +170,9 @@ async fn ask_all<T>(
     whole_cluster: bool,
     ask: impl AsyncFn(&str) -> Result<T>,
 ) -> Result<(Vec<(String, T)>, Failures)> {
-    let (endpoints, mut responses, mut failures) = (client.targets(whole_cluster).await?, Vec::new(), Vec::new());
+    let endpoints = client.targets(whole_cluster).await?;
+    let mut responses = Vec::new();
+    let mut failures = Vec::new();
     let results = join_all(endpoints.iter().map(|endpoint| ask(endpoint))).await;
     for (endpoint, result) in endpoints.into_iter().zip(results) {
         match result {

@@ -87,7 +87,8 @@ async fn raise(client: &Client, out: Output) -> Result<()> {
         Ok(response) => response.into_inner(),
         Err(status) if status.code() == tonic::Code::Unimplemented => {
             let (_, older) = client.status(&endpoint).await?;
-            let (name, version) = (name(&older), &older.version);
+            let name = name(&older);
+            let version = &older.version;
             return Err(anyhow!(
                 "cannot raise the feature level: member {name} runs kuorum {version} (feature level {BASE_LEVEL}) and \
                  must be upgraded first"
@@ -95,7 +96,8 @@ async fn raise(client: &Client, out: Output) -> Result<()> {
         }
         Err(status) => return Err(rpc_error(&endpoint, status)),
     };
-    let (previous, level) = (raised.previous_level, raised.level);
+    let previous = raised.previous_level;
+    let level = raised.level;
     match out {
         Output::Json => print_json(&json!({"previousFeatureLevel": previous, "featureLevel": level})),
         Output::Table if previous == level => println!("The cluster is at feature level {level} already."),

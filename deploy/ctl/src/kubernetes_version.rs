@@ -75,7 +75,8 @@ pub(super) async fn run(args: KubernetesVersionArgs, connection: &ConnectionArgs
 
 async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
     let version = cluster.version().await?.0.release;
-    let (next, latest) = (version.next(), Release::LATEST);
+    let next = version.next();
+    let latest = Release::LATEST;
     let obstacles = if version < latest { cluster.obstacles(client, version, next).await? } else { Vec::new() };
     match out {
         Output::Json => print_json(&json!({

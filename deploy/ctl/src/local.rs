@@ -72,7 +72,8 @@ pub(super) fn open(directory: &Path) -> Result<Target> {
 /// Fails if another user could have planted a server or a kubeconfig, as in a shared directory.
 fn check_owner(directory: &Path) -> Result<()> {
     const WRITABLE_BY_OTHERS: u32 = 0o002;
-    let (name, user) = (directory.display(), nix::unistd::geteuid().as_raw());
+    let name = directory.display();
+    let user = nix::unistd::geteuid().as_raw();
     let metadata = fs::metadata(directory).with_context(|| format!("read {name}"))?;
     ensure!(metadata.uid() == user, "{name} belongs to another user: run this as its owner");
     ensure!(metadata.mode() & WRITABLE_BY_OTHERS == 0, "{name} is not trusted, since every user can write to it");

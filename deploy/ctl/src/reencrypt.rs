@@ -63,7 +63,8 @@ pub(super) async fn run(args: ReencryptArgs, connection: &ConnectionArgs, out: O
     let work = move || {
         let resources = discovery::stored_resources(&api)?;
         let migrator = Migrator::new(&api, &resources, args.start_timeout, args.progress_timeout)?;
-        let (targets, write_keys) = (select(resources, &keys, &args.resources)?, keys.write_keys());
+        let targets = select(resources, &keys, &args.resources)?;
+        let write_keys = keys.write_keys();
         let check_front_ends = || match args.skip_front_end_check {
             true => Ok(()),
             false => front_ends::check(&api, &write_keys, &targets),
@@ -90,9 +91,12 @@ fn select(resources: Vec<StoredResource>, keys: &Reencryptor, names: &[String]) 
 
 /// Continues after a resource whose migration has failed, so that one run shows all obstacles.
 fn reencrypt_all(migrator: &Migrator<'_>, targets: &[Target], out: Output) -> Result<()> {
-    let (mut rows, mut failed) = (Vec::new(), 0);
+    let mut rows = Vec::new();
+    let mut failed = 0;
     for target in targets {
-        let (name, provider, outcome) = (target.resource.name(), &target.provider, reencrypt(migrator, target)?);
+        let name = target.resource.name();
+        let provider = &target.provider;
+        let outcome = reencrypt(migrator, target)?;
         failed += usize::from(outcome.is_err());
         match (out, outcome) {
             (Output::Table, Ok(objects)) => println!("{name}: {objects} objects are stored with {provider}"),

@@ -80,7 +80,9 @@ fn status(file: &Path, out: Output) -> Result<()> {
         return Ok(());
     }
     let reader = Reader::open(file)?;
-    let (revision, keys, size) = (reader.revision(), reader.key_count(), file.metadata()?.len());
+    let revision = reader.revision();
+    let keys = reader.key_count();
+    let size = file.metadata()?.len();
     let format = if reader.is_hash_verified() { "etcd snapshot" } else { "etcd database" };
     if !reader.is_hash_verified() {
         eprintln!("Warning: {} {}", file.display(), etcd::NO_HASH);

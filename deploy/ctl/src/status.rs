@@ -81,7 +81,8 @@ fn format_lag(status: &StatusResponse) -> String {
     let entries = (status.behind_entries > 0).then(|| format!("{} entries", status.behind_entries));
     let transfer = |transfer: &SnapshotTransfer| {
         let (verb, preposition) = if transfer.sending { ("sending", "to") } else { ("receiving", "from") };
-        let (done, total) = (format_bytes(transfer.bytes_done), format_bytes(transfer.bytes_total));
+        let done = format_bytes(transfer.bytes_done);
+        let total = format_bytes(transfer.bytes_total);
         let error = if transfer.error.is_empty() { String::new() } else { format!(" ({})", transfer.error) };
         format!("{verb} {done} of {total} {preposition} {}{error}", transfer.name)
     };
@@ -138,7 +139,8 @@ fn status_json(endpoint: &str, status: &StatusResponse) -> Value {
 /// Formats a size as etcdctl does, with decimal units and at least two significant digits.
 pub fn format_bytes(size: u64) -> String {
     const UNITS: [&str; 5] = ["B", "kB", "MB", "GB", "TB"];
-    let (mut value, mut unit) = (size as f64, 0);
+    let mut value = size as f64;
+    let mut unit = 0;
     while value >= 1000.0 && unit + 1 < UNITS.len() {
         value /= 1000.0;
         unit += 1;

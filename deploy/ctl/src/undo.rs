@@ -57,7 +57,8 @@ struct MomentArgs {
 fn parse_past_time(text: &str) -> Result<u64, String> {
     /// Allows for a time that was read from another machine's clock.
     const CLOCK_SKEW_MS: u64 = 60_000;
-    let (time_ms, now_ms) = (kuorum_backup::parse_time(text)?, kuorum_backup::now_ms());
+    let time_ms = kuorum_backup::parse_time(text)?;
+    let now_ms = kuorum_backup::now_ms();
     if time_ms > now_ms + CLOCK_SKEW_MS {
         return Err(format!(
             "that is in the future: it is now {}. Check the offset",

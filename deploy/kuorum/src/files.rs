@@ -33,7 +33,8 @@ pub fn keep_copy(path: &Path, dir: &Path) -> Result<()> {
 
 /// Returns the copy, which may be from an earlier call.
 fn numbered_copy(path: &Path, dir: &Path) -> io::Result<PathBuf> {
-    let (content, mut number) = (fs::read(path)?, 0_u64);
+    let content = fs::read(path)?;
+    let mut number = 0_u64;
     create_private_dir(dir)?;
     loop {
         number += 1;

@@ -70,7 +70,8 @@ pub fn run(args: KubeconfigArgs) -> Result<()> {
         None => admin(&layout, &args.name)?,
     };
     let info = inspect(&client.cert_pem).context("read the client certificate")?;
-    let (user, date) = (&info.leaf.common_name, info.not_after.date());
+    let user = &info.leaf.common_name;
+    let date = info.not_after.date();
     ensure!(
         info.time_left().is_positive(),
         "{} expired on {date}: renew it with `kuorum pki rotate --dir {}`",
@@ -139,7 +140,8 @@ pub fn build(name: &str, server: &str, ca_pem: &str, client: &ClientCredentials)
 /// and that the CAs in `ca_pem` have not certified.
 pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
     let previous = fs::read(path).ok().and_then(|text| crate::settings::parse_yaml(&text).ok()).unwrap_or_default();
-    let (cas, remaining) = (Bundle::parse(ca_pem), users(config));
+    let cas = Bundle::parse(ca_pem);
+    let remaining = users(config);
     let is_lost = |User { credentials: old, .. }: &User| {
         !cas.has_signed(&old.cert_pem) && remaining.iter().all(|user| user.credentials.key_pem != old.key_pem)
     };

@@ -339,11 +339,12 @@ fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
     ensure!(prefix.as_str() != "/", "the prefix / contains all others, and confines nothing");
     let layout = Layout::new(&args.dir);
     let _lock = lock(&layout)?;
-    let (pair, organization) =
-        (layout.confined_front_end(&args.name), format!("{}{prefix}", subject::PREFIX_ORGANIZATION));
+    let pair = layout.confined_front_end(&args.name);
+    let organization = format!("{}{prefix}", subject::PREFIX_ORGANIZATION);
     let mut written = Vec::new();
     if args.overwrite || !pair_exists(&pair)? {
-        let (leaf, ca) = (client_leaf(&args.name, &organization), load_ca(&layout.store_ca())?);
+        let leaf = client_leaf(&args.name, &organization);
+        let ca = load_ca(&layout.store_ca())?;
         write_leaf(&pair, &ca.issue(&leaf, args.days)?, &ca, &mut written)?;
     } else if inspect::inspect(&read(&pair.cert)?)?.leaf.organization != Some(organization) {
         bail!("{} exists, and is not confined to {prefix}: --overwrite replaces it", pair.cert.display());

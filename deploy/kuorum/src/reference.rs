@@ -229,7 +229,8 @@ fn every_metric_in_the_source_has_a_description() {
         for source in crates.iter().flat_map(|name| sources(&repository().join(name))) {
             let fragments: Vec<&str> = source.split('"').collect();
             for pair in fragments.windows(2) {
-                let (before, name) = (pair[0].trim_end(), pair[1]);
+                let before = pair[0].trim_end();
+                let name = pair[1];
                 let kind = ["counter", "gauge", "histogram"]
                     .into_iter()
                     .find(|kind| before.strip_suffix("!(").is_some_and(|macro_name| macro_name.ends_with(kind)));

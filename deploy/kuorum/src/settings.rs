@@ -85,7 +85,8 @@ pub fn env_variable(long: &str) -> String {
 fn leaf<'a>(mut command: &'a Command, mut matches: &'a ArgMatches) -> (&'a Command, &'a ArgMatches) {
     while let Some((name, inner)) = matches.subcommand() {
         let Some(found) = command.find_subcommand(name) else { break };
-        (command, matches) = (found, inner);
+        command = found;
+        matches = inner;
     }
     (command, matches)
 }

@@ -61,7 +61,8 @@ pub async fn run(args: StandaloneArgs, warnings: &[String]) -> Result<()> {
     logging::init(&args.member.log_level, args.log_format, warnings)?;
     let (member, front_end) = configure(args)?;
     recorder::install()?;
-    let (stop_front_end, stop_member) = (signals::shutdown()?, CancellationToken::new());
+    let stop_front_end = signals::shutdown()?;
+    let stop_member = CancellationToken::new();
     let (report, readiness) = mpsc::unbounded_channel();
     // The receiver is dropped only if the process is already shutting down.
     let report = move |state| {

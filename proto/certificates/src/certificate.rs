@@ -103,7 +103,8 @@ pub struct Summary {
 /// Returns [`VerificationError::Malformed`] if it is not well formed.
 pub fn summarize(der: &[u8]) -> Result<Summary, VerificationError> {
     let Certificate { key, not_before, not_after, extensions, .. } = Certificate::parse(der)?;
-    let (mut dns_names, mut email_addresses) = (Vec::new(), Vec::new());
+    let mut dns_names = Vec::new();
+    let mut email_addresses = Vec::new();
     for name in extensions.names.unwrap_or_default() {
         match name {
             Name::Dns(name) => dns_names.push(name),
@@ -257,7 +258,8 @@ impl Extensions {
                 let names = parse_extension::<SubjectAlternativeName<'_>>(extension, "subject alternative name")?;
                 let names = names.general_names.iter().map(Name::from_general_name).collect::<Result<Vec<_>, _>>()?;
                 let is_known = names.iter().any(Name::is_supported);
-                (self.names, self.encoded_names) = (Some(names), extension.value.to_vec());
+                self.names = Some(names);
+                self.encoded_names = extension.value.to_vec();
                 return Ok(is_known);
             }
             Some([19]) => {

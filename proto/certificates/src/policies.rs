@@ -86,7 +86,9 @@ pub fn are_valid(chain: &[Link<'_>]) -> bool {
     let [leaf, intermediates @ .., _root] = chain else { return true };
     let mut expected = HashSet::from([ANY_POLICY]);
     // Each counter is the number of certificates that may follow before its constraint applies.
-    let (mut explicit_policy, mut policy_mapping, mut any_policy) = (u32::MAX, u32::MAX, u32::MAX);
+    let mut explicit_policy = u32::MAX;
+    let mut policy_mapping = u32::MAX;
+    let mut any_policy = u32::MAX;
     for &Link { policies, is_self_issued } in intermediates.iter().rev() {
         if policies.mappings.iter().any(|(from, to)| from == ANY_POLICY || to == ANY_POLICY) {
             return false;

@@ -83,7 +83,8 @@ mod tests {
         let blocks = pem::blocks(PROOFS);
         assert_eq!(blocks.len(), 12);
         for (own, pair) in blocks.chunks(2).enumerate() {
-            let (name, key) = (&pair[0].label, SubjectKey::from_der(&pair[0].bytes).unwrap());
+            let name = &pair[0].label;
+            let key = SubjectKey::from_der(&pair[0].bytes).unwrap();
             assert_eq!(key.rsa_bits(), name.starts_with("RSA").then_some(3072), "{name}");
             assert!(!key.is_proven_by(b"another-uid", &pair[1].bytes), "{name}");
             assert!(!key.is_proven_by(b"pod-uid", &[]), "{name}");

@@ -87,7 +87,9 @@ fn cas_can_sign_with_any_curve_and_sha_2_hash() {
 
 #[test]
 fn chains_to_a_root_are_built() {
-    let (root_key, intermediate_key, other_key) = (root_key(), Key::p256(4, Hash::Sha256), Key::p256(5, Hash::Sha256));
+    let root_key = root_key();
+    let intermediate_key = Key::p256(4, Hash::Sha256);
+    let other_key = Key::p256(5, Hash::Sha256);
     let ca = root().sign(&root_key);
     let intermediate = template("middle", "root", &intermediate_key).with(&[ca_constraints(Some(0))]).sign(&root_key);
     let leaf_certificate = template("leaf", "middle", &key()).sign(&intermediate_key);
@@ -160,7 +162,8 @@ fn invalid_certificates_are_rejected() {
 
 #[test]
 fn invalid_issuers_are_rejected() {
-    let (root_key, intermediate_key) = (root_key(), Key::p256(4, Hash::Sha256));
+    let root_key = root_key();
+    let intermediate_key = Key::p256(4, Hash::Sha256);
     let leaf_certificate = template("leaf", "root", &key()).sign(&root_key);
     let signs_only_revocations = extension(15, true, &[0x03, 0x02, 0x01, 0x02]);
     for (expected, case) in [
@@ -198,7 +201,8 @@ fn invalid_issuers_are_rejected() {
 
 #[test]
 fn constraints_on_directory_names_are_ignored_unless_critical() {
-    let (root_key, intermediate_key) = (root_key(), Key::p256(4, Hash::Sha256));
+    let root_key = root_key();
+    let intermediate_key = Key::p256(4, Hash::Sha256);
     let subtrees = [der(SEQUENCE, &[&der(0xa4, &[&der(SEQUENCE, &[])])]), der(SEQUENCE, &[&der(0x82, &[b"a.org"])])];
     let constraints = der(SEQUENCE, &[&der(0xa0, &[&subtrees.concat()])]);
     let check = |critical: bool, name: &[u8]| {
@@ -214,7 +218,8 @@ fn constraints_on_directory_names_are_ignored_unless_critical() {
 
 #[test]
 fn a_chain_expires_with_its_earliest_expiring_certificate() {
-    let (root_key, intermediate_key) = (root_key(), Key::p256(4, Hash::Sha256));
+    let root_key = root_key();
+    let intermediate_key = Key::p256(4, Hash::Sha256);
     for [root_expiry, intermediate_expiry, leaf_expiry] in [[2, 5, 9], [9, 2, 5], [5, 9, 2]] {
         let roots = Roots::from_der(&[Template { not_after: root_expiry, ..root() }.sign(&root_key)]).unwrap();
         let intermediate = Template {

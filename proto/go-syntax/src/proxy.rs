@@ -50,7 +50,8 @@ impl NoProxy {
         let host = host.trim_matches(['[', ']']);
         let without_zone = host.split_once('%').map_or(host, |(address, _)| address);
         let address = without_zone.parse::<IpAddr>().ok().map(|address| address.to_canonical());
-        let (name, port) = (host.to_lowercase(), port.to_string());
+        let name = host.to_lowercase();
+        let port = port.to_string();
         let matches = |rule: &Rule| (rule.port.is_empty() || rule.port == port) && rule.hosts.contains(&name, address);
         host == "localhost" || address.is_some_and(|address| address.is_loopback()) || self.0.iter().any(matches)
     }
@@ -89,7 +90,8 @@ impl Hosts {
         match (self, address) {
             (Hosts::All, _) => true,
             (Hosts::Network(network, prefix), Some(address)) => {
-                let ((network, width), (address, address_width)) = (bits(*network), bits(address));
+                let (network, width) = bits(*network);
+                let (address, address_width) = bits(address);
                 width == address_width && (network ^ address).checked_shr(width - prefix).unwrap_or(0) == 0
             }
             (Hosts::Domain(domain), None) => name == domain || is_below(domain),

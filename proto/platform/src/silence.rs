@@ -28,7 +28,8 @@ pub struct SilenceTimeout<S> {
 
 impl<S> SilenceTimeout<S> {
     pub fn new(stream: S, ping_interval: Duration, timeout: Duration) -> Self {
-        let (heard_at, timer) = (Instant::now(), Box::pin(sleep(ping_interval)));
+        let heard_at = Instant::now();
+        let timer = Box::pin(sleep(ping_interval));
         Self { stream, ping_interval, timeout, heard_at, is_pinged: false, is_write_blocked: false, timer }
     }
 
@@ -46,7 +47,8 @@ impl<S> SilenceTimeout<S> {
                 let message = format!("no response for {:?}", self.ping_interval + self.timeout);
                 return Poll::Ready(Err(io::Error::new(io::ErrorKind::TimedOut, message)));
             }
-            let (now, ping_at) = (Instant::now(), self.heard_at + self.ping_interval);
+            let now = Instant::now();
+            let ping_at = self.heard_at + self.ping_interval;
             self.is_pinged = ping_at <= now;
             self.timer.as_mut().reset(if self.is_pinged { now + self.timeout } else { ping_at });
         }
@@ -119,7 +121,9 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_sender_is_dropped_only_after_its_last_byte() {
-        let ((mut stream, mut peer), start, mut received) = (connect(), Instant::now(), Vec::new());
+        let (mut stream, mut peer) = connect();
+        let start = Instant::now();
+        let mut received = Vec::new();
         let (read, ()) = tokio::join!(stream.read_to_end(&mut received), async {
             for _ in 0..10 {
                 sleep(4 * SECOND).await;
@@ -131,7 +135,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_slow_reader_is_dropped_only_when_it_stops() {
-        let ((mut stream, mut peer), start) = (connect(), Instant::now());
+        let (mut stream, mut peer) = connect();
+        let start = Instant::now();
         let (written, ()) = tokio::join!(stream.write_all(&[0; 100]), async {
             for _ in 0..10 {
                 sleep(4 * SECOND).await;

@@ -58,7 +58,8 @@ pub(crate) fn decode(received: Bytes) -> Result<WriteRequest, Status> {
         return Err(Status::out_of_range(format!("a message has more than {TXNS_MAX} transactions or fingerprints")));
     }
     let Envelope { client_id, acked_below, txns: encoded, position } = Envelope::decode(received).map_err(invalid)?;
-    let (mut txns, mut keys) = (Vec::with_capacity(encoded.len()), 0);
+    let mut txns = Vec::with_capacity(encoded.len());
+    let mut keys = 0;
     for encoded in encoded {
         let txn = decode_txn(encoded)?;
         keys += txn.compares.len() + txn.ops.len();

@@ -51,7 +51,9 @@ impl DiskWatchdog {
     pub(crate) async fn run(self) {
         let mut checks = tokio::time::interval(self.election_timeout / CHECKS_PER_TIMEOUT);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut write, mut write_alone, mut apply_alone) = (Wait::default(), Wait::default(), Wait::default());
+        let mut write = Wait::default();
+        let mut write_alone = Wait::default();
+        let mut apply_alone = Wait::default();
         // Where the log has ended at each check of the last election timeout.
         let mut log_ends = VecDeque::from([None; CHECKS_PER_TIMEOUT as usize]);
         loop {
@@ -70,7 +72,8 @@ impl DiskWatchdog {
                 false => (apply_checks >= APPLY_STALL_CHECKS).then_some("its state machine is stalled"),
             };
             if let Some((to, reason)) = successor.zip(reason) {
-                (write_alone.checks, apply_alone.checks) = (0, 0);
+                write_alone.checks = 0;
+                apply_alone.checks = 0;
                 tracing::warn!("this member is transferring leadership: {reason}");
                 // A core that is blocked on the disk sends no heartbeats, which ends its leadership too.
                 let trigger = self.raft.trigger();

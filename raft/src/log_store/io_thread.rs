@@ -107,7 +107,8 @@ impl LogWriter {
         while let Some(first) = queue.recv().await {
             // Read before draining the queue, so that all entries up to this index are in this batch or on disk.
             let committed = self.committed.lock().take();
-            let (mut next, mut bytes) = (Some(first), 0);
+            let mut next = Some(first);
+            let mut bytes = 0;
             while let Some(QueuedOp { op, callback }) = next {
                 bytes += op.payload_bytes();
                 ops.push(op);

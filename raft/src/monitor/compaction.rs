@@ -65,7 +65,8 @@ impl SnapshotTrigger {
         if status.snapshot != self.last {
             self.last = status.snapshot;
             self.bytes_at_last = appended_bytes;
-            (self.requested, self.built_at) = (None, Some(now));
+            self.requested = None;
+            self.built_at = Some(now);
         }
         let entries = next_index(status.applied).saturating_sub(next_index(status.snapshot));
         // An old snapshot pins files that were compacted since, so a new snapshot frees space on a full disk.
@@ -164,7 +165,8 @@ mod tests {
         let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
         let id = |index| Some(ports::LogId { term: 1, node_id: 1, index });
         let status = |applied| Status { applied: id(applied), snapshot: id(10), ..Status::default() };
-        let (mut snapshots, start) = (SnapshotTrigger::default(), Instant::now());
+        let mut snapshots = SnapshotTrigger::default();
+        let start = Instant::now();
         let later = start + SNAPSHOT_RETRY;
         assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Sufficient, start));
         assert!(!snapshots.due(&policy, &status(11), 0, DiskSpace::Low, start), "the last snapshot is recent");
@@ -176,7 +178,8 @@ mod tests {
 
     #[test]
     fn large_entries_are_purged_before_their_count_is_reached() {
-        let (policy, mut purges) = (SnapshotPolicy { entries: 100, bytes: 1000, keep: 5000 }, PurgeTrigger::default());
+        let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 5000 };
+        let mut purges = PurgeTrigger::default();
         let due = [1, 2, 3, 4].map(|step| {
             let snapshot = Some(ports::LogId { term: 1, node_id: 1, index: 10 * step });
             purges.due(&policy, &Status { snapshot, ..Status::default() }, None, step * KEPT_BYTES_MAX / 2)

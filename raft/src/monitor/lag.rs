@@ -73,7 +73,8 @@ impl MemberProgress {
     /// Returns how long the member has been missing entries without progress.
     fn idle_time(&mut self, position: (u64, u64), missing: u64, now: Instant) -> Duration {
         if self.position != position || missing == 0 {
-            (self.position, self.progressed_at) = (position, Some(now));
+            self.position = position;
+            self.progressed_at = Some(now);
         }
         now.saturating_duration_since(*self.progressed_at.get_or_insert(now))
     }
@@ -213,7 +214,9 @@ mod tests {
 
     #[test]
     fn stalled_member_reports_itself() {
-        let (mut tracker, peers, start) = (LagTracker::default(), Peers::default(), Instant::now());
+        let mut tracker = LagTracker::default();
+        let peers = Peers::default();
+        let start = Instant::now();
         let later = |seconds| start + Duration::from_secs(seconds);
         peers.record_commit(100);
         assert_eq!(tracker.update(&status(2, 90, 90, 0), &peers, start).entries, 10);
@@ -235,7 +238,9 @@ mod tests {
     #[test]
     fn member_that_has_the_entries_is_not_advised_to_be_replaced() {
         for local in [1, 2] {
-            let (mut tracker, peers, start) = (LagTracker::default(), Peers::default(), Instant::now());
+            let mut tracker = LagTracker::default();
+            let peers = Peers::default();
+            let start = Instant::now();
             let status = Status { committed: Some(id(100)), ..status(local, 100, 90, 100) };
             tracker.update(&status, &peers, start);
             assert_eq!(tracker.update(&status, &peers, start + 2 * STALL_TIMEOUT).error.unwrap(), NOT_APPLIED);
@@ -244,7 +249,9 @@ mod tests {
 
     #[test]
     fn repeated_snapshot_failures_are_reported_immediately() {
-        let (mut tracker, peers, now) = (LagTracker::default(), Peers::default(), Instant::now());
+        let mut tracker = LagTracker::default();
+        let peers = Peers::default();
+        let now = Instant::now();
         peers.record_commit(100);
         for attempt in 0..4 {
             let lag = tracker.update(&status(2, 9, 9, 0), &peers, now);
@@ -258,7 +265,9 @@ mod tests {
 
     #[test]
     fn leader_reports_stalled_followers_with_reason() {
-        let (mut tracker, peers, start) = (LagTracker::default(), Peers::default(), Instant::now());
+        let mut tracker = LagTracker::default();
+        let peers = Peers::default();
+        let start = Instant::now();
         let later = |seconds| start + Duration::from_secs(seconds);
         let mut update =
             |last, matched, at| tracker.update(&status(1, last, last, matched), &peers, at).followers.remove(0);

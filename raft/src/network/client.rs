@@ -251,9 +251,11 @@ impl Peer {
         };
         let mut client = self.control()?;
         let response = client.vote(self.transport.request(self.id, &self.member, message));
-        let (response, peers) = (with_timeout(RPC_TIMEOUT, response).await, &self.transport.peers);
+        let response = with_timeout(RPC_TIMEOUT, response).await;
+        let peers = &self.transport.peers;
         let response = response.inspect_err(|status| peers.removals.inspect(status)).map_err(unreachable)?;
-        let (vote, last) = (vote_from_wire(response.vote).map_err(unreachable)?, response.last.map(id_from_wire));
+        let vote = vote_from_wire(response.vote).map_err(unreachable)?;
+        let last = response.last.map(id_from_wire);
         // Neither member knows which log the majority has. The leader that it elects will stop the other one.
         if peers.commit_guard.differs(last, response.last_digest) {
             tracing::warn!(

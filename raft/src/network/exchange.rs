@@ -126,7 +126,8 @@ impl AppendStream {
         let (requests, outgoing) = mpsc::channel(APPEND_WINDOW);
         let responses = client.append(into_request(ReceiverStream::new(outgoing))).await?;
         let accepts_compression = compression::is_accepted(responses.metadata());
-        let (release, responses) = (Release::from_metadata(responses.metadata()), responses.into_inner());
+        let release = Release::from_metadata(responses.metadata());
+        let responses = responses.into_inner();
         let timer = || Box::pin(tokio::time::sleep(APPEND_TIMEOUT));
         Ok(Self {
             requests,

@@ -66,7 +66,8 @@ impl Pacer {
             self.commit_update = Some((request, now + BATCH_INTERVAL));
             return None;
         }
-        (self.commit_update, self.has_sent_entries) = (None, true);
+        self.commit_update = None;
+        self.has_sent_entries = true;
         // No commit update follows entries that are committed already.
         let last = request.entries.last().and_then(|entry| entry.id);
         let is_committed = request.commit.zip(last).is_some_and(|(commit, last)| commit.index >= last.index);
@@ -88,7 +89,8 @@ impl Pacer {
     /// Takes the deferred commit update if it is due, or if no other request will follow it, as after a heartbeat.
     pub(super) fn take_commit_update(&mut self, now: Instant, is_last: bool) -> Option<AppendRequest> {
         let (request, _) = self.commit_update.take_if(|(_, due)| is_last || self.is_urgent || *due <= now)?;
-        (self.announced, self.is_urgent) = (Some((now, 0)), false);
+        self.announced = Some((now, 0));
+        self.is_urgent = false;
         Some(request)
     }
 }
@@ -114,7 +116,8 @@ mod tests {
 
     #[test]
     fn commit_update_is_deferred_and_superseded() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let now = Instant::now();
         let later = now + BATCH_INTERVAL;
         assert_eq!(pacer.offer(commit_update(4), now), None);
         assert_eq!(pacer.offer(append(4, 1), now), Some(append(4, 1)));
@@ -131,7 +134,8 @@ mod tests {
 
     #[test]
     fn commit_index_is_announced_once_per_interval_or_batch() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let now = Instant::now();
         let later = now + BATCH_INTERVAL;
         assert!(announces(&mut pacer, 1, now));
         assert!(!announces(&mut pacer, 1, now));
@@ -142,7 +146,8 @@ mod tests {
 
     #[test]
     fn committed_entries_always_carry_the_commit_index() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let now = Instant::now();
         assert!(announces(&mut pacer, 1, now));
         let mut committed = append(2, 1);
         committed.entries[0].id = committed.commit;
@@ -151,7 +156,8 @@ mod tests {
 
     #[test]
     fn only_a_redundant_follower_that_has_caught_up_is_paused() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let now = Instant::now();
         let later = now + BATCH_INTERVAL;
         pacer.offer(append(1, 1), now);
         pacer.record_ack(true);
@@ -166,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_read_ends_every_delay_once() {
-        let (mut pacer, now) = (Pacer::default(), Instant::now());
+        let mut pacer = Pacer::default();
+        let now = Instant::now();
         pacer.offer(append(1, 1), now);
         pacer.record_ack(true);
         pacer.record_caught_up(now);

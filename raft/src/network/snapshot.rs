@@ -228,7 +228,8 @@ async fn write_files(
         let path = dir.path().join(&file.name);
         create_parent_dirs(&path, &mut dirs)?;
         let mut writer = File::create_new(&path)?;
-        let (mut remaining, mut unsynced) = (file.size_bytes, 0);
+        let mut remaining = file.size_bytes;
+        let mut unsynced = 0;
         while remaining > 0 {
             let chunk = chunks.recv().await.ok_or_else(|| corrupt(format!("{remaining} bytes missing")))?;
             if chunk.file != number || chunk.data.is_empty() || chunk.data.len() as u64 > remaining {

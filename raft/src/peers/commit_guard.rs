@@ -197,7 +197,8 @@ mod tests {
     /// In figure 8 of the Raft paper, the leader of term 4 commits an entry of term 2 over one of term 3.
     #[test]
     fn only_a_current_leader_proves_divergence_and_it_is_permanent() {
-        let (guard, vote) = (CommitGuard::default(), SavedVote::default());
+        let guard = CommitGuard::default();
+        let vote = SavedVote::default();
         let matching = heartbeat(4, id(2, 2));
         vote.set(matching.vote);
         guard.record(Some(id(2, 2)));

@@ -126,7 +126,8 @@ mod tests {
     fn leader_is_lost_only_while_none_of_its_streams_is_open() {
         let link = LeaderLink::default();
         let streams = || link.subscribe().borrow().streams;
-        let (entries, heartbeats) = (link.open(OLD), link.open(OLD));
+        let entries = link.open(OLD);
+        let heartbeats = link.open(OLD);
         drop(entries);
         link.mark_lost(OLD, None);
         assert_eq!(streams(), Streams::Open(1));
@@ -140,7 +141,9 @@ mod tests {
     #[test]
     fn streams_of_a_deposed_leader_do_not_count() {
         let link = LeaderLink::default();
-        let (before, _current, after) = (link.open(OLD), link.open(NEW), link.open(OLD));
+        let before = link.open(OLD);
+        let _current = link.open(NEW);
+        let after = link.open(OLD);
         drop((before, after));
         assert_eq!(*link.subscribe().borrow(), LinkState { leader: Some(NEW), streams: Streams::Open(1) });
         assert_eq!(link.announced(OLD), Some(NEW));

@@ -46,7 +46,8 @@ mod tests {
 
     #[test]
     fn any_later_vote_and_a_closed_log_deny_leadership() {
-        let (saved, leader) = (SavedVote::default(), vote(5, 2, true));
+        let saved = SavedVote::default();
+        let leader = vote(5, 2, true);
         assert_eq!(saved.newer_than(leader), Err(LogClosed));
         for earlier in [vote(4, 9, true), vote(5, 1, true), vote(5, 2, false), leader] {
             saved.set(earlier);

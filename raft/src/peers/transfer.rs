@@ -173,7 +173,9 @@ impl Attempt {
             state.current.retain(|(direction, _), _| *direction == Direction::Sending);
         }
         if previous.is_none() {
-            let (name, bytes, last_index) = (&self.name, self.bytes_total, self.last_index);
+            let name = &self.name;
+            let bytes = self.bytes_total;
+            let last_index = self.last_index;
             match self.key.0 {
                 Direction::Sending => {
                     tracing::info!(
@@ -224,7 +226,8 @@ impl Attempt {
         let mut state = self.transfers.0.lock();
         let Some(entry) = state.current.remove(&self.key) else { return };
         state.counts.entry(self.key).or_default().succeeded += 1;
-        let (name, seconds) = (&self.name, entry.started_at.elapsed().as_secs_f64());
+        let name = &self.name;
+        let seconds = entry.started_at.elapsed().as_secs_f64();
         let seconds = (seconds * 10.0).round() / 10.0;
         match self.key.0 {
             Direction::Sending => {

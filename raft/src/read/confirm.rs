@@ -103,7 +103,8 @@ impl Confirmer {
         let position = self.idle.iter().position(|voter| !asked.contains(&voter.id()));
         let Some(mut voter) = position.and_then(|position| self.idle.remove(position)) else { return false };
         asked.insert(voter.id());
-        let (vote, round) = (self.vote, self.round);
+        let vote = self.vote;
+        let round = self.round;
         self.requests.push(Box::pin(async move {
             let confirms = voter.confirms(vote).await;
             Answer { voter, round, confirms }

@@ -159,7 +159,8 @@ impl Cluster {
 
     async fn launch(size: usize, founders: usize, election_timeout: Duration) -> Self {
         kuorum_raft::threads::confine_to_this_thread();
-        let (id, links) = (cluster_id(CLUSTER_TOKEN), Arc::default());
+        let id = cluster_id(CLUSTER_TOKEN);
+        let links = Arc::default();
         let mut cluster = Self { id, links, members: Vec::new(), election_timeout };
         for _ in 0..size {
             cluster.add_member().await;

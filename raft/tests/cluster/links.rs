@@ -146,7 +146,8 @@ impl Links {
     }
 
     async fn connect(&self, from: usize, to: usize, url: &Uri) -> io::Result<DuplexStream> {
-        let (out, back) = (self.link(from, to), self.link(to, from));
+        let out = self.link(from, to);
+        let back = self.link(to, from);
         if *out.state.borrow() == State::Refusing {
             out.refusals.fetch_add(1, Ordering::Relaxed);
             return Err(io::ErrorKind::ConnectionRefused.into());

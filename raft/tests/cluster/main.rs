@@ -138,7 +138,8 @@ async fn learner_is_added_promoted_and_removed() {
     let mut cluster = Cluster::start(3).await;
     cluster.propose_many("a", 10).await;
     let joining = cluster.add_member().await;
-    let (id, member) = (cluster.member(joining).id, cluster.member(joining).as_member());
+    let id = cluster.member(joining).id;
+    let member = cluster.member(joining).as_member();
     let leader = cluster.leader().await;
     leader.node().add_learner(id, member.clone()).await.unwrap();
     assert!(matches!(leader.node().add_learner(id, member.clone()).await, Err(AdminError::Exists(_))));
@@ -273,7 +274,8 @@ async fn unauthenticated_or_misaddressed_messages_are_rejected() {
             client.read_index(request).await.map_err(|status| status.code())
         }
     };
-    let (name, id) = (Some(follower.name.as_str()), cluster.id);
+    let name = Some(follower.name.as_str());
+    let id = cluster.id;
     assert!(send(name, id, follower.id, leader.id).await.is_ok());
     use tonic::Code::{PermissionDenied, Unauthenticated};
     assert_eq!(send(None, id, follower.id, leader.id).await.unwrap_err(), Unauthenticated);

@@ -41,7 +41,9 @@ async fn changes_that_need_a_member_that_just_died_are_rejected() {
     let mut cluster = Cluster::start(3).await;
     let [leader, live, dead] = roles(&cluster).await;
     cluster.kill(dead).await;
-    let (leader, live, dead) = (cluster.member(leader), cluster.member(live), cluster.member(dead));
+    let leader = cluster.member(leader);
+    let live = cluster.member(live);
+    let dead = cluster.member(dead);
     let nowhere = Member { peer_urls: vec![dead.url.clone()], ..live.as_member() };
     for result in [
         leader.node().remove(live.id).await,
@@ -76,7 +78,8 @@ async fn member_that_responds_but_stores_nothing_does_not_count() {
 async fn learner_that_died_after_catching_up_is_not_promoted() {
     let mut cluster = Cluster::start(1).await;
     let learner = cluster.add_member().await;
-    let (id, member) = (cluster.member(learner).id, cluster.member(learner).as_member());
+    let id = cluster.member(learner).id;
+    let member = cluster.member(learner).as_member();
     cluster.member(0).node().add_learner(id, member).await.unwrap();
     let has_replicated =
         || cluster.member(0).node().status().borrow().replication.get(&id).is_some_and(Option::is_some);
@@ -94,7 +97,8 @@ async fn leader_replicates_to_the_updated_address() {
     let [leader, moved, _] = roles(&cluster).await;
     cluster.kill(moved).await;
     cluster.restart_elsewhere(moved).await;
-    let (leader, moved) = (cluster.member(leader), cluster.member(moved));
+    let leader = cluster.member(leader);
+    let moved = cluster.member(moved);
     leader.node().update_member(moved.id, moved.as_member()).await.unwrap();
     let expected = cluster.propose_many("a", 3).await;
     until_true("the moved member to have the commands", async || moved.machine.commands() == expected).await;

@@ -46,7 +46,8 @@ async fn five_members_need_two_followers() {
 async fn a_learner_confirms_nothing() {
     let mut cluster = Cluster::start_without_timeouts(3).await;
     let learner = cluster.add_member().await;
-    let (id, member) = (cluster.member(learner).id, cluster.member(learner).as_member());
+    let id = cluster.member(learner).id;
+    let member = cluster.member(learner).as_member();
     cluster.member(0).node().add_learner(id, member).await.unwrap();
     cluster.converge().await;
     isolate(&cluster, 0, &[1, 2]);
@@ -82,7 +83,9 @@ async fn voters_deny_a_deposed_leader() {
     use kuorum_raft::network::header;
 
     let cluster = Cluster::start_without_timeouts(3).await;
-    let (old, new, voter) = (cluster.member(0), cluster.member(1), cluster.member(2));
+    let old = cluster.member(0);
+    let new = cluster.member(1);
+    let voter = cluster.member(2);
     let status = old.node().status();
     until_true("the status to name the leader", async || status.borrow().leader == Some(old.id)).await;
     let vote = Some(VoteState { term: status.borrow().term, node_id: old.id, committed: true });

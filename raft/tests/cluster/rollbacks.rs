@@ -98,7 +98,8 @@ async fn repeat_an_election(before_election: usize, later: usize) -> (Cluster, V
 }
 
 async fn move_leader(cluster: &Cluster, to: usize) {
-    let (leader, to) = (cluster.leader().await, cluster.member(to).id);
+    let leader = cluster.leader().await;
+    let to = cluster.member(to).id;
     if leader.id != to {
         leader.node().transfer_leader(Some(to)).await.unwrap();
     }

@@ -55,7 +55,8 @@ async fn entries_are_compressed() {
     let command = Bytes::from("repeated ".repeat(50_000));
     cluster.propose(command.clone()).await;
     cluster.converge().await;
-    let (leader, follower) = (cluster.leader().await, cluster.followers().await[0]);
+    let leader = cluster.leader().await;
+    let follower = cluster.followers().await[0];
     assert_eq!(follower.machine.commands(), [command]);
     assert!(cluster.links.bytes_between(leader.index, follower.index) < 20_000);
     cluster.stop().await;

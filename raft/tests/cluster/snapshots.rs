@@ -37,7 +37,8 @@ async fn a_member_that_lags_behind_the_log_catches_up_by_snapshot() {
 #[tokio::test(start_paused = true)]
 async fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are_durable() {
     let cluster = Cluster::start_without_timeouts(3).await;
-    let (leader, follower) = (cluster.member(0), cluster.member(1));
+    let leader = cluster.member(0);
+    let follower = cluster.member(1);
     let hung_disk = follower.log.hold_writes();
     let (index, _) = leader.node().propose("a".into()).await.unwrap().await.unwrap();
     let status = follower.node().status();

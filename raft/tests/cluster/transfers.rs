@@ -9,7 +9,8 @@ use crate::harness::Cluster;
 async fn roll_back(cluster: &mut Cluster, follower: usize) {
     let copy = cluster.member(follower).log.after_power_loss();
     cluster.propose_many("forgotten", 10).await;
-    let (leader, id) = (cluster.leader().await, cluster.member(follower).id);
+    let leader = cluster.leader().await;
+    let id = cluster.member(follower).id;
     let status = leader.node().status();
     let acknowledged = || status.borrow().replication.get(&id).copied().flatten().map(|entry| entry.index);
     until_true("the follower to have every entry", async || acknowledged() == leader.log.last_index()).await;

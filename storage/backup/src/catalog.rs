@@ -138,7 +138,8 @@ pub fn chains(mut files: Vec<(Name, u64)>) -> Vec<Chain> {
 
 impl Chain {
     fn new(files: &[(Name, u64)]) -> Self {
-        let (mut bases, mut segments) = (Vec::new(), Vec::new());
+        let mut bases = Vec::new();
+        let mut segments = Vec::new();
         for (name, _) in files {
             match name.content {
                 Content::Base(base) => bases.push(base),

@@ -41,8 +41,9 @@ pub fn encode(batch: &ChangeBatch) -> Bytes {
 pub fn decode(file: &mut Bytes) -> Result<ChangeBatch, &'static str> {
     let header = file.get(..HEADER_BYTES).ok_or(TRUNCATED)?;
     let mut header = header.strip_prefix(MAGIC).ok_or("is damaged, or was written by a newer release")?;
-    let (checksum, compressed, length) =
-        (header.get_u64_le(), header.get_u32_le() as usize, header.get_u32_le() as usize);
+    let checksum = header.get_u64_le();
+    let compressed = header.get_u32_le() as usize;
+    let length = header.get_u32_le() as usize;
     if xxh3_64(file.get(CHECKED_OFFSET..HEADER_BYTES + compressed).ok_or(TRUNCATED)?) != checksum {
         return Err("is damaged: a checksum is wrong");
     }
@@ -50,7 +51,8 @@ pub fn decode(file: &mut Bytes) -> Result<ChangeBatch, &'static str> {
     if length > BYTES_MAX {
         return Err(INVALID);
     }
-    let (frame, mut plain) = (file.split_to(HEADER_BYTES + compressed), vec![0; length]);
+    let frame = file.split_to(HEADER_BYTES + compressed);
+    let mut plain = vec![0; length];
     DeflateDecoder::new(&frame[HEADER_BYTES..]).read_exact(&mut plain).map_err(|_| INVALID)?;
     // Decoding from a slice copies each value, so that a reader that keeps one does not keep the whole frame.
     ChangeBatch::decode(plain.as_slice()).map_err(|_| INVALID)

@@ -110,7 +110,9 @@ mod tests {
             ("2 days ago", 172_800),
             ("1 week ago", 604_800),
         ] {
-            let (before, parsed, after) = (crate::now_ms(), parse_time(text).unwrap(), crate::now_ms());
+            let before = crate::now_ms();
+            let parsed = parse_time(text).unwrap();
+            let after = crate::now_ms();
             assert!((before..=after).contains(&(parsed + seconds * 1000)), "{text}");
         }
         for bad in ["1 month ago", "5 minutes ago ago"] {

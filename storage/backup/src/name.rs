@@ -31,7 +31,8 @@ impl Name {
     /// Returns `None` for any file that a backup would not have written, which is then never read or deleted.
     pub fn parse(text: &str) -> Option<Self> {
         let mut words = text.rsplit_once('.')?.0.split('-');
-        let (chain, kind) = (words.next()?.parse().ok()?, words.next()?);
+        let chain = words.next()?.parse().ok()?;
+        let kind = words.next()?;
         let numbers: Vec<u64> = words.map(|word| word.parse().ok()).collect::<Option<_>>()?;
         let moment = |revision, time_ms| Moment { revision, time_ms };
         let content = match (kind, &numbers[..]) {
@@ -89,7 +90,8 @@ mod tests {
 
     #[test]
     fn names_round_trip_and_other_files_are_ignored() {
-        let (start, end) = (Moment { revision: 7, time_ms: 1 }, Moment { revision: u64::MAX, time_ms: u64::MAX });
+        let start = Moment { revision: 7, time_ms: 1 };
+        let end = Moment { revision: u64::MAX, time_ms: u64::MAX };
         let segment = Content::Segment(Segment { start, end });
         for content in [Content::Chain, Content::Base(start), Content::Part(end, 3), segment] {
             let name = Name { chain: 2, content };

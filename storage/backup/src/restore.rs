@@ -32,7 +32,8 @@ impl Backup {
     ) -> Result<Restored> {
         options.check()?;
         let (builder, avoided) = self.build_from_any_base(point, &options.data_dir, &report).await?;
-        let (revision, options) = (point.moment.revision, options.clone());
+        let revision = point.moment.revision;
+        let options = options.clone();
         Ok(Restored { info: blocking(move || builder.restore(revision, &options)).await?, avoided })
     }
 
@@ -55,7 +56,8 @@ impl Backup {
         target: &Path,
         report: &impl Fn(Progress),
     ) -> Result<(Builder, Vec<String>)> {
-        let (mut point, mut avoided) = (point.clone(), Vec::new());
+        let mut point = point.clone();
+        let mut avoided = Vec::new();
         loop {
             match self.build(&point, target, report).await {
                 Ok(builder) => return Ok((builder, avoided)),

@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn enough_bases_stay_whatever_the_time() {
-        let (old, new) = ([Base(at(2)), Base(at(6)), segment(1, 4), segment(4, 8)], [Base(at(60)), segment(60, 70)]);
+        let old = [Base(at(2)), Base(at(6)), segment(1, 4), segment(4, 8)];
+        let new = [Base(at(60)), segment(60, 70)];
         let expired = |bases_min| {
             Vec::from_iter(expired(&catalog(&[&old, &new]), u64::MAX, bases_min).iter().map(|name| name.content))
         };
@@ -120,7 +121,8 @@ mod tests {
 
     #[test]
     fn a_leap_counts_only_after_it_has_lasted_for_the_retention() {
-        let (start, retention) = (Instant::now(), Duration::from_secs(100));
+        let start = Instant::now();
+        let retention = Duration::from_secs(100);
         let mut clock = RetentionClock::new(1_000_000, start);
         // Seconds since the start, the wall clock, the cutoff, and the leap that is reported.
         for (elapsed, wall, cutoff, leap) in [

@@ -60,7 +60,8 @@ impl Fixture {
         run_workers_as_tasks();
         let root = tempfile::tempdir().unwrap();
         let store = Embedded::start(&root.path().join("store")).await.unwrap();
-        let (client, location) = (Client::new(vec![store.channel()]), Location::directory(root.path().join("backup")));
+        let client = Client::new(vec![store.channel()]);
+        let location = Location::directory(root.path().join("backup"));
         let fixture = Self { store, client, location, events: RefCell::default(), root };
         let is_ready = |status: &StatusResponse| {
             status.feature_level == SUPPORTED_LEVEL && status.history.is_some_and(|h| h.id != 0)
@@ -96,7 +97,8 @@ impl Fixture {
     /// Runs a writer during `body`, and then drops it wherever it is, like a crash.
     async fn with_writer<T>(&self, options: Options, body: impl Future<Output = T>) -> T {
         let report = |event| self.events.borrow_mut().push(event);
-        let (writer, stop) = (Writer::new(self.location.clone(), options, &report), CancellationToken::new());
+        let writer = Writer::new(self.location.clone(), options, &report);
+        let stop = CancellationToken::new();
         tokio::select! {
             ended = Box::pin(writer.run(async || Ok(self.store.channel()), &stop)) => panic!("{ended:?}"),
             result = Box::pin(body) => result,
@@ -106,7 +108,8 @@ impl Fixture {
     /// Runs a writer until it gives up.
     async fn refusal(&self, options: Options) -> Error {
         let report = |event| self.events.borrow_mut().push(event);
-        let (writer, stop) = (Writer::new(self.location.clone(), options, &report), CancellationToken::new());
+        let writer = Writer::new(self.location.clone(), options, &report);
+        let stop = CancellationToken::new();
         let run = Box::pin(writer.run(async || Ok(self.store.channel()), &stop));
         tokio::time::timeout(TIMEOUT, run).await.expect("the writer gives up in time").unwrap_err()
     }
@@ -181,7 +184,8 @@ impl Fixture {
 }
 
 async fn records(backup: &Backup, point: &Point, filter: impl Fn(&[u8]) -> bool) -> Vec<Record> {
-    let (mut state, mut records) = (backup.state(point, filter).await.unwrap(), Vec::new());
+    let mut state = backup.state(point, filter).await.unwrap();
+    let mut records = Vec::new();
     while let Some(batch) = state.next().await.unwrap() {
         records.extend(batch);
     }

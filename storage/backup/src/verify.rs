@@ -87,7 +87,8 @@ impl Verifier<'_> {
     }
 
     async fn read_base(&mut self, base: Moment, replayed: Option<&Model>) -> Result<Model> {
-        let (mut reader, mut model) = (BaseReader::open(self.backup, self.range, base).await?, Model::new());
+        let mut reader = BaseReader::open(self.backup, self.range, base).await?;
+        let mut model = Model::new();
         while let Some(keys) = reader.next().await? {
             self.result.keys += keys.len() as u64;
             model.extend(keys.iter().map(entry));
@@ -102,7 +103,8 @@ impl Verifier<'_> {
 
     /// Without a model, only the files are checked.
     async fn replay(&mut self, span: Segment, mut model: Option<&mut Model>) -> Result<()> {
-        let (mut frames, mut good) = (Frames::new(self.backup, self.range, span), span.start);
+        let mut frames = Frames::new(self.backup, self.range, span);
+        let mut good = span.start;
         while let Some(changes) = frames.next().await? {
             self.result.changes += changes.len() as u64;
             let wrong = model.as_mut().and_then(|model| changes.iter().find(|change| !apply(model, change)));

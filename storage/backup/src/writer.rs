@@ -148,7 +148,8 @@ impl<'a> Writer<'a> {
             stop.run_until_cancelled(async { Session::new(self, connect().await.ok()?).follow(None).await.ok() }).await;
             return Err(error);
         }
-        let (mut pause, mut denied_since) = (RETRY_MIN, None);
+        let mut pause = RETRY_MIN;
+        let mut denied_since = None;
         loop {
             let open = async { Session::new(self, connect().await?).open().await };
             let Some(opened) = stop.run_until_cancelled(open).await else { return Ok(()) };
@@ -156,7 +157,8 @@ impl<'a> Writer<'a> {
                 Ok((session, stream)) => {
                     let ended = session.run(stream, stop).await;
                     if session.has_written() {
-                        (pause, denied_since) = (RETRY_MIN, None);
+                        pause = RETRY_MIN;
+                        denied_since = None;
                         self.failures.borrow_mut().retain(|(event, _)| matches!(event, Event::NotDeleted { .. }));
                     }
                     ended

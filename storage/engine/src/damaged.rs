@@ -102,7 +102,8 @@ impl DamagedDatabase {
     pub fn copy_readable(&self, target: &dyn Engine) -> Result<Unreadable> {
         let mut unreadable = Unreadable::default();
         let db = self.original.as_ref().unwrap_or(&self.sound);
-        let (mut rows, mut after) = (Some(seek(db, b"")), None);
+        let mut rows = Some(seek(db, b""));
+        let mut after = None;
         while let Some(mut readable) = rows {
             after = copy_rows(&mut readable, target)?.or(after);
             if readable.status().is_ok() {
@@ -186,7 +187,8 @@ fn assemble(source: &Path, names: &[String], target: &Path) -> Result<()> {
     fs::create_dir(target).map_err(Error::io("create", target))?;
     let mut files = Vec::new();
     for name in names {
-        let (from, to) = (source.join(name), target.join(name));
+        let from = source.join(name);
+        let to = target.join(name);
         let number =
             name.trim_end_matches(".sst").parse().map_err(|_| Error::NotFound(format!("the number of {name}")))?;
         fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).map_err(Error::io("copy", &from))?;

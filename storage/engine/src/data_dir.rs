@@ -304,7 +304,8 @@ fn check_not_etcd(root: &Path) -> Result<()> {
 /// Earlier releases had a file `member` for this. kubeadm takes that name for all of etcd's data: if its copy has it, a
 /// rollback removes it and copies the rest over the member's later files, which corrupts them.
 fn keep_out_etcd(root: &Path) -> Result<()> {
-    let (guard, former) = (root.join("proxy"), root.join("member"));
+    let guard = root.join("proxy");
+    let former = root.join("member");
     if !guard.exists() {
         File::create(&guard).map_err(Error::io("create", &guard))?;
         sync_parent(&guard)?;

@@ -46,7 +46,8 @@ pub(super) fn write(directory: &Path, files: &[(u64, u64)]) -> Result<()> {
 
 /// Frames `record` as RocksDB's log writer does.
 fn log_record(record: &[u8]) -> Vec<u8> {
-    let (mut log, count) = (Vec::new(), record.len().div_ceil(FRAGMENT_BYTES));
+    let mut log = Vec::new();
+    let count = record.len().div_ceil(FRAGMENT_BYTES);
     for (index, fragment) in record.chunks(FRAGMENT_BYTES).enumerate() {
         let kind: u8 = match (index == 0, index + 1 == count) {
             (true, true) => 1,

@@ -275,7 +275,8 @@ impl RaftLog {
             return Err(self.truncation_error(&contents.state, acknowledged));
         }
         self.durable = self.written;
-        let (begin, first) = (contents.state.purged.map_or(0, |id| id.index + 1), contents.first_index());
+        let begin = contents.state.purged.map_or(0, |id| id.index + 1);
+        let first = contents.first_index();
         if begin < first {
             return Err(Error::Corrupt(format!("raft log entry {begin} is missing, the first one is {first}")));
         }
@@ -487,14 +488,16 @@ pub fn prepare_spare(directory: &Path) -> Result<()> {
     if files.any(|file| file.path().extension().is_some_and(|extension| extension == SPARE)) {
         return Ok(());
     }
-    let (path, temporary) = (directory.join(PREPARED), directory.join("prepared.tmp"));
+    let path = directory.join(PREPARED);
+    let temporary = directory.join("prepared.tmp");
     let created = zero_fill(&temporary, FILE_BYTES, true).and_then(|()| fs::rename(&temporary, &path));
     created.inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(Error::io("create", &path))
 }
 
 /// Replays the complete writes of a segment and stores the last write number in `written`. Returns their end offset.
 fn replay(contents: &mut LogIndex, file: &LogFile, bytes: &Bytes, written: &mut u64) -> Result<usize> {
-    let (mut end, mut offset) = (0, 0);
+    let mut end = 0;
+    let mut offset = 0;
     let mut write = Vec::new();
     while let Some(record) = record::read(&bytes.slice(offset..), file.tag) {
         write.push((offset, record.content));
@@ -515,7 +518,8 @@ fn replay(contents: &mut LogIndex, file: &LogFile, bytes: &Bytes, written: &mut 
                 }
             }
         }
-        (end, *written) = (offset, number);
+        end = offset;
+        *written = number;
     }
     Ok(end)
 }
@@ -550,7 +554,8 @@ impl RaftLogReader {
     fn locations(&self, start: u64, end: u64, bytes_max: usize) -> Vec<(Arc<LogFile>, EntryLocation)> {
         let contents = self.0.read();
         let first = contents.first_index();
-        let (start, end) = (start.max(first), end.max(first));
+        let start = start.max(first);
+        let end = end.max(first);
         let in_range = contents.entries.iter().skip((start - first) as usize).take(end.saturating_sub(start) as usize);
         let mut bytes = 0;
         let within = in_range.take_while(|location| {

@@ -49,9 +49,16 @@ impl Meta {
     /// Returns `None` unless the magic number, the version and the checksum are right.
     fn decode(page: &[u8; META_BYTES]) -> Option<Self> {
         let mut fields = Fields(&page[PAGE_HEADER_BYTES..]);
-        let (magic, version, page_size, _flags) = (fields.u32()?, fields.u32()?, fields.u32()?, fields.u32()?);
-        let (root, _sequence, _freelist) = (fields.u64()?, fields.u64()?, fields.u64()?);
-        let (page_count, transaction, checksum) = (fields.u64()?, fields.u64()?, fields.u64()?);
+        let magic = fields.u32()?;
+        let version = fields.u32()?;
+        let page_size = fields.u32()?;
+        let _flags = fields.u32()?;
+        let root = fields.u64()?;
+        let _sequence = fields.u64()?;
+        let _freelist = fields.u64()?;
+        let page_count = fields.u64()?;
+        let transaction = fields.u64()?;
+        let checksum = fields.u64()?;
         let is_valid = magic == MAGIC
             && version == FORMAT_VERSION
             && checksum == fnv1a(&page[PAGE_HEADER_BYTES..META_BYTES - size_of::<u64>()]);

@@ -37,7 +37,8 @@ impl Reader {
     /// Counts the keys, and fixes the revision. The current runtime must keep running while records are read.
     pub async fn connect(channel: Channel) -> Result<Self> {
         let client = Client::connect(channel).await?;
-        let (mut revision, mut keyspace) = (0, Vec::new());
+        let mut revision = 0;
+        let mut keyspace = Vec::new();
         for &(start, end) in if client.is_kine() { KINE_RANGES } else { ETCD_RANGES } {
             let range = KeyRange { start: start.into(), end: end.into() };
             let (count, current_revision) = client.count(&range, revision).await?;

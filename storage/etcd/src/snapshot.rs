@@ -44,7 +44,8 @@ fn starts_with_magic(file: &File) -> io::Result<bool> {
 /// Hashes the first `length` bytes of a file.
 fn sha256(file: &File, length: u64) -> io::Result<Digest> {
     const CHUNK_BYTES: usize = 256 << 10;
-    let (mut hash, mut buffer) = (Context::new(&SHA256), vec![0; CHUNK_BYTES]);
+    let mut hash = Context::new(&SHA256);
+    let mut buffer = vec![0; CHUNK_BYTES];
     for offset in (0..length).step_by(CHUNK_BYTES) {
         let chunk = &mut buffer[..(length - offset).min(CHUNK_BYTES as u64) as usize];
         file.read_exact_at(chunk, offset)?;
@@ -66,7 +67,8 @@ impl RowKey {
     fn decode(bytes: &[u8]) -> Option<Self> {
         let (revision, rest) = bytes.split_first_chunk()?;
         let (index, suffix) = rest.strip_prefix(b"_")?.split_first_chunk()?;
-        let (revision, index) = (i64::from_be_bytes(*revision), i64::from_be_bytes(*index));
+        let revision = i64::from_be_bytes(*revision);
+        let index = i64::from_be_bytes(*index);
         let is_tombstone = suffix == b"t";
         (revision >= 0 && (is_tombstone || suffix.is_empty())).then_some(Self { revision, index, is_tombstone })
     }

@@ -113,7 +113,8 @@ impl Discovery {
             directory.root().display()
         );
         let started = Instant::now();
-        let (mut previous, mut reported) = (None, started);
+        let mut previous = None;
+        let mut reported = started;
         loop {
             let responses = join_all(others.iter().map(|(name, client)| self.query_peer(name, client.clone()))).await;
             match self.decide(&responses) {
@@ -134,7 +135,8 @@ impl Discovery {
                 }
                 BootstrapDecision::New { .. } => {}
                 BootstrapDecision::Taken { id, by } => {
-                    let (name, directory) = (self.founder.name.clone(), directory.root().to_path_buf());
+                    let name = self.founder.name.clone();
+                    let directory = directory.root().to_path_buf();
                     return Err(Error::DataLost { name, id, directory, by });
                 }
                 BootstrapDecision::UnknownMember { by } => {
@@ -206,7 +208,8 @@ impl Discovery {
             return BootstrapDecision::UnknownMember { by: name.clone() };
         }
         let mut founders = founders_by_name(std::slice::from_ref(&self.founder));
-        let (mut reasons, mut unreachable) = (Vec::new(), Vec::new());
+        let mut reasons = Vec::new();
+        let mut unreachable = Vec::new();
         for (name, response) in responses {
             match response {
                 Ok(response)
@@ -291,10 +294,11 @@ mod tests {
 
     #[test]
     fn cluster_is_created_when_no_member_has_data() {
-        let (founders, missing) = (founders_by_name(&[founder("a", 1), founder("b", 2), founder("c", 3)]), Vec::new());
+        let founders = founders_by_name(&[founder("a", 1), founder("b", 2), founder("c", 3)]);
+        let missing = Vec::new();
         assert_eq!(decide(false, new("b", 2), new("c", 3)), BootstrapDecision::New { founders, unreachable: missing });
-        let (founders, missing) =
-            (founders_by_name(&[founder("a", 1), founder("c", 3)]), vec!["b: connection refused".into()]);
+        let founders = founders_by_name(&[founder("a", 1), founder("c", 3)]);
+        let missing = vec!["b: connection refused".into()];
         assert_eq!(
             decide(false, unreachable(), new("c", 3)),
             BootstrapDecision::New { founders, unreachable: missing }

@@ -35,7 +35,8 @@ impl BootstrapServers {
     /// Serves on the sockets that the member will serve on.
     pub fn open(sockets: &[Socket], certificates: &Certificates, responder: DiscoveryResponder) -> Self {
         let mut this = Self::default();
-        let (cluster_id, called) = (responder.cluster_id, responder.called.clone());
+        let cluster_id = responder.cluster_id;
+        let called = responder.called.clone();
         let reject_peer = move |request: axum::extract::Request| {
             if is_raft_message(&Request::from_http(request), cluster_id) {
                 called.cancel();

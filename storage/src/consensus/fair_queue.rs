@@ -41,7 +41,8 @@ impl<T> FairQueue<T> {
 
     /// Takes the next items, as many as are within both limits. An item above `size_max` is taken alone.
     pub fn pop_batch(&mut self, count_max: usize, size_max: usize, size: impl Fn(&T) -> usize) -> Vec<T> {
-        let (mut batch, mut total) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut total = 0;
         while batch.len() < count_max
             && let Some(next) = self.items.first_entry()
             && let with_next = total + size(&next.get().item)
@@ -51,7 +52,8 @@ impl<T> FairQueue<T> {
             if self.last_tags.get(&flow) == Some(&tag) {
                 self.last_tags.remove(&flow);
             }
-            (self.now, total) = (tag, with_next);
+            self.now = tag;
+            total = with_next;
             batch.push(item);
         }
         batch

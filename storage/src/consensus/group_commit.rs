@@ -87,7 +87,9 @@ pub fn cost(txn: &v1::Txn) -> usize {
 impl Submission {
     /// Creates the submission of a trusted client, which is a flow of its own, and fills entries by its bytes alone.
     pub fn new(client_id: Bytes, acked_below: u64, txn: v1::Txn, limits: Limits, reply: Reply) -> Self {
-        let (flow, cost, size) = (client_id.clone(), cost(&txn), txn.encoded_len());
+        let flow = client_id.clone();
+        let cost = cost(&txn);
+        let size = txn.encoded_len();
         Self { client_id, acked_below, txn, flow, cost, size, limits, reply }
     }
 
@@ -268,7 +270,8 @@ impl ProposeWorker {
             Err(error) => return send_replies(replies, Err(error)),
         };
         self.unapplied.fetch_add(bytes, Ordering::Relaxed);
-        let (node, unapplied) = (self.node.clone(), self.unapplied.clone());
+        let node = self.node.clone();
+        let unapplied = self.unapplied.clone();
         tokio::spawn(async move {
             let batching_time = (size <= SMALL_ENTRY_BYTES).then_some(BATCHING_TIME);
             let applied = await_with_lease_retry(&node, command, proposal);

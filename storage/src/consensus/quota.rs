@@ -33,7 +33,8 @@ pub struct Quota {
 
 impl Quota {
     pub fn new(node: Arc<Node>, store: Arc<Store>, config: &Config) -> Self {
-        let (limit, may_compact) = (config.quota_backend_bytes, !config.auto_compaction_retention.is_zero());
+        let limit = config.quota_backend_bytes;
+        let may_compact = !config.auto_compaction_retention.is_zero();
         Self { node, store, limit, may_compact, compaction_log: Throttle::new(COMPACTION_LOG_INTERVAL) }
     }
 
@@ -69,7 +70,8 @@ impl Quota {
         // With headroom the alarm would be cleared again at once, so a huge put is rejected on its own.
         if bytes > self.free_bytes() && !self.has_headroom() {
             self.raise_alarm().await?;
-            let (used, quota) = (self.store.counters().used_bytes, self.limit);
+            let used = self.store.counters().used_bytes;
+            let quota = self.limit;
             tracing::error!(
                 used,
                 quota,

@@ -108,7 +108,8 @@ mod tests {
 
     #[test]
     fn result_that_outgrows_the_budget_becomes_a_rejection() {
-        let (budget, (replies, mut unread)) = (Arc::new(Semaphore::new(1500)), mpsc::unbounded_channel());
+        let budget = Arc::new(Semaphore::new(1500));
+        let (replies, mut unread) = mpsc::unbounded_channel();
         let current = Some(KeyValue { value: vec![0; 1000].into(), ..Default::default() });
         let outcome = Some(Outcome::Failed(CompareFailed { current, ..Default::default() }));
         for seq in 0..2 {

@@ -116,7 +116,8 @@ impl History {
             return Ok(true);
         }
         let latest: Vec<_> = fingerprints.iter().rev().take(FINGERPRINTS_MAX).copied().collect();
-        let (store, prefix) = (self.store.clone(), restriction.prefix().map_or(&[][..], Prefix::as_bytes).to_vec());
+        let store = self.store.clone();
+        let prefix = restriction.prefix().map_or(&[][..], Prefix::as_bytes).to_vec();
         let lookup = restriction.read_on(|tenant| &tenant.lookups, move || has_events(&store, &latest, &prefix));
         lookup.await.map_err(undecided)?.map_err(undecided)
     }
@@ -124,7 +125,8 @@ impl History {
     /// Begins a new history if this member can, so that the lost revisions are not used again and every client relists.
     async fn leave_rolled_back_history(&self, position: &Position, restriction: &PrefixRestriction) -> Refusal {
         let _changing = self.changing.lock().await;
-        let (own, seen) = (self.identity(), position.history.unwrap_or_default());
+        let own = self.identity();
+        let seen = position.history.unwrap_or_default();
         // A newly founded cluster has no id for a moment.
         if own.conflicts_with(&seen) || (own.id == 0 && seen.id != 0) {
             return Refusal::OtherHistory(own);

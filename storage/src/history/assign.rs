@@ -37,7 +37,8 @@ impl History {
     pub async fn assign_ids(self, connector: Arc<PeerConnector>) {
         let mut status = self.node.status();
         // An attempt that has failed may still be committed, so all propose the same.
-        let (mut done_in_term, new_id) = (None, random_id());
+        let mut done_in_term = None;
+        let new_id = random_id();
         loop {
             let term = status.borrow_and_update().term;
             if !self.node.is_leader() || !HISTORY_NAMING.is_met(&self.node) {

@@ -103,8 +103,8 @@ impl LeftoverCheck {
             return Ok(request);
         }
         let time = |key| metadata_number(&request, key).unwrap_or_default();
-        let (own, sender) =
-            (self.origin(), Origin { restored_at: time(RESTORED_AT), history_began: time(HISTORY_BEGAN) });
+        let own = self.origin();
+        let sender = Origin { restored_at: time(RESTORED_AT), history_began: time(HISTORY_BEGAN) };
         let from = metadata_number(&request, header::FROM).unwrap_or_default();
         if own.history_began == 0 && sender.history_began == 0 && sender.restored_at != 0 {
             self.founders.lock().insert(from);

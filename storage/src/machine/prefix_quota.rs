@@ -67,7 +67,8 @@ impl PrefixQuotas {
 
     /// Replaces the counts with those of a state. Nothing may be applied meanwhile.
     pub fn recount(&self, state: &dyn Read) -> engine::Result<()> {
-        let (mut counted, mut change_log) = (Ledger::default(), ByPrefix::<Vec<Charge>>::new());
+        let mut counted = Ledger::default();
+        let mut change_log = ByPrefix::<Vec<Charge>>::new();
         mvcc::charges(state, &Bounds::everything(), |key, charge| {
             for (prefix, _) in self.limits_of(key) {
                 match charge.change_log {
@@ -184,7 +185,8 @@ mod tests {
             compares: vec![compare("/a/x", expected)],
             ops: vec![put("/a/x", vec![0; bytes])],
         };
-        let (mut first, mut second) = (Reservation::new(quotas.clone()), Reservation::new(quotas));
+        let mut first = Reservation::new(quotas.clone());
+        let mut second = Reservation::new(quotas);
         first.add(&txn(0, 8_500)).unwrap();
         second.add(&txn(0, 500)).unwrap_err();
         second.add(&txn(7, 500)).unwrap();

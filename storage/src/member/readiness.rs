@@ -134,7 +134,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_quorum_is_ruled_out_only_by_stopped_peers() {
-        let ((_closed, stopped), (open, running)) = (bound(), bound());
+        let (_closed, stopped) = bound();
+        let (open, running) = bound();
         let _listener = open.listen(16).unwrap();
         let lacks = async |peers: &[&Vec<String>]| lacks_quorum(&Os, peers.len() + 1, peers, false).await;
         assert!(!lacks(&[]).await);

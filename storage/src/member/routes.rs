@@ -49,7 +49,8 @@ impl Member {
 
     /// Returns the services for other members.
     pub fn peer_router(&self) -> Router {
-        let (mut authenticate, split_brain) = (peer_interceptor(self.node.status()), self.split_brain.clone());
+        let mut authenticate = peer_interceptor(self.node.status());
+        let split_brain = self.split_brain.clone();
         let leftovers = self.cluster_service.leftovers.clone();
         let intercept =
             move |request| leftovers.admit(authenticate(request).inspect(|request| split_brain.inspect(request))?);

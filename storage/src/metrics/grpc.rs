@@ -18,7 +18,8 @@ pub fn with_metrics(services: Router) -> Router {
 }
 
 async fn count(request: Request, next: Next) -> Response {
-    let (mut labels, started) = (labels(request.uri().path()), Instant::now());
+    let mut labels = labels(request.uri().path());
+    let started = Instant::now();
     let received = metrics::counter!("etcd_network_client_grpc_received_bytes_total");
     let mut call = pin!(next.run(request.map(|body| count_bytes(body, received))));
     let first_poll = futures_util::poll!(call.as_mut());

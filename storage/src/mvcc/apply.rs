@@ -128,7 +128,8 @@ impl<'a> Applier<'a> {
         let Some(txn) = request.txn else {
             return Ok(rejected(0, txn_result::rejected::Code::Unknown, "no transaction"));
         };
-        let (id, seq) = (request.client_id, txn.seq);
+        let id = request.client_id;
+        let seq = txn.seq;
         if id.len() != CLIENT_ID_BYTES {
             return Ok(rejected(seq, txn_result::rejected::Code::Unknown, "client_id must have 16 bytes"));
         }
@@ -151,7 +152,8 @@ impl<'a> Applier<'a> {
             let holds =
                 if compare.mod_revision == u64::MAX { mod_revision != 0 } else { mod_revision == compare.mod_revision };
             if !holds {
-                let (index, revision) = (index as u32, self.state.revision);
+                let index = index as u32;
+                let revision = self.state.revision;
                 self.state.clients.record(&id, seq, RecordedOutcome::CompareFailed { index, revision });
                 return self.compare_failed(seq, index, revision, &compare.key);
             }
@@ -194,8 +196,8 @@ impl<'a> Applier<'a> {
     /// Applies the changes under new revisions, and returns the last one. If they change nothing, that is the current
     /// revision. See `docs/decisions/storage.md`.
     fn commit(&mut self, changes: Vec<Change>) -> Result<u64> {
-        let (first_revision, is_consecutive) =
-            (self.state.revision + 1, self.state.feature_level >= REVISION_PER_CHANGE_LEVEL);
+        let first_revision = self.state.revision + 1;
+        let is_consecutive = self.state.feature_level >= REVISION_PER_CHANGE_LEVEL;
         let mut events = Vec::with_capacity(changes.len());
         for change in changes {
             let index = events.len() as u32;
@@ -359,7 +361,8 @@ impl<'a> Applier<'a> {
     /// Returns the last revision up to `revision` that has events, or else the compact revision. That is `revision`
     /// itself, unless it was skipped.
     fn last_change_up_to(&self, revision: u64) -> Result<u64> {
-        let (mut low, mut high) = (self.state.compact_revision, revision);
+        let mut low = self.state.compact_revision;
+        let mut high = revision;
         while low < high {
             let middle = low.midpoint(high + 1);
             match self.engine.first(&key::event(middle, 0), &key::event(high + 1, 0))? {

@@ -42,7 +42,9 @@ pub(super) fn delete_replaced(change: &EventRow, batch: &mut Batch) {
 
 /// Deletes the current rows whose blobs a damaged database has lost, and returns their keys.
 pub fn delete_keys_without_blob(engine: &dyn Engine) -> Result<Vec<Vec<u8>>> {
-    let (bounds, mut batch, mut lost) = (Bounds::everything(), Batch::default(), Vec::new());
+    let bounds = Bounds::everything();
+    let mut batch = Batch::default();
+    let mut lost = Vec::new();
     let mut rows = engine.cursor(&key::current(&bounds.start), &key::current(&bounds.end))?;
     while let Some((row_key, row)) = rows.current()? {
         let user_key = key::current_user(row_key);

@@ -48,7 +48,8 @@ impl<'a> ChangeLogReader<'a> {
         compacted: u64,
         with_previous: bool,
     ) -> Result<Self> {
-        let (after, up_to) = (range.0, range.1.min(newest));
+        let after = range.0;
+        let up_to = range.1.min(newest);
         if after < compacted {
             return Err(Error::Compacted { requested: after, compacted });
         }

@@ -30,7 +30,8 @@ pub fn clean(engine: &dyn Engine, compact_revision: u64) -> Result<bool> {
         while let Some((row_key, row)) = cursor.current()? {
             let revision = key::event_revision(row_key).ok_or_else(|| Error::bad_row("event", row_key))?;
             if seen >= CLEAN_EVENTS_MAX && revision != last {
-                (reached, more) = (last, true);
+                reached = last;
+                more = true;
                 break;
             }
             let row = EventRow::decode(row).ok_or_else(|| Error::bad_row("event", row_key))?;
@@ -72,7 +73,8 @@ pub fn compaction_target(view: &dyn Read, keep_bytes: u64) -> Result<u64> {
         return Ok(state.compact_revision);
     }
     // Event rows hold the cumulative size of the change log, so a binary search finds the revision.
-    let (mut low, mut high) = (state.compact_revision + 1, state.revision);
+    let mut low = state.compact_revision + 1;
+    let mut high = state.revision;
     let mut target = high;
     while low < high {
         let middle = low.midpoint(high);

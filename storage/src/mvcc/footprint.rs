@@ -54,16 +54,19 @@ pub fn footprints(
         undo.advance()?;
         Ok(Some(change))
     };
-    let (mut change, mut user_key) = (next_change()?, Vec::new());
+    let mut change = next_change()?;
+    let mut user_key = Vec::new();
     loop {
         let row = current.current()?;
         let keys = [row.map(|(row_key, _)| key::current_user(row_key)), change.as_ref().map(|change| &change.key[..])];
         let Some(next) = keys.into_iter().flatten().min() else { return Ok(state) };
         next.clone_into(&mut user_key);
-        let (mut footprint, key_bytes) = (Footprint::default(), user_key.len() as u64);
+        let mut footprint = Footprint::default();
+        let key_bytes = user_key.len() as u64;
         if let Some((row_key, row)) = row.filter(|(row_key, _)| key::current_user(row_key) == user_key) {
             let (meta, value) = Object::split(row).ok_or_else(|| EngineError::bad_row("object", row_key))?;
-            (footprint.exists, footprint.bytes) = (true, key_bytes + value.size() as u64);
+            footprint.exists = true;
+            footprint.bytes = key_bytes + value.size() as u64;
             footprint.add_create(key_bytes, meta, compacted, since);
             current.advance()?;
         }

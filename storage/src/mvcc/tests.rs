@@ -64,7 +64,8 @@ impl Fixture {
 
     fn change_log(&self, after: u64, with_previous: bool) -> Result<Vec<TxnEvents>> {
         let view = self.engine.view();
-        let (newest, compacted) = (self.state.revision, self.state.compact_revision);
+        let newest = self.state.revision;
+        let compacted = self.state.compact_revision;
         let mut reader = ChangeLogReader::new(view.as_ref(), b"", (after, u64::MAX), newest, compacted, with_previous)?;
         let mut items = Vec::new();
         while let Some(txn) = reader.next_txn()? {
@@ -332,7 +333,8 @@ fn key_name(key: u8) -> String {
 
 fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
     fixture.raise_level(level);
-    let (states, shares_revisions) = (vec![Objects::new(); 2], level < REVISION_PER_CHANGE_LEVEL);
+    let states = vec![Objects::new(); 2];
+    let shares_revisions = level < REVISION_PER_CHANGE_LEVEL;
     let mut model = Model { states, txn_ends: Vec::new(), shares_revisions, compacted: 0, time_ms: 0 };
     let mut seq = 0;
     for step in steps {
@@ -441,7 +443,8 @@ fn objects(kvs: Vec<KeyValue>) -> Vec<(String, String, u64, u64, u64)> {
 
 /// Returns the model's changes at `revision`.
 fn model_events(model: &Model, revision: u64) -> BTreeMap<String, Option<String>> {
-    let (before, after) = (&model.states[revision as usize - 1], &model.states[revision as usize]);
+    let before = &model.states[revision as usize - 1];
+    let after = &model.states[revision as usize];
     let mut events = BTreeMap::new();
     for (key, object) in after {
         if object.2 == revision {

@@ -44,7 +44,8 @@ impl Backup for StoreService {
     async fn revision_at(&self, request: Request<RevisionAtRequest>) -> Result<Response<RevisionAtResponse>, Status> {
         self.check_access(&request, READERS)?;
         self.history.admit_reader(None).await?;
-        let (store, time_ms) = (self.store.clone(), request.get_ref().time_ms);
+        let store = self.store.clone();
+        let time_ms = request.get_ref().time_ms;
         let found = spawn_blocking(move || store.revision_at(time_ms)).await.map_err(from_join)?.map_err(from_mvcc)?;
         Ok(Response::new(found))
     }
@@ -84,7 +85,9 @@ fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<C
         let position = Some(Position { history: Some(history), revision, fingerprints });
         blocking_send(sender, Ok(ChangeBatch { after_revision: 0, position, time_ms: now.wall_ms, changes })).is_ok()
     };
-    let (mut changes, mut bytes, mut is_connected) = (Vec::new(), 0, true);
+    let mut changes = Vec::new();
+    let mut bytes = 0;
+    let mut is_connected = true;
     let scanned = service.store.scan(&Bounds::everything(), |revision, key, meta, value| {
         bytes += key.len() + value.len();
         changes.push(Change {

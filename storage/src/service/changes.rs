@@ -13,7 +13,8 @@ use crate::machine::Store;
 /// closed when Raft has stopped.
 pub(super) fn watch(node: Arc<Node>, store: &Store, history: History) -> watch::Receiver<()> {
     let (sender, receiver) = watch::channel(());
-    let (mut status, mut progress) = (node.status(), store.hub().progress());
+    let mut status = node.status();
+    let mut progress = store.hub().progress();
     kuorum_raft::threads::spawn(async move {
         let mut last = None;
         loop {

@@ -17,7 +17,8 @@ impl ClusterService {
     /// Rewrites this member's database, while it keeps serving. Calls run one after the other.
     pub(super) async fn defragment(&self) -> Result<(), Status> {
         let running = self.defragmenting.clone().lock_owned().await;
-        let (store, (free, _)) = (self.store.clone(), self.node.disk().bytes());
+        let store = self.store.clone();
+        let (free, _) = self.node.disk().bytes();
         let rewritten = spawn_blocking(move || {
             // The rewrite continues if the caller gives up, and keeps the lock.
             let _running = running;

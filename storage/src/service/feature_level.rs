@@ -123,7 +123,8 @@ impl ClusterService {
         status.guards_kubernetes_version = true;
         for follower in &mut status.followers {
             if let Some(release) = self.node.announced_release(follower.member_id) {
-                (follower.version, follower.supported_feature_level) = (release.version.to_string(), release.level);
+                follower.version = release.version.to_string();
+                follower.supported_feature_level = release.level;
             }
         }
     }

@@ -36,7 +36,8 @@ impl FrontEnds {
     /// Lists the front-end that opens a session with `request`. A confined one is listed only once it has named its
     /// prefix, because an entry without a prefix counts for the default one.
     pub(super) fn register<T>(&self, request: &Request<T>) -> Registration {
-        let (release, identity) = (Release::from_metadata(request.metadata()), request.extensions().get::<Identity>());
+        let release = Release::from_metadata(request.metadata());
+        let identity = request.extensions().get::<Identity>();
         let front_end = FrontEnd {
             name: identity.map(|identity| identity.name.clone()).unwrap_or_default(),
             version: release.version.to_string(),

@@ -68,7 +68,8 @@ fn send_usage(
     let progress = service.store.hub().current_progress();
     let window = service.recent_revisions.oldest_from(progress.compact_revision);
     let (since, window_ms) = window.map_or((u64::MAX, 0), |(revision, age)| (revision, age.as_millis() as u64));
-    let (mut usage, mut scanned_keys) = (UsageAggregator::new(limit), 0_u64);
+    let mut usage = UsageAggregator::new(limit);
+    let mut scanned_keys = 0_u64;
     let state = service.store.read(|view| {
         mvcc::footprints(view, &bounds, since, |key, footprint| {
             if info.owns(key) && !is_owns_nested_key(&info.prefix, key) {
@@ -90,7 +91,8 @@ fn send_deletions(
     request: &DeletionsRequest,
     sender: &Sender<DeletedKeys>,
 ) -> mvcc::Result<()> {
-    let (mut keys, mut bytes) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut bytes = 0;
     service.store.read(|view| {
         mvcc::deletions(view, &request.prefix, request.revision, |key| {
             bytes += key.len();

@@ -158,9 +158,12 @@ pub(super) fn parse_prefix(prefix: &str) -> Result<Prefix, Status> {
 /// Sends the keys of a cluster from one view.
 fn send_records(service: &StoreService, info: &PrefixInfo, sender: &Sender<RecordChunk>) -> Result<(), Status> {
     let prefix = &info.prefix;
-    let (incomplete_key, restored_key) = (prefix.key(INCOMPLETE_KEY), prefix.key(RESTORED_KEY));
+    let incomplete_key = prefix.key(INCOMPLETE_KEY);
+    let restored_key = prefix.key(RESTORED_KEY);
     let now_ms = service.store.clock().now_ms();
-    let (mut records, mut bytes, mut is_incomplete) = (Vec::new(), 0, false);
+    let mut records = Vec::new();
+    let mut bytes = 0;
+    let mut is_incomplete = false;
     let bounds = Bounds::new(prefix.as_bytes(), &prefix.end());
     let scanned = service.store.scan(&bounds, |revision, key, meta, value| {
         is_incomplete = key == incomplete_key;

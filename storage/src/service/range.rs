@@ -79,7 +79,10 @@ fn read_range(
 ) -> Result<(), Status> {
     let limit = if request.limit == 0 { u64::MAX } else { request.limit };
     let mut chunk: Vec<KeyValue> = Vec::new();
-    let (mut bytes, mut count, mut total_bytes, mut disconnected) = (0, 0u64, 0u64, false);
+    let mut bytes = 0;
+    let mut count = 0u64;
+    let mut total_bytes = 0u64;
+    let mut disconnected = false;
     let visit = |revision, entry: RangeEntry<'_>| -> mvcc::Result<bool> {
         count += 1;
         total_bytes += entry.data_bytes() as u64;

@@ -52,7 +52,8 @@ fn send_file(
     mut local_log: Option<v1::LocalLog>,
     sender: &mpsc::Sender<Chunk>,
 ) -> Result<(), Status> {
-    let (mut offset, file_bytes) = (0, file.size_bytes());
+    let mut offset = 0;
+    let file_bytes = file.size_bytes();
     loop {
         let mut data = vec![0; CHUNK_BYTES];
         let length = file.read(&mut data).map_err(|e| Status::internal(e.to_string()))?;

@@ -68,7 +68,8 @@ impl StoreService {
         peering: Peering,
         stop: CancellationToken,
     ) -> Self {
-        let (reads, front_ends) = (Arc::new(Semaphore::new(READS_MAX)), FrontEnds::default());
+        let reads = Arc::new(Semaphore::new(READS_MAX));
+        let front_ends = FrontEnds::default();
         let changes = changes::watch(node.clone(), &store, history.clone());
         let recent_revisions = RecentRevisions::start(&store, &stop);
         Self {

@@ -69,7 +69,9 @@ impl Subscriber {
                 Ok(Some(Delivery { events, txn_ends, up_to }))
             }
             RingRead::Behind => {
-                let (store, prefix, after) = (self.store.clone(), self.subscription.prefix.clone(), self.position);
+                let store = self.store.clone();
+                let prefix = self.subscription.prefix.clone();
+                let after = self.position;
                 let read = move || store.change_log(&prefix, after, u64::MAX, false, DELIVERY_BYTES_MAX);
                 let (txns, up_to) =
                     self.restriction.read_on(|tenant| &tenant.catch_ups, read).await.map_err(|e| {

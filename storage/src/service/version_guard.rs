@@ -27,7 +27,8 @@ impl VersionGuard {
         restriction: &PrefixRestriction,
     ) -> Result<(), Status> {
         let Some(key) = &self.0 else { return Ok(()) };
-        let (store, bounds) = (service.store.clone(), Bounds::single(key));
+        let store = service.store.clone();
+        let bounds = Bounds::single(key);
         let read = move || {
             let mut exists = false;
             let scanned = store.scan(&bounds, |_, _, _, _| {

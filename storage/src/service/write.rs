@@ -83,7 +83,8 @@ impl WriteStream {
         }
         // A member that cannot propose must not name itself as the leader.
         let leader = Some(service.leader()).filter(|leader| leader.member_id != service.member_id);
-        let (not_leader, history) = (Some(leader.unwrap_or_default()), Some(service.history.identity()));
+        let not_leader = Some(leader.unwrap_or_default());
+        let history = Some(service.history.identity());
         self.send(WriteResponse { not_leader, history, ..Default::default() }).await
     }
 
@@ -120,7 +121,9 @@ impl WriteStream {
 
     /// Sends one message with `first` and the results that are ready after it.
     async fn send_results(&self, first: Decided, decided: &mut mpsc::UnboundedReceiver<Decided>) -> Result<(), Status> {
-        let (mut results, mut permits, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut permits = Vec::new();
+        let mut bytes = 0;
         for (reply, permit) in std::iter::once(first).chain(std::iter::from_fn(|| decided.try_recv().ok())) {
             permits.push(permit);
             if !matches!(&reply, TxnReply::Result(result) if !is_unknown(result)) {

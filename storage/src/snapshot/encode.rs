@@ -128,7 +128,8 @@ impl Read for SnapshotEncoder {
                     continue;
                 }
                 Some(Segment::Pending { path, size }) => {
-                    let (file, remaining) = (File::open(path)?, *size);
+                    let file = File::open(path)?;
+                    let remaining = *size;
                     self.segments[0] = Segment::File { file, remaining, crc: crc32fast::Hasher::new() };
                     continue;
                 }

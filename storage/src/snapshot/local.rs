@@ -255,7 +255,8 @@ mod tests {
 
     #[tokio::test]
     async fn directory_must_be_stopped_and_a_damaged_log_can_be_skipped() {
-        let (root, temporary) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let root = tempfile::tempdir().unwrap();
+        let temporary = tempfile::tempdir().unwrap();
         let save = |skip_log| LocalSnapshot::of_directory(root.path(), temporary.path(), skip_log).map(count_keys);
         assert!(matches!(save(false), Err(Error::NotFound(_))));
         let (directory, log, machine, store) = member(root.path());

@@ -72,7 +72,8 @@ impl DiskMonitor {
         (status, store): (Arc<DiskStatus>, Arc<Store>),
         preallocate: bool,
     ) -> Self {
-        let (data_dir, raft_log) = (directory.root().to_owned(), directory.raft_log());
+        let data_dir = directory.root().to_owned();
+        let raft_log = directory.raft_log();
         Self {
             data_dir,
             raft_log,
@@ -139,7 +140,8 @@ impl DiskMonitor {
     }
 
     fn report(&mut self, is_alarmed: bool, space: FsUsage, reserve: u64) {
-        let (directory, FsUsage { free, free_inodes, .. }) = (self.data_dir.display(), space);
+        let directory = self.data_dir.display();
+        let FsUsage { free, free_inodes, .. } = space;
         self.status.set_free_inodes(free_inodes);
         // Without a reserve, the disk is measured only during an alarm.
         self.status.set(is_alarmed, if is_alarmed || reserve > 0 { free } else { u64::MAX }, reserve);

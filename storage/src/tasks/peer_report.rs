@@ -21,7 +21,8 @@ const AFTER_RESTORE: &str = "This member was restored, and needs a majority of m
 
 impl Housekeeping {
     pub(super) async fn report_peer_problems(self) {
-        let (mut address, mut leader) = (Warning::default(), Warning::default());
+        let mut address = Warning::default();
+        let mut leader = Warning::default();
         let mut had_leader_at = Instant::now();
         let mut ticks = ticks(CHECK_INTERVAL);
         loop {
@@ -39,7 +40,8 @@ impl Housekeeping {
     fn address_problem(&self) -> Option<String> {
         let stored = self.node.status().borrow().membership.clone();
         let recorded = stored.membership.members.get(&self.identity.member_id)?.peer_urls.join(",");
-        let (name, advertised) = (&self.member.name, self.member.peer_urls.join(","));
+        let name = &self.member.name;
+        let advertised = self.member.peer_urls.join(",");
         (recorded != advertised).then(|| {
             format!(
                 "this member advertises the peer URL {advertised}, but the cluster has recorded {recorded}. If the \

@@ -16,7 +16,8 @@ use crate::snapshot::{self, RestoreOptions};
 
 /// Retains so few log entries that a member that misses a few writes needs a snapshot.
 pub(super) fn short_log(config: &mut Config) {
-    (config.snapshot_count, config.snapshot_catchup_entries) = (20, 5);
+    config.snapshot_count = 20;
+    config.snapshot_catchup_entries = 5;
 }
 
 pub(super) async fn write(client: &Client, prefix: &str, keys: usize) -> u64 {
@@ -128,7 +129,8 @@ pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut
     adjust(config);
     let peer_urls = config.listen_peer_urls.clone();
     initial.push_str(&format!(",{name}={}", peer_urls[0]));
-    (config.initial_cluster, config.initial_cluster_state) = (initial, "existing".into());
+    config.initial_cluster = initial;
+    config.initial_cluster_state = "existing".into();
     let add = v1::MemberAddRequest { name: name.into(), peer_urls, client_urls: vec![], learner: false };
     let members = cluster.operator(&existing).member_add(add).await.unwrap().into_inner().members;
     assert_eq!(members.len(), cluster.configs.len(), "the response lists the new member");

@@ -63,7 +63,8 @@ async fn add(cluster: &mut Cluster, via: &str, name: &str, others: &str, is_lear
     let config = cluster.configs.get_mut(name).unwrap();
     let peer_urls = config.listen_peer_urls.clone();
     config.initial_cluster = format!("{first},{others},{name}={}", peer_urls[0]);
-    (config.initial_cluster_state, config.election_timeout) = ("existing".into(), ELECTION_TIMEOUT_MS);
+    config.initial_cluster_state = "existing".into();
+    config.election_timeout = ELECTION_TIMEOUT_MS;
     let added = members_api(cluster, via).member_add(MemberAddRequest { peer_urls, is_learner }).await;
     added.unwrap().into_inner().member.unwrap()
 }
@@ -163,7 +164,8 @@ async fn a_nameless_member_is_claimed_only_with_its_url_and_a_free_certified_nam
 async fn members_remove_themselves_down_to_one() {
     let mut cluster = start(|_| {}).await;
     let first = list(&cluster, "m1").await[0].id;
-    let (second, third) = (join_as_voter(&mut cluster, "m2").await, join_as_voter(&mut cluster, "m3").await);
+    let second = join_as_voter(&mut cluster, "m2").await;
+    let third = join_as_voter(&mut cluster, "m3").await;
     let remove = async |via, id| members_api(&cluster, via).member_remove(MemberIdRequest { id }).await;
     list(&cluster, "m3").await;
     assert_eq!(remove("m3", third).await.unwrap().into_inner().members.len(), 2, "a follower");
@@ -196,8 +198,10 @@ async fn members_remove_themselves_down_to_one() {
 async fn invalid_requests_get_the_errors_of_etcd() {
     let mut cluster = start(|_| {}).await;
     let id = add(&mut cluster, "m1", "m2", "", true).await.id;
-    let (mut members, mut maintenance) = (members_api(&cluster, "m1"), maintenance(&cluster));
-    let (bad_urls, url_exists) = ("given member URLs are invalid", "Peer URLs already exists");
+    let mut members = members_api(&cluster, "m1");
+    let mut maintenance = maintenance(&cluster);
+    let bad_urls = "given member URLs are invalid";
+    let url_exists = "Peer URLs already exists";
     for (peer_urls, code, text) in [
         (vec![], Code::InvalidArgument, bad_urls),
         (vec!["nonsense".to_owned()], Code::InvalidArgument, bad_urls),
@@ -242,7 +246,9 @@ async fn roles_apply_and_other_methods_are_explained() {
         let response = grpc.server_streaming(Request::new(request), format!("/{path}").parse().unwrap(), codec).await;
         response.err().unwrap_or(Status::ok(""))
     };
-    let (anyone, members, operators) = (["front-end", "peer", "operator"], ["peer", "operator"], ["operator"]);
+    let anyone = ["front-end", "peer", "operator"];
+    let members = ["peer", "operator"];
+    let operators = ["operator"];
     let methods: [(&[&str], &[&str]); 4] = [
         (&anyone, &["KV/Range", "Cluster/MemberList", "Maintenance/Status"]),
         (&members, &["Cluster/MemberAdd", "Cluster/MemberPromote", "Cluster/MemberUpdate", "Cluster/MemberRemove"]),
@@ -317,7 +323,8 @@ fn table_bytes(directory: &std::path::Path) -> u64 {
 #[tokio::test(start_paused = true)]
 async fn defragmentation_frees_the_disk() {
     let cluster = start(|_| {}).await;
-    let (client, directory) = (Client::new(cluster.front_end()), &cluster.configs["m1"].data_dir);
+    let client = Client::new(cluster.front_end());
+    let directory = &cluster.configs["m1"].data_dir;
     let mut value = vec![0; 500_000];
     rand::fill(&mut value[..]);
     client.commit(vec![], vec![put("/large", value)]).await.unwrap();
@@ -341,7 +348,8 @@ async fn a_snapshot_has_the_trailer_of_etcd() {
     rand::fill(&mut value[..]);
     let revision = Client::new(cluster.front_end()).commit(vec![], vec![put("/a", value)]).await.unwrap();
     let mut stream = maintenance(&cluster).snapshot(Empty {}).await.unwrap().into_inner();
-    let (mut bytes, mut announced) = (Vec::new(), Vec::new());
+    let mut bytes = Vec::new();
+    let mut announced = Vec::new();
     while let Some(response) = stream.message().await.unwrap() {
         bytes.extend_from_slice(&response.blob);
         announced.push(bytes.len() + response.remaining_bytes as usize);

@@ -18,7 +18,8 @@ async fn a_write_passes_the_backlog_of_another_tenant() {
     let directory = tempfile::tempdir().unwrap();
     let store = embedded::start(directory.path()).await.unwrap();
     Client::new(vec![store.channel()]).commit(vec![], vec![put("/has-leader", "")]).await.unwrap();
-    let (node, state) = (store.member.node.clone(), store.member.store.clone());
+    let node = store.member.node.clone();
+    let state = store.member.store.clone();
     let quota = Arc::new(Quota::new(node.clone(), state.clone(), &Config::defaults()));
     let proposer = Proposer::start(node, state.clone(), store.member.member_id(), quota);
     let mut seq = 0;

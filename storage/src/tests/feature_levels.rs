@@ -106,7 +106,8 @@ fn machine_stops_before_an_entry_that_it_does_not_understand() {
         let known = |index| entry(index, batch(&txn(index).encode_to_vec()));
         let error = machine.apply(&[known(1), entry(2, unknown), known(3)]).unwrap_err().to_string();
         assert!(error.starts_with(&format!("log entry 2 {problem}, which kuorum {VERSION} ")), "{error}");
-        let (progress, counters) = (store.hub().current_progress(), store.counters());
+        let progress = store.hub().current_progress();
+        let counters = store.counters();
         assert_eq!((progress.applied_index, counters.live_keys, counters.feature_level), (1, 1, 1), "{error}");
     }
 }
@@ -244,7 +245,8 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     let root = tempfile::tempdir().unwrap();
     let data = unpack(2, root.path()).join("data");
     let store = embedded::start(&data).await.unwrap();
-    let (client, mut operator) = (Client::new(vec![store.channel()]), ClusterClient::new(store.channel()));
+    let client = Client::new(vec![store.channel()]);
+    let mut operator = ClusterClient::new(store.channel());
     let after_revision = client.commit(vec![], vec![put("/new", "")]).await.unwrap();
     let refused = propose(&store.member.node, raise_to(SUPPORTED_LEVEL + 1)).await;
     assert!(matches!(refused, Err(ProposeError::FeatureLevel(_))), "{refused:?}");
@@ -284,7 +286,9 @@ async fn confined_front_end_does_not_block_a_raise() {
     let root = tempfile::tempdir().unwrap();
     let data = unpack(2, root.path()).join("data");
     let cluster = Cluster::start_with(1, |config| {
-        (config.name, config.data_dir, config.initial_cluster) = (Config::defaults().name, data.clone(), String::new());
+        config.name = Config::defaults().name;
+        config.data_dir = data.clone();
+        config.initial_cluster = String::new();
     })
     .await;
     let url = &cluster.configs["m1"].listen_client_urls[0];

@@ -71,13 +71,15 @@ fn run(command: &str, arguments: &[&Path]) {
 #[ignore = "run in the last version that writes a format"]
 async fn write_an_archive() {
     let root = tempfile::tempdir().unwrap();
-    let (live, kept) = (root.path().join("live"), root.path().join("kept"));
+    let live = root.path().join("live");
+    let kept = root.path().join("kept");
     std::fs::create_dir(&kept).unwrap();
     let (store, client, mut cluster) = open(live.clone()).await;
     fill(&client, &mut cluster).await;
     let hash = cluster.hash_kv(v1::HashKvRequest { revision: LAST }).await.unwrap().into_inner().hash;
     let mut chunks = cluster.snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
-    let (file, mut bytes) = (root.path().join("snapshot"), Vec::new());
+    let file = root.path().join("snapshot");
+    let mut bytes = Vec::new();
     while let Some(chunk) = chunks.message().await.unwrap() {
         bytes.extend_from_slice(&chunk.data);
     }

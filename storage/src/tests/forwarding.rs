@@ -18,7 +18,8 @@ const CONFINED: &str = "kuorum:front-end:/a";
 /// Returns a cluster, and the names of its leader and of its followers.
 async fn start() -> (Cluster, [String; 3]) {
     let cluster = Cluster::start(3).await;
-    let (leader, mut names) = (cluster.leader().await, cluster.names());
+    let leader = cluster.leader().await;
+    let mut names = cluster.names();
     names.sort_by_key(|name| *name != leader);
     (cluster, names.try_into().unwrap())
 }

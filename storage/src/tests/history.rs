@@ -49,7 +49,8 @@ async fn writes_at(channel: &Channel, position: &Position) -> bool {
 #[tokio::test(start_paused = true)]
 async fn only_a_prefix_of_the_own_history_is_served() {
     let cluster = Cluster::start(1).await;
-    let (history, channel) = (identity(&cluster, "m1").await, cluster.front_end().remove(0));
+    let history = identity(&cluster, "m1").await;
+    let channel = cluster.front_end().remove(0);
     let client = Client::new(cluster.front_end());
     let revision = client.commit(vec![], vec![put("/a", "1"), put("/b", "2")]).await.unwrap();
     let fingerprints = vec![Fingerprint::new(revision, b"/b", b"2")];
@@ -80,7 +81,8 @@ async fn only_a_prefix_of_the_own_history_is_served() {
 #[tokio::test(start_paused = true)]
 async fn write_from_another_past_begins_a_new_history_once() {
     let cluster = Cluster::start(1).await;
-    let (history, channel) = (identity(&cluster, "m1").await, cluster.front_end().remove(0));
+    let history = identity(&cluster, "m1").await;
+    let channel = cluster.front_end().remove(0);
     let client = Client::new(cluster.front_end());
     let revision = client.commit(vec![], vec![put("/a", "1")]).await.unwrap();
     let mut session = client.session(0, "/", revision).await.unwrap();
@@ -149,7 +151,8 @@ async fn member_restored_from_another_file_stays_out() {
 /// Saves a snapshot of three members with one key, and stops them.
 async fn stopped_with_snapshot() -> (Cluster, PathBuf) {
     let mut cluster = Cluster::start(3).await;
-    let (leader, file) = (cluster.leader().await, cluster.root.path().join("snapshot"));
+    let leader = cluster.leader().await;
+    let file = cluster.root.path().join("snapshot");
     Client::new(cluster.front_end()).commit(vec![], vec![put("/saved", "")]).await.unwrap();
     save(&cluster, &leader, &file).await;
     for name in cluster.names() {

@@ -38,7 +38,8 @@ async fn assert_stops(cluster: &mut Cluster, name: &str, problem: &str) {
 }
 
 async fn count_keys(cluster: &Cluster, prefix: &str) -> u64 {
-    let (start, end) = (format!("/{prefix}/").into(), format!("/{prefix}0").into());
+    let start = format!("/{prefix}/").into();
+    let end = format!("/{prefix}0").into();
     let request = v1::RangeRequest { start, end, linearizable: true, ..Default::default() };
     Client::new(cluster.front_end()).range(0, request).await.unwrap().2
 }
@@ -66,7 +67,8 @@ async fn a_torn_manifest_fails_a_save_and_a_restart_repairs_it_from_the_log() {
 #[tokio::test(start_paused = true)]
 async fn a_torn_manifest_does_not_replace_the_raft_snapshot() {
     let mut cluster = Cluster::start_with(1, short_log).await;
-    let (client, data_dir) = (Client::new(cluster.front_end()), cluster.configs["m1"].data_dir.clone());
+    let client = Client::new(cluster.front_end());
+    let data_dir = cluster.configs["m1"].data_dir.clone();
     write(&client, "first", 5).await;
     save(&cluster, false).await.unwrap();
     tear_manifest(&database(&cluster, "m1"));
@@ -144,7 +146,8 @@ fn a_snapshot_must_hold_the_entries_that_it_claims() {
 #[tokio::test(start_paused = true)]
 async fn a_stopped_directory_that_is_older_than_its_raft_snapshot_is_not_saved() {
     let mut cluster = Cluster::start_with(1, short_log).await;
-    let (data_dir, temporary) = (cluster.configs["m1"].data_dir.clone(), tempfile::tempdir().unwrap());
+    let data_dir = cluster.configs["m1"].data_dir.clone();
+    let temporary = tempfile::tempdir().unwrap();
     let client = Client::new(cluster.front_end());
     write(&client, "first", 5).await;
     let earlier = temporary.path().join("earlier");

@@ -44,7 +44,8 @@ async fn compact(cluster: &Cluster, revision: u64) {
 #[tokio::test(start_paused = true)]
 async fn usage_adds_up_to_what_the_quota_counts() {
     let (cluster, client) = start().await;
-    let (kept, gone) = ("/a/core/pods/x/kept", "/a/core/pods/y/gone");
+    let kept = "/a/core/pods/x/kept";
+    let gone = "/a/core/pods/y/gone";
     let mut revisions = Vec::new();
     for op in [put(kept, "1"), put(gone, "22"), put(kept, "333"), delete(gone), put(gone, "4"), delete(gone)] {
         revisions.push(client.commit(vec![], vec![op]).await.unwrap());

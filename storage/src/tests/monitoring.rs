@@ -28,8 +28,10 @@ fn value(text: &str, name: &str) -> Option<f64> {
 async fn metrics_include_etcd_alert_series() {
     let directory = tempfile::tempdir().unwrap();
     let listener = || kuorum_platform::listener::Listener::bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let (client, metrics) = (listener(), listener());
-    let (client_address, address) = (client.address(), metrics.address());
+    let client = listener();
+    let metrics = listener();
+    let client_address = client.address();
+    let address = metrics.address();
     let config = Config {
         data_dir: directory.path().into(),
         listen_client_urls: vec![format!("http://{client_address}")],

@@ -34,7 +34,8 @@ impl Pki {
         params.distinguished_name.push(DnType::OrganizationName, organization);
         let key = KeyPair::generate().unwrap();
         let certificate = params.signed_by(&key, &self.issuer).unwrap();
-        let (crt, pem) = (self.directory.join(format!("{name}.crt")), self.directory.join(format!("{name}.key")));
+        let crt = self.directory.join(format!("{name}.crt"));
+        let pem = self.directory.join(format!("{name}.key"));
         std::fs::write(&crt, certificate.pem()).unwrap();
         std::fs::write(&pem, key.serialize_pem()).unwrap();
         (crt, pem)

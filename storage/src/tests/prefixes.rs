@@ -27,7 +27,8 @@ pub struct Fixture {
 impl Fixture {
     pub async fn start(quota_bytes: u64) -> Self {
         let cluster = Cluster::start_with(1, |config| {
-            (config.require_certificate_roles, config.quota_backend_bytes) = (false, quota_bytes);
+            config.require_certificate_roles = false;
+            config.quota_backend_bytes = quota_bytes;
         })
         .await;
         cluster.leader().await;
@@ -162,7 +163,8 @@ async fn confined_certificate_reaches_only_its_prefix() {
 async fn confined_claims_do_not_affect_other_prefixes() {
     let fixture = Fixture::start(1 << 30).await;
     let revision = fixture.put(["/a/x", "/b/x"].map(String::from)).await;
-    let (a, history) = (fixture.confined("/a"), fixture.status("kuorum:operator").await.history);
+    let a = fixture.confined("/a");
+    let history = fixture.status("kuorum:operator").await.history;
 
     // A right guess of another prefix's event is refused like a revision that does not exist.
     let claim = async |revision, key: &str| {
@@ -254,7 +256,8 @@ async fn drop_makes_room_in_a_full_store() {
         }
     }
     assert_eq!(fixture.status("kuorum:operator").await.alarms.len(), 1);
-    let (keys, revision) = (fixture.keys().await, fixture.status("kuorum:operator").await.revision);
+    let keys = fixture.keys().await;
+    let revision = fixture.status("kuorum:operator").await.revision;
     let refused = fixture.restore(vec![begin("/a", true), Step::End(End {})]).await.unwrap_err();
     assert!(refused.code() == Code::FailedPrecondition && refused.message().contains("nothing was changed"));
     assert_eq!((fixture.keys().await, fixture.status("kuorum:operator").await.revision), (keys, revision));

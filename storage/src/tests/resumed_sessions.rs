@@ -33,7 +33,8 @@ async fn write_three_that_expire(client: &Client) -> u64 {
 async fn after_puts_deletes_and_expiry_from_memory_and_from_disk() {
     let root = tempfile::tempdir().unwrap();
     let store = embedded::start(root.path()).await.unwrap();
-    let (client, mut operator) = (Client::new(vec![store.channel()]), ClusterClient::new(store.channel()));
+    let client = Client::new(vec![store.channel()]);
+    let mut operator = ClusterClient::new(store.channel());
     until_true("the feature level", async || {
         operator.status(StatusRequest {}).await.unwrap().get_ref().feature_level >= REVISION_PER_CHANGE_LEVEL
     })

@@ -21,7 +21,8 @@ async fn calls_are_authorized_by_role() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
     let config = &cluster.configs["m1"];
-    let (peer_url, client_url) = (&config.listen_peer_urls[0], &config.listen_client_urls[0]);
+    let peer_url = &config.listen_peer_urls[0];
+    let client_url = &config.listen_client_urls[0];
     let vote = |from: u64| {
         let mut request = tonic::Request::new(v1::VoteRequest::default());
         let cluster_id = kuorum_raft::cluster_id(&config.initial_cluster_token);

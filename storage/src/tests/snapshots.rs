@@ -75,7 +75,8 @@ pub(super) fn restore_options(config: &Config) -> RestoreOptions {
 
 pub(super) async fn save(cluster: &Cluster, name: &str, file: &std::path::Path) {
     let mut chunks = cluster.operator(name).snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
-    let (mut bytes, mut digest) = (Vec::new(), None);
+    let mut bytes = Vec::new();
+    let mut digest = None;
     while let Some(chunk) = chunks.message().await.unwrap() {
         assert_eq!(chunk.offset, bytes.len() as u64);
         assert_eq!(chunk.crc32, crc32fast::hash(&chunk.data));

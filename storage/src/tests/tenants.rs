@@ -76,7 +76,8 @@ async fn invalid_transactions_do_not_reach_the_log() {
 #[tokio::test(start_paused = true)]
 async fn stored_values_count_towards_messages_transactions_and_expiry() {
     let fixture = Fixture::start(1 << 30).await;
-    let (confined, keys) = (fixture.confined("/a"), ["/a/1", "/a/2", "/a/3", "/a/4"]);
+    let confined = fixture.confined("/a");
+    let keys = ["/a/1", "/a/2", "/a/3", "/a/4"];
     for key in keys {
         confined.commit(vec![], vec![put(key, vec![0; 5 * MIB])]).await.unwrap();
     }
@@ -106,7 +107,8 @@ async fn stored_values_count_towards_messages_transactions_and_expiry() {
 #[tokio::test(start_paused = true)]
 async fn unread_results_stop_only_their_own_prefix() {
     let fixture = Fixture::start(1 << 30).await;
-    let (a, b) = (fixture.confined("/a"), fixture.confined("/b"));
+    let a = fixture.confined("/a");
+    let b = fixture.confined("/b");
     a.commit(vec![], vec![put("/a/big", vec![0; 4 * MIB])]).await.unwrap();
     let mut txns: Vec<_> = (0..400).map(|_| a.txn(vec![compare("/a/big", 0)], vec![])).collect();
     txns.push(a.txn(vec![], vec![put("/a/last", "")]));
@@ -141,7 +143,8 @@ async fn unread_ranges_stop_only_their_own_prefix() {
 #[tokio::test(start_paused = true)]
 async fn an_entry_has_few_confined_puts_with_a_ttl() {
     let fixture = Fixture::start(1 << 30).await;
-    let (a, before) = (fixture.confined("/a"), fixture.status("kuorum:operator").await);
+    let a = fixture.confined("/a");
+    let before = fixture.status("kuorum:operator").await;
     let txns = (0..1024).map(|number| a.txn(vec![], vec![put_with_ttl(&format!("/a/{number}"), "", 3600)])).collect();
     send(&a, request(&a, txns)).await.unwrap();
     // The largest transaction must fit into the prefix's budget with that cost.

@@ -81,7 +81,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_result_joins_the_event_before_it_and_is_not_deferred_alone() {
-        let (event, result) = ([1; DEFERRED_BYTES_MIN], [2; 20]);
+        let event = [1; DEFERRED_BYTES_MIN];
+        let result = [2; 20];
         let mut stream = Coalesced::new(Vec::new());
         stream.write_all(&event).await.unwrap();
         assert!(stream.flush().now_or_never().is_none());

@@ -47,9 +47,14 @@ impl PeerConnector {
         let authority = first.authority().ok_or_else(|| io::Error::other(format!("peer URL {first} has no host")))?;
         // The connector handles TLS, so the endpoint uses `http` to disable tonic's own.
         let endpoint = tune(Endpoint::from_shared(format!("http://{authority}")).map_err(io::Error::other)?);
-        let (platform, tls, name) = (self.platform.clone(), self.tls.clone(), name.map(str::to_string));
+        let platform = self.platform.clone();
+        let tls = self.tls.clone();
+        let name = name.map(str::to_string);
         let dialer = Dialer::new(move |_| {
-            let (platform, tls, name, targets) = (platform.clone(), tls.clone(), name.clone(), targets.clone());
+            let platform = platform.clone();
+            let tls = tls.clone();
+            let name = name.clone();
+            let targets = targets.clone();
             async move { connect_any(platform.as_ref(), &targets, tls.as_deref(), name.as_deref()).await.map(TokioIo::new) }
         });
         Ok(channel::lazy(&endpoint, dialer))

@@ -162,7 +162,9 @@ async fn accept_loop(listener: Arc<dyn Listener>, tls: Option<Arc<Tls>>, sender:
                 continue;
             }
         };
-        let (tls, sender, rejections) = (tls.clone(), sender.clone(), rejections.clone());
+        let tls = tls.clone();
+        let sender = sender.clone();
+        let rejections = rejections.clone();
         handshakes.retain(|handshake| !handshake.is_finished());
         if handshakes.len() >= HANDSHAKES_MAX
             && let Some(oldest) = handshakes.pop_front()

@@ -127,12 +127,17 @@ impl Client {
     /// Reads a range to its end. Returns the revision, the key-values, the total count and the `more` flag.
     pub async fn range(&self, member: usize, request: RangeRequest) -> Result<(u64, Vec<KeyValue>, u64, bool), Status> {
         let mut chunks = self.member(member).range(request).await?.into_inner();
-        let (mut revision, mut kvs, mut count, mut more) = (0, Vec::new(), 0, false);
+        let mut revision = 0;
+        let mut kvs = Vec::new();
+        let mut count = 0;
+        let mut more = false;
         while let Some(chunk) = chunks.message().await? {
             if revision != 0 && chunk.revision != revision {
                 return Err(Status::new(Code::Internal, "two revisions in one range"));
             }
-            (revision, count, more) = (chunk.revision, chunk.count, chunk.more);
+            revision = chunk.revision;
+            count = chunk.count;
+            more = chunk.more;
             kvs.extend(chunk.kvs);
         }
         Ok((revision, kvs, count, more))

@@ -162,14 +162,16 @@ impl PendingOps {
 
     fn take(&mut self, index: usize) {
         self.taken[index / 64] |= 1 << (index % 64);
-        let (previous, next) = (self.previous[index], self.next[index]);
+        let previous = self.previous[index];
+        let next = self.next[index];
         self.next[previous] = next;
         self.previous[next] = previous;
     }
 
     fn put_back(&mut self, index: usize) {
         self.taken[index / 64] &= !(1 << (index % 64));
-        let (previous, next) = (self.previous[index], self.next[index]);
+        let previous = self.previous[index];
+        let next = self.next[index];
         self.next[previous] = index;
         self.previous[next] = index;
     }
@@ -178,7 +180,8 @@ impl PendingOps {
     /// operation. Operations without a response come last, because they may never have taken effect.
     fn candidates<Op>(&self, history: &[Span<Op>]) -> Vec<usize> {
         let head = history.len();
-        let (mut completed, mut unknown) = (Vec::new(), Vec::new());
+        let mut completed = Vec::new();
+        let mut unknown = Vec::new();
         let mut first_return = u64::MAX;
         let mut index = self.next[head];
         while index != head && history[index].called <= first_return {

@@ -156,7 +156,8 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         let deleted = [existing.change, new.change].contains(&Some(Change::Deleted)) && existing.change != new.change;
         let is_shared = existing.name != new.name;
         if is_shared || existing.value != new.value || !same_change || deleted {
-            let (one, other) = (self.describe(revision), self.describe_observation(&new));
+            let one = self.describe(revision);
+            let other = self.describe_observation(&new);
             let effect = if is_shared { "; a watch that resumes after one misses the other" } else { "" };
             return Err(format!("revision {revision} was assigned twice: {one}, and {other}{effect}"));
         }
@@ -246,7 +247,8 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         for &(from, to) in &watcher.spans {
             for (revision, _) in self.observations.range((Bound::Excluded(from), Bound::Included(to.max(from)))) {
                 if received.next_if_eq(revision).is_none() {
-                    let (source, missed) = (&watcher.source, self.describe(*revision));
+                    let source = &watcher.source;
+                    let missed = self.describe(*revision);
                     violations.push(format!("{source} missed revision {revision}: {missed}; covered {from}–{to}"));
                     if violations.len() >= VIOLATIONS_MAX {
                         return violations;

@@ -36,7 +36,8 @@ type(dyn(self.port)) == string && cel.bind(x, [self.n], x + x).isSorted() // a c
 authorizer.group('').resource('pods').labelSelector('a=b').check('get').allowed()"#;
 
 static SCHEMA: LazyLock<Arc<Schema>> = LazyLock::new(|| {
-    let (text, int) = (json!({"type": "string"}), json!({"type": "integer"}));
+    let text = json!({"type": "string"});
+    let int = json!({"type": "integer"});
     let object = json!({"type": "object", "properties": {"a": int}});
     let schema = json!({"type": "object", "properties": {
         "b": {"type": "boolean"}, "n": int, "s": text, "o": object, "port": {"x-kubernetes-int-or-string": true},

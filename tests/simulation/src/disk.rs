@@ -69,7 +69,8 @@ impl Disk {
 
     pub fn revert_log(&self, copy: Contents) {
         let contents = &mut *self.contents.lock();
-        (contents.log, contents.vote) = (copy.log, copy.vote);
+        contents.log = copy.log;
+        contents.vote = copy.vote;
     }
 
     pub fn lose_power(&self) {

@@ -95,7 +95,8 @@ impl Faults {
         front_ends: Vec<Process>,
         operator: UnboundedSender<Command>,
     ) -> Self {
-        let (next_at, repairs) = (Duration::ZERO, Vec::new());
+        let next_at = Duration::ZERO;
+        let repairs = Vec::new();
         Self { world, rng, members, front_ends, operator, next_at, repairs, has_begun_changes: false }
     }
 

@@ -82,7 +82,8 @@ impl FrontEnd {
         members.rotate_left(number % world.scenario.members);
         let shared = world.clone();
         let connect = move |url| {
-            let (defect, connecting) = (shared.defect, network::channel(shared.connections.clone(), url));
+            let defect = shared.defect;
+            let connecting = network::channel(shared.connections.clone(), url);
             async move { defects::intercept(defect, connecting.await?).await }
         };
         let store = Store::connect(Config::new(members, connect));

@@ -99,7 +99,8 @@ impl History {
     pub fn end(&mut self, request: RequestId, outcome: Outcome) {
         let returned = (outcome != Outcome::Unknown).then(|| self.timestamp());
         let (key, span) = self.requests.get_mut(&request.0).expect("the request has begun");
-        (span.op.outcome, span.returned) = (outcome, returned);
+        span.op.outcome = outcome;
+        span.returned = returned;
         let kind = match (span.op.call, outcome) {
             (Call::Get, _) => "operation, read",
             (_, Outcome::Done) => "operation, write",

@@ -105,7 +105,8 @@ impl Connections {
     }
 
     pub fn register(&self, stream: TcpStream) -> io::Result<Connection> {
-        let (local, remote) = (stream.local_addr()?.ip(), stream.peer_addr()?.ip());
+        let local = stream.local_addr()?.ip();
+        let remote = stream.peer_addr()?.ip();
         let end = Arc::new(End { local, remote, is_reset: AtomicBool::new(false), reader: AtomicWaker::new() });
         self.ends.lock().push(Arc::downgrade(&end));
         Ok(Connection { stream, end, narrow_links: self.narrow_links.clone(), transmission: None })

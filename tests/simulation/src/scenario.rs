@@ -94,7 +94,8 @@ impl Scenario {
         if plan == Plan::Crashes {
             return scenario;
         }
-        (scenario.plan, scenario.changes) = (plan, Vec::new());
+        scenario.plan = plan;
+        scenario.changes = Vec::new();
         // With a long log, members catch up from entries, and otherwise mostly from snapshots.
         if rng.random() {
             scenario.snapshot_entries = 1000;
@@ -110,7 +111,8 @@ impl Scenario {
 
     fn choose_for_crashes(rng: &mut StdRng) -> Self {
         let members = if rng.random_ratio(1, 4) { 5 } else { 3 };
-        let (old, new) = (rng.random_range(1..=members), members + 1);
+        let old = rng.random_range(1..=members);
+        let new = members + 1;
         Self {
             plan: Plan::Crashes,
             slowness: 1,

@@ -52,8 +52,10 @@ pub struct Mocks {
 impl Mocks {
     /// The relay listens on `host`, which is `localhost` or an IP address.
     pub fn start(host: &str) -> Result<Self> {
-        let (dir, runtime) = (tempfile::tempdir()?, Runtime::new()?);
-        let (socket, (fault, faults)) = (dir.path().join("plugin.sock"), watch::channel(None));
+        let dir = tempfile::tempdir()?;
+        let runtime = Runtime::new()?;
+        let socket = dir.path().join("plugin.sock");
+        let (fault, faults) = watch::channel(None);
         let kms = Kms::start(&socket)?;
         let server = runtime.block_on(TestServer::start_as(host, MockResponses::default()));
         let (tcp, unix) = runtime.block_on(async {
@@ -62,7 +64,8 @@ impl Mocks {
                 UnixListener::bind(dir.path().join("kms.sock"))?,
             ))
         })?;
-        let (port, target) = (tcp.local_addr()?.port(), server.url.replace("https://localhost", "127.0.0.1"));
+        let port = tcp.local_addr()?.port();
+        let target = server.url.replace("https://localhost", "127.0.0.1");
         runtime.spawn(async move {
             loop {
                 tokio::select! {
@@ -96,13 +99,15 @@ impl Mocks {
     }
 
     fn configuration(&self, name: &str, api_version: &str, kind: &str, mut content: Value) -> Result<String> {
-        (content["apiVersion"], content["kind"]) = (api_version.into(), kind.into());
+        content["apiVersion"] = api_version.into();
+        content["kind"] = kind.into();
         self.write(name, &content)
     }
 
     pub fn flags(&self) -> Result<Vec<String>> {
         const CONFIG: &str = "apiserver.config.k8s.io/v1";
-        let (ca, address) = (&self.server.ca_pem, format!("{}:{}", self.host, self.port));
+        let ca = &self.server.ca_pem;
+        let address = format!("{}:{}", self.host, self.port);
         self.write("ca.crt", ca)?;
         let issuer = json!({"url": format!("https://{address}"), "audiences": ["a"], "certificateAuthority": ca});
         let jwt = json!({"jwt": [{"issuer": issuer, "claimMappings": {"username": {"claim": "sub", "prefix": ""}}}]});
@@ -138,7 +143,9 @@ impl Mocks {
 
     /// Returns the objects that name a dependency, with their collections.
     pub fn objects(&self) -> [(&'static str, Value); 5] {
-        let (host, port, ca) = (&self.host, self.port, STANDARD.encode(&self.server.ca_pem));
+        let host = &self.host;
+        let port = self.port;
+        let ca = STANDARD.encode(&self.server.ca_pem);
         let named = |name: &str, field: &str, value: Value| json!({"metadata": {"name": name}, field: value});
         let webhook = json!([{
             "name": "a.example.com", "admissionReviewVersions": ["v1"], "sideEffects": "None",
@@ -237,8 +244,10 @@ async fn relay<S: AsyncRead + AsyncWrite>(
 ) {
     let is_refused = *faults.borrow_and_update() == Some(Fault::Refuse);
     let (Ok(server), false) = (server.await, is_refused) else { return };
-    let ((from_client, to_client), (from_server, to_server)) = (tokio::io::split(client), tokio::io::split(server));
-    let (up, down) = (copy(from_client, to_server, faults.clone()), copy(from_server, to_client, faults.clone()));
+    let (from_client, to_client) = tokio::io::split(client);
+    let (from_server, to_server) = tokio::io::split(server);
+    let up = copy(from_client, to_server, faults.clone());
+    let down = copy(from_server, to_client, faults.clone());
     let closed = async {
         while faults.changed().await.is_ok() && !matches!(*faults.borrow(), Some(Fault::Refuse | Fault::Restart)) {}
     };

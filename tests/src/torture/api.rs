@@ -224,7 +224,8 @@ impl Api {
             Some(idle) if idle >= IDLE_MIN => Cause::IdleRace,
             _ => Cause::Reset,
         };
-        let (error, elapsed) = (anyhow::Error::from(error), sent.elapsed());
+        let error = anyhow::Error::from(error);
+        let elapsed = sent.elapsed();
         (
             cause,
             format!(

@@ -78,7 +78,8 @@ impl<'a> Backup<'a> {
         let mut lists = Vec::new();
         for range in self.backup.wait_for(timeline.last())? {
             let revision = |end: &str| range[end]["revision"].as_u64().context("a range has no revision");
-            let (first, last) = (revision("first")?.max(timeline.first()), revision("last")?.min(timeline.last()));
+            let first = revision("first")?.max(timeline.first());
+            let last = revision("last")?.min(timeline.last());
             self.check_gap(&range)?;
             if first <= last {
                 let random: Vec<u64> = (0..RANDOM_RESTORES).map(|_| self.rng.random_range(first..=last)).collect();
@@ -137,7 +138,8 @@ impl<'a> Backup<'a> {
 
 /// Returns the name, revision and value of each register in a data directory.
 fn read_registers(data_dir: &Path) -> Result<Vec<(String, u64, u32)>> {
-    let (database, prefix) = (disks::open_state(data_dir)?, format!("k/registry/core/configmaps/{NAMESPACE}/"));
+    let database = disks::open_state(data_dir)?;
+    let prefix = format!("k/registry/core/configmaps/{NAMESPACE}/");
     let mut registers = Vec::new();
     for entry in database.iterator(rocksdb::IteratorMode::Start) {
         let (key, row) = entry?;

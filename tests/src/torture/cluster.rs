@@ -145,7 +145,8 @@ impl Cluster {
         }
         for member in members {
             // Include the suite's address, because its proxies impersonate members.
-            let (address, suite) = (self.network.address(host_of(member)), self.network.address(SUITE));
+            let address = self.network.address(host_of(member));
+            let suite = self.network.address(SUITE);
             pki.args(["--member", &format!("{member}={address},{suite}")]);
         }
         if let Ok(clocks) = &self.clocks {
@@ -265,7 +266,8 @@ impl Cluster {
     fn storage_arguments(&self, name: &str, command: &mut Command) {
         let address = self.network.address(host_of(name));
         let store = self.pki().join("store");
-        let (certificate, key) = (store.join(format!("{name}.crt")), store.join(format!("{name}.key")));
+        let certificate = store.join(format!("{name}.crt"));
+        let key = store.join(format!("{name}.key"));
         let ca = store.join("ca.crt");
         command.args(["storage", "--name", name, "--data-dir"]).arg(self.data(name));
         command.arg(format!("--listen-client-urls=https://{address}:{CLIENT_PORT}"));
@@ -285,7 +287,8 @@ impl Cluster {
     }
 
     fn apiserver_arguments(&self, name: &str, command: &mut Command) {
-        let (pki, store) = (self.pki(), self.pki().join("store"));
+        let pki = self.pki();
+        let store = self.pki().join("store");
         let members: Vec<String> = self.voters().iter().map(|member| self.client_url(member)).collect();
         command.arg("apiserver").arg(format!("--bind-address={}", self.network.address(host_of(name))));
         command.arg(format!("--secure-port={SECURE_PORT}")).arg(format!("--storage-servers={}", members.join(",")));

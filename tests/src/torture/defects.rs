@@ -110,7 +110,8 @@ impl Fixture {
         let mut proxies = Vec::new();
         if let Some(tampering) = tampering {
             for member in cluster.voters() {
-                let (address, target) = (cluster.network.address(super::network::SUITE), cluster.client_url(&member));
+                let address = cluster.network.address(super::network::SUITE);
+                let target = cluster.client_url(&member);
                 let store = cluster.pki().join("store");
                 proxies.push(runtime.block_on(FaultyProxy::start(tampering, &address, &member, &target, &store))?);
             }
@@ -191,7 +192,8 @@ fn stalled(tampering: Tampering) -> Result<Vec<String>> {
 /// Cuts the power of members whose disks only claim to sync. Without such disks, it reverts them to copies instead.
 fn unsynced(seed: u64) -> Result<Vec<String>> {
     let (fixture, _) = Fixture::start(3, None)?;
-    let (cluster, members) = (&fixture.cluster, fixture.cluster.voters());
+    let cluster = &fixture.cluster;
+    let members = fixture.cluster.voters();
     let load = fixture.load(seed)?;
     std::thread::sleep(SHORT_LOAD);
     if cluster.power_loss.is_ok() {
@@ -261,7 +263,8 @@ fn short_snapshot(seed: u64) -> Result<Vec<String>> {
 /// Copies old data directories back instead of restoring a snapshot.
 fn reused_revision(seed: u64) -> Result<Vec<String>> {
     let (fixture, _) = Fixture::start(3, None)?;
-    let (cluster, members) = (&fixture.cluster, fixture.cluster.voters());
+    let cluster = &fixture.cluster;
+    let members = fixture.cluster.voters();
     let load = fixture.load(seed)?;
     std::thread::sleep(SHORT_LOAD);
     let contents = fixture.runtime.block_on(load.finish())?;

@@ -109,7 +109,8 @@ impl IdleCluster<'_> {
 
     /// Reverts all members but one. That one must exit instead of rejoining with different data, and is replaced.
     fn roll_back_majority(&self) -> Result<()> {
-        let (cluster, mut reverted) = (self.cluster, self.cluster.voters());
+        let cluster = self.cluster;
+        let mut reverted = self.cluster.voters();
         let newer = reverted.pop().context("no members")?;
         // A slow copy causes an election. With that later term, the newer member could depose the others' leader.
         wait::until("copies without an election after them", || {
@@ -144,7 +145,8 @@ impl IdleCluster<'_> {
     pub fn create_registers(&self, number: u32) -> Result<()> {
         for value in 0..number {
             let object = json!({"metadata": {"name": format!("late-{value}")}, "data": {"value": value.to_string()}});
-            let (floor, called) = (self.recorder.newest_revision(), self.recorder.now());
+            let floor = self.recorder.newest_revision();
+            let called = self.recorder.now();
             let response =
                 self.runtime.block_on(self.api.retry(Method::POST, RegisterObject::PATH, object.to_string()))?;
             let object: RegisterObject = serde_json::from_slice(&response.body)?;
@@ -178,7 +180,8 @@ impl IdleCluster<'_> {
         let restored: Contents = list.items.into_iter().map(|(name, _, value)| (name, value)).collect();
         let differs = |name: &&String| restored.get(*name) != contents.get(*name);
         if let Some(name) = contents.keys().chain(restored.keys()).find(differs) {
-            let (saved, actual) = (contents.get(name), restored.get(name));
+            let saved = contents.get(name);
+            let actual = restored.get(name);
             self.recorder.report_violation(format!(
                 "{name} held {saved:?} when the snapshot was saved, and holds {actual:?} when it is restored"
             ));

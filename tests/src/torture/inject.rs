@@ -319,8 +319,10 @@ impl Injector {
         shape: Shape,
         action: impl FnOnce() -> Result<()>,
     ) -> Result<()> {
-        let (network, host) = (&self.cluster.network, host_of(name));
-        let (mut relays, mut rules) = (Vec::new(), Vec::new());
+        let network = &self.cluster.network;
+        let host = host_of(name);
+        let mut relays = Vec::new();
+        let mut rules = Vec::new();
         let mut redirect = |from: Host, to: Host, port: u16| -> Result<()> {
             let target: SocketAddr = format!("{}:{port}", network.address(to)).parse()?;
             let relay = self.runtime.block_on(Relay::start(&network.address(SUITE), target, shape))?;

@@ -71,7 +71,8 @@ struct Watched<K: Kind> {
 
 impl<K: Kind> Watched<K> {
     async fn start(api: &Api, recorder: &Arc<Recorder>, seed: &mut impl FnMut() -> u64) -> Result<Self> {
-        let (history, (until, ending)) = (History::begin(api, recorder.clone()).await?, watch::channel(None));
+        let history = History::begin(api, recorder.clone()).await?;
+        let (until, ending) = watch::channel(None);
         Ok(Self { watchers: spawn_watchers(api, &history, TRANSACTION_WATCHERS, &ending, seed), history, until })
     }
 

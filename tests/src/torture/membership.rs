@@ -173,7 +173,8 @@ pub fn save_snapshot(cluster: &Cluster, name: &str) -> Result<String> {
 /// # Errors
 /// If any step fails.
 pub fn restore(cluster: &Cluster, epoch: impl Display, file: &str) -> Result<()> {
-    let (members, token) = (initial_cluster(cluster), format!("restored-{epoch}"));
+    let members = initial_cluster(cluster);
+    let token = format!("restored-{epoch}");
     cluster.set_token(&token);
     for name in cluster.voters() {
         let data = cluster.data(&name);

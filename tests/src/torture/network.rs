@@ -167,14 +167,17 @@ impl Network {
 
     /// Renders an nftables script that replaces a host's whole ruleset.
     fn render_ruleset(&self, rules: &[Rule]) -> String {
-        let (mut input, mut output, mut nat) = (String::new(), String::new(), String::new());
+        let mut input = String::new();
+        let mut output = String::new();
+        let mut nat = String::new();
         for rule in rules {
             // Writing to a string cannot fail.
             let _ = match *rule {
                 Rule::Cut { from, .. } => writeln!(input, "ip saddr {} drop", self.address(from)),
                 Rule::Lose { percent, .. } => writeln!(input, "numgen random mod 100 < {percent} drop"),
                 Rule::Redirect { to, port, relay, .. } => {
-                    let (to, suite) = (self.address(to), self.address(SUITE));
+                    let to = self.address(to);
+                    let suite = self.address(SUITE);
                     let _ = writeln!(nat, "ip daddr {to} tcp dport {port} dnat to {suite}:{relay}");
                     // Packets that still carry the original address belong to connections from before the redirect.
                     writeln!(output, "ip daddr {to} tcp dport {port} reject with tcp reset")

@@ -46,7 +46,8 @@ struct Probes<'a> {
 
 impl Probes<'_> {
     async fn check_writes(&self, server: usize, is_connected: bool) -> Result<()> {
-        let (mut committed_at, mut unready_at) = (Instant::now(), Instant::now());
+        let mut committed_at = Instant::now();
+        let mut unready_at = Instant::now();
         loop {
             if let SendOutcome::Response(response) = self.api.send(server, Method::POST, PROBES, probe("")).await
                 && response.code == 201
@@ -81,7 +82,8 @@ impl Probes<'_> {
 
     /// Reads a watch until it ends. After an error event, the next one starts over.
     async fn follow(&self, server: usize, mut body: hyper::body::Incoming, position: &mut u64) -> Result<()> {
-        let (opened_at, mut rest) = (Instant::now(), BytesMut::new());
+        let opened_at = Instant::now();
+        let mut rest = BytesMut::new();
         loop {
             match timeout(INTERVAL, body.frame()).await {
                 Ok(Some(Ok(frame))) => rest.extend_from_slice(&frame.into_data().unwrap_or_default()),

@@ -162,7 +162,8 @@ impl Recorder {
         let mut last_report = lock(&self.progress);
         if last_report.elapsed() > PROGRESS_INTERVAL {
             *last_report = Instant::now();
-            let (operations, events) = (self.counter_value(Counter::Checked), self.counter_value(Counter::Events));
+            let operations = self.counter_value(Counter::Checked);
+            let events = self.counter_value(Counter::Events);
             self.log(format!("{operations} operations and {events} watch events checked"));
         }
     }

@@ -59,7 +59,8 @@ impl Relay {
                     let Ok(far) = TcpStream::connect(target).await else { return };
                     // Nagle's algorithm would add further delay.
                     let _ = (near.set_nodelay(true), far.set_nodelay(true));
-                    let ((near_in, near_out), (far_in, far_out)) = (near.into_split(), far.into_split());
+                    let (near_in, near_out) = near.into_split();
+                    let (far_in, far_out) = far.into_split();
                     tokio::join!(forward(near_in, far_out, shape), forward(far_in, near_out, shape));
                 });
                 while connections.try_join_next().is_some() {}

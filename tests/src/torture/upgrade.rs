@@ -135,7 +135,8 @@ impl Upgrade {
         let [leader, _, name] = MEMBERS;
         self.move_leader(leader)?;
         self.cluster.stop(name)?;
-        let (format, supported) = (SUPPORTED_LEVEL + 1, level + 1);
+        let format = SUPPORTED_LEVEL + 1;
+        let supported = level + 1;
         let refusal = format!("data format {format} is newer than this kuorum supports ({supported})");
         self.expect_exit(name, Release::Previous, &refusal)?;
 

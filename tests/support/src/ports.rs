@@ -43,7 +43,8 @@ mod tests {
 
     #[test]
     fn a_block_stays_reserved_while_its_servers_are_down() -> Result<()> {
-        let (first, second) = (Ports::reserve()?, Ports::reserve()?);
+        let first = Ports::reserve()?;
+        let second = Ports::reserve()?;
         assert!(first.base.abs_diff(second.base) >= BLOCK);
         Ok(())
     }

@@ -91,7 +91,8 @@ fn quota_holds_across_two_front_ends() -> Result<()> {
     let cluster = Cluster::start(1, 2)?;
     let kubectls = [1, 2].map(|i| Kubectl::newest(&cluster.kubeconfig_of(i)));
     let [one, two] = kubectls;
-    let (one, two) = (one?, two?);
+    let one = one?;
+    let two = two?;
     one.create_namespace("q")?;
     one.run(&["-n", "q", "create", "quota", "few", &format!("--hard=pods={QUOTA_PODS}")])?;
     let used = |k: &Kubectl| -> Result<String> {

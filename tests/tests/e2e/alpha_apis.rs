@@ -18,7 +18,8 @@ const PATH: &str = "/apis/scheduling.k8s.io/v1alpha2/namespaces/default/podgroup
 fn a_pod_group_survives_turning_its_api_off_and_outlives_its_pods() -> Result<()> {
     let _machine = lock_machine();
     let server = Dev::start(&ON)?;
-    let (k, manifest) = (Kubectl::newest(&server.kubeconfig())?, server.data_dir().join("gang.yaml"));
+    let k = Kubectl::newest(&server.kubeconfig())?;
+    let manifest = server.data_dir().join("gang.yaml");
     std::fs::write(&manifest, GANG)?;
     k.run(&["create", "-f", &manifest.to_string_lossy()])?;
     let created = k.run(&["get", "--raw", PATH])?;

@@ -28,8 +28,9 @@ fn completed_events<'a>(events: &'a [Value], user: &'a str, verb: &'a str, resou
 fn audit_log_has_every_user_and_no_secret_values() -> Result<()> {
     let _machine = lock_machine();
     let dir = tempfile::tempdir()?;
-    let (policy, tokens, log) =
-        (dir.path().join("policy.yaml"), dir.path().join("tokens.csv"), dir.path().join("logs/audit.log"));
+    let policy = dir.path().join("policy.yaml");
+    let tokens = dir.path().join("tokens.csv");
+    let log = dir.path().join("logs/audit.log");
     fs::write(
         &policy,
         "apiVersion: audit.k8s.io/v1
@@ -55,7 +56,8 @@ rules:
     let tokenless = k.with_kubeconfig(&empty_kubeconfig);
     let endpoint = server.endpoint().to_owned();
     let run_as = |token: &str, arguments: &[&str]| {
-        let (token, server) = (format!("--token={token}"), format!("--server={endpoint}"));
+        let token = format!("--token={token}");
+        let server = format!("--server={endpoint}");
         let mut all = vec![token.as_str(), server.as_str(), "--insecure-skip-tls-verify"];
         all.extend(arguments);
         tokenless.try_run(&all)

@@ -68,7 +68,8 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
     let k = Kubectl::newest(&server.kubeconfig())?;
     k.run(&["create", "namespace", "shop"])?;
     for (role, user) in [("view", "vera"), ("edit", "ed"), ("admin", "ada")] {
-        let (role, user) = (format!("--clusterrole={role}"), format!("--user={user}"));
+        let role = format!("--clusterrole={role}");
+        let user = format!("--user={user}");
         k.run(&["create", "rolebinding", "-n", "shop", &user[7..], &role, &user])?;
     }
     // The aggregation controller passes rules from view to edit, and from edit to admin.

@@ -24,7 +24,8 @@ pub fn marker_base64() -> String {
 /// Returns the files under `dir` that contain the marker, in plaintext or Base64. The first 40 Base64 characters do not
 /// depend on the bytes that follow.
 pub fn files_with_marker(dir: &Path) -> Result<Vec<PathBuf>> {
-    let (plain, base64) = (MARKER.as_bytes(), marker_base64());
+    let plain = MARKER.as_bytes();
+    let base64 = marker_base64();
     let mut found = Vec::new();
     let mut dirs = vec![dir.to_path_buf()];
     while let Some(dir) = dirs.pop() {
@@ -78,7 +79,8 @@ pub fn reencrypt_with(kubeconfig: &Path, file: &Path, arguments: &[&str]) -> Res
     let mut command = Command::new(paths::kuorum());
     command.args(["ctl", "reencrypt", "--encryption-provider-config"]).arg(file);
     let output = command.arg("--kubeconfig").arg(kubeconfig).args(arguments).output()?;
-    let (stdout, stderr) = (String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?);
+    let stdout = String::from_utf8(output.stdout)?;
+    let stderr = String::from_utf8(output.stderr)?;
     Ok(if output.status.success() { Ok(stdout) } else { Err(stdout + &stderr) })
 }
 

@@ -55,7 +55,9 @@ fn the_endpoint_the_snapshot_and_the_database_have_the_keys_that_etcd_serves() -
         return Ok(());
     }
     let _machine = lock_machine();
-    let (mut etcd, directory, runtime) = (Etcd::start()?, TempDir::new()?, Runtime::new()?);
+    let mut etcd = Etcd::start()?;
+    let directory = TempDir::new()?;
+    let runtime = Runtime::new()?;
     etcd.put("/large", &vec![0xfe; 1_400_000], None)?;
     etcd.put("/expires", b"soon", Some(&etcd.grant(TTL_SECONDS)?))?;
     for key in ["outside", "/overwritten", "/recreated", "/deleted", "/overwritten"] {
@@ -63,13 +65,15 @@ fn the_endpoint_the_snapshot_and_the_database_have_the_keys_that_etcd_serves() -
     }
     etcd.ctl(&["del", "/recreated"])?;
     etcd.put("/recreated", b"again", None)?;
-    let (before, live_before) = (served(&etcd)?, connect(&runtime, &etcd)?);
+    let before = served(&etcd)?;
+    let live_before = connect(&runtime, &etcd)?;
     etcd.ctl(&["del", "/deleted"])?;
     assert_reads(&live_before, &before)?;
 
     let expected = served(&etcd)?;
     assert_eq!(expected.1.len(), 5);
-    let (with_history, compacted) = (directory.path().join("history.db"), directory.path().join("compacted.db"));
+    let with_history = directory.path().join("history.db");
+    let compacted = directory.path().join("compacted.db");
     etcd.save(&with_history)?;
     // This can remove the last row, a tombstone.
     compact(&etcd, expected.0)?;
@@ -96,7 +100,8 @@ fn etcd_restores_serves_and_maintains_a_written_snapshot() -> Result<()> {
     }
     const REVISION: u64 = 1_800_000_000_000_000;
     let _machine = lock_machine();
-    let (directory, runtime) = (TempDir::new()?, Runtime::new()?);
+    let directory = TempDir::new()?;
+    let runtime = Runtime::new()?;
     // Enough for two levels of branches. Keys share revisions, which are not in key order.
     let record = |index: u64| Record {
         key: format!("/keys/{index:04}").into(),
@@ -147,7 +152,8 @@ fn etcd_does_not_start_in_a_members_directory() -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
-    let (_machine, directory) = (lock_machine(), TempDir::new()?);
+    let _machine = lock_machine();
+    let directory = TempDir::new()?;
     let dev = Dev::start(&["--controllers="])?;
     let data = directory.path().join("data");
     std::fs::create_dir(&data)?;

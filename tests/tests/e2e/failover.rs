@@ -27,7 +27,8 @@ impl Client {
 
     pub fn write_and_read(&self, name: &str) -> Result<()> {
         let metadata = ObjectMeta { name: Some(name.to_owned()), ..Default::default() };
-        let (object, started) = (ConfigMap { metadata, ..Default::default() }, Instant::now());
+        let object = ConfigMap { metadata, ..Default::default() };
+        let started = Instant::now();
         self.runtime.block_on(self.config_maps.create(&PostParams::default(), &object)).context("create")?;
         let written = started.elapsed();
         self.read(name)?;
@@ -48,7 +49,8 @@ impl Client {
     pub fn finish(&self, load: Load) -> Result<()> {
         let ledger = self.runtime.block_on(load.finish())?;
         ensure!(ledger.violation().is_none(), "{:?}", ledger.violation());
-        let (unknown, rejected) = (ledger.unknown(), ledger.rejected());
+        let unknown = ledger.unknown();
+        let rejected = ledger.rejected();
         ensure!((unknown, rejected) == (0, 0), "{unknown} writes have an unknown outcome, {rejected} were rejected");
         Ok(())
     }

@@ -32,7 +32,8 @@ struct Site {
 impl Site {
     /// Also issues `member.crt`. It has no role and no member's name, and serves both listeners of all members.
     fn new() -> Result<Self> {
-        let (dir, key) = (tempfile::tempdir()?, KeyPair::generate()?);
+        let dir = tempfile::tempdir()?;
+        let key = KeyPair::generate()?;
         let mut params = CertificateParams::default();
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.distinguished_name.push(DnType::CommonName, "ca");
@@ -45,7 +46,8 @@ impl Site {
 
     /// Issues a certificate whose common name is also its serial number. Without `usages` it has all.
     fn issue(&self, name: &str, host: &str, usages: &[ExtendedKeyUsagePurpose]) -> Result<()> {
-        let (mut params, key) = (CertificateParams::new([host.to_owned()])?, KeyPair::generate()?);
+        let mut params = CertificateParams::new([host.to_owned()])?;
+        let key = KeyPair::generate()?;
         params.distinguished_name.push(DnType::CommonName, name);
         params.serial_number = Some(name.as_bytes().to_vec().into());
         params.extended_key_usages = usages.to_vec();
@@ -127,7 +129,8 @@ fn versions_and_cipher_suites_are_enforced() -> Result<()> {
     let _machine = lock_machine();
     let site = Site::new()?;
     let tls12 = |cipher| format!("--tls-max 1.2 --ciphers ECDHE-ECDSA-{cipher}");
-    let (aes128, aes256) = (tls12("AES128-GCM-SHA256"), tls12("AES256-GCM-SHA384"));
+    let aes128 = tls12("AES128-GCM-SHA256");
+    let aes256 = tls12("AES256-GCM-SHA384");
     let suites = "--cipher-suites=TLS_RSA_WITH_AES_128_CBC_SHA,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256";
     for (settings, admitted, rejected) in [
         ("ETCD_TLS_MIN_VERSION=TLS1.3", vec!["--tlsv1.3"], "--tls-max 1.2"),

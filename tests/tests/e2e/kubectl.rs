@@ -217,7 +217,8 @@ fn server_side_apply(k: &Kubectl) -> Result<()> {
         std::fs::write(&path, manifest)?;
         Ok(path.display().to_string())
     };
-    let (one, two) = (file("one.yaml", 1, "example.com/web:1")?, file("two.yaml", 2, "example.com/web:2")?);
+    let one = file("one.yaml", 1, "example.com/web:1")?;
+    let two = file("two.yaml", 2, "example.com/web:2")?;
 
     // Fields from client-side apply migrate to kubectl's server-side manager without a conflict.
     k.run(&["apply", "-f", &one])?;

@@ -41,7 +41,8 @@ fn max_unavailable(kubectl: &Kubectl, name: &str) -> Result<Value> {
 fn a_cluster_keeps_its_version_until_it_is_raised_and_loses_no_field_meanwhile() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start_with(1, 2, &["--emulated-version=1.36".to_owned()])?;
-    let (first, second) = (Kubectl::newest(&cluster.kubeconfig_of(1))?, Kubectl::newest(&cluster.kubeconfig_of(2))?);
+    let first = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    let second = Kubectl::newest(&cluster.kubeconfig_of(2))?;
     // An empty value leaves the flag unset.
     emulate(&cluster, "apiserver-2", "")?.start()?;
     assert_eq!(served_minor(&second)?, "36");

@@ -12,7 +12,8 @@ use kuorum_tests::{lock_machine, paths, script, wait};
 fn a_revoked_certificate_loses_its_watch_and_gets_401() -> Result<()> {
     let _machine = lock_machine();
     let server = Dev::start(&["--controllers="])?;
-    let (pki, leaked) = (server.data_dir().join("pki"), server.data_dir().join("leaked"));
+    let pki = server.data_dir().join("pki");
+    let leaked = server.data_dir().join("leaked");
     let mut issue = Command::new(paths::kuorum());
     issue.args(["kubeconfig", "--user=jane", "--group=system:masters", "--server", server.endpoint()]);
     script::run("kubeconfig", issue.arg("--pki-dir").arg(&pki).arg("--output").arg(&leaked))?;

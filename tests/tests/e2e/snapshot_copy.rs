@@ -77,7 +77,8 @@ fn text(path: &Path) -> String {
 
 impl Saved {
     fn new() -> Result<Self> {
-        let (dir, ports) = (TempDir::new()?, Ports::reserve()?);
+        let dir = TempDir::new()?;
+        let ports = Ports::reserve()?;
         let config = write_encryption_config(dir.path(), &format!("[{{aescbc: {{keys: [{KEY_1}]}}}}]"))?;
         let encryption_flag = format!("--encryption-provider-config={}", config.display());
         let server = Dev::start(&[&encryption_flag])?;
@@ -142,8 +143,10 @@ fn a_snapshot_is_served_for_reading_and_reaches_nothing() -> Result<()> {
 #[test]
 fn a_backup_is_served_as_it_was_at_a_revision() -> Result<()> {
     let _machine = lock_machine();
-    let (dir, server) = (TempDir::new()?, Dev::start(&["--controllers="])?);
-    let (backup, k) = (text(&dir.path().join("backup")), Kubectl::newest(&server.kubeconfig())?);
+    let dir = TempDir::new()?;
+    let server = Dev::start(&["--controllers="])?;
+    let backup = text(&dir.path().join("backup"));
+    let k = Kubectl::newest(&server.kubeconfig())?;
     let run = ctl(&server, &["backup", "run", &backup, "--segment-interval=100ms"]);
     let _backup = Process::start("the backup", run, &dir.path().join("backup.log"))?;
     let wait_for = |revision: u64| {
@@ -260,7 +263,8 @@ fn a_damaged_or_foreign_file_is_named_and_check_finds_a_missing_key() -> Result<
     let _machine = lock_machine();
     let saved = Saved::new()?;
     for name in ["etcd.db", "kuorum.db", "objects.yaml"] {
-        let (mut bytes, damaged) = (fs::read(saved.file(name))?, saved.file("damaged"));
+        let mut bytes = fs::read(saved.file(name))?;
+        let damaged = saved.file("damaged");
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         fs::write(&damaged, bytes)?;

@@ -27,7 +27,8 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     let file = cluster.dir().join("large");
     std::fs::write(&file, "x".repeat(900_000))?;
-    let (from_file, mut count) = (format!("--from-file={}", file.display()), 0);
+    let from_file = format!("--from-file={}", file.display());
+    let mut count = 0;
     wait::until("NOSPACE", || {
         count += 1;
         let (_, _, error) = kubectl.try_run(&["create", "configmap", &format!("large-{count}"), &from_file])?;
@@ -44,7 +45,8 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
 fn without_a_store_a_front_end_is_live_and_responds_429_until_the_store_starts() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
-    let (front_end, member) = (cluster.crash("apiserver-1")?, cluster.crash("storage-1")?);
+    let front_end = cluster.crash("apiserver-1")?;
+    let member = cluster.crash("storage-1")?;
     front_end.spawn()?;
     wait_for(&cluster, "/livez", "200")?;
     wait_for(&cluster, "/readyz", "500")?;

@@ -132,7 +132,8 @@ impl<T: AsRef<MatchCriteria>> Index<T> {
 
     /// Returns the position, in the order of evaluation, of the first entry that satisfies `predicate`.
     pub fn position(&self, predicate: impl Fn(&T) -> bool) -> Option<usize> {
-        let (first, second) = (self.from_manifests.0.load(), self.from_api.0.load());
+        let first = self.from_manifests.0.load();
+        let second = self.from_api.0.load();
         first.all.iter().chain(&second.all).position(|entry| predicate(entry))
     }
 }

@@ -77,7 +77,8 @@ impl Manifests {
 
         let files = Arc::new(Files::watch(&self.directory));
         self.load(app, &files.contents()).context(plugin).map_err(ConfigError::load(FLAG))?;
-        let (this, shared) = (self.clone(), app.clone());
+        let this = self.clone();
+        let shared = app.clone();
         let task = supervise("admission-manifests", move || this.clone().watch(shared.clone(), files.clone()));
         tokio::spawn(app.drain.clone().run_until_cancelled_owned(cpu_isolation::blocking(task)));
         Ok(())
@@ -115,7 +116,9 @@ impl Manifests {
     fn replace(&self, app: &App, contents: &Contents) -> anyhow::Result<()> {
         let files = Files::from_contents(contents)?;
         let objects = objects::decode(&files, &self.kinds(app)?, app.features())?;
-        let (plugin, previous, count) = (self.source.plugin, self.current(), objects.len());
+        let plugin = self.source.plugin;
+        let previous = self.current();
+        let count = objects.len();
         let set = Arc::new(ManifestSet { generation: previous.generation + 1, objects, hash: files.hash() });
         self.current.store(set.clone());
         let info = |set: &ManifestSet| {

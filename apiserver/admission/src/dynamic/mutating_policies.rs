@@ -174,7 +174,8 @@ impl<'a> MutationPass<'a> {
             Some(binding) => format!("policy '{policy}' with binding '{binding}' denied request: {message}"),
             None => format!("policy {policy:?} denied request: {message}"),
         };
-        let (first, descriptor) = (self.denials.first()?, &review.kind.descriptor);
+        let first = self.denials.first()?;
+        let descriptor = &review.kind.descriptor;
         let rejection = ApiError::bad_request(text(first))
             .with_code(StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
             .with_object(descriptor.group, descriptor.plural, review.name_for_errors(self.object));

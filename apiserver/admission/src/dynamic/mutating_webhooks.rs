@@ -133,7 +133,8 @@ impl MutatingWebhooks {
     ) {
         audit::with_record(|record| {
             if let Some(value) = value(record) {
-                let (round, index) = (u8::from(review.is_reinvocation()), self.0.position(hook));
+                let round = u8::from(review.is_reinvocation());
+                let index = self.0.position(hook);
                 review.annotate(format!("{prefix}.webhook.admission.k8s.io/round_{round}_index_{index}"), value);
             }
         });

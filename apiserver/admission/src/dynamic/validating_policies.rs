@@ -83,7 +83,8 @@ struct FailureMessage {
 impl From<&Value> for Validations {
     fn from(spec: &Value) -> Self {
         let spec = ValidatingAdmissionPolicySpec::of(spec);
-        let (validations, annotations) = (spec.validations(), spec.audit_annotations());
+        let validations = spec.validations();
+        let annotations = spec.audit_annotations();
         Validations {
             checks: validations.iter().map(|validation| Expression::compile(validation.expression())).collect(),
             failure_messages: validations.iter().map(FailureMessage::parse).collect(),
@@ -218,8 +219,9 @@ impl<'a> PolicyResults<'a> {
         message: &str,
         reason: Result<&'a str, &EvaluationError>,
     ) {
-        let (policy, binding, actions) =
-            (&invocation.policy.name, &invocation.binding.name, &invocation.binding.actions);
+        let policy = &invocation.policy.name;
+        let binding = &invocation.binding.name;
+        let actions = &invocation.binding.actions;
         for action in actions.iter().map(String::as_str) {
             invocation.record_metrics("validating", reason.err(), Some(action), self.started.elapsed());
             match action {

@@ -60,7 +60,8 @@ impl ValidatingWebhooks {
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<(), ApiError> {
-        let (mut versions, calls) = (VersionedRequests::default(), FuturesUnordered::new());
+        let mut versions = VersionedRequests::default();
+        let calls = FuturesUnordered::new();
         for (hook, version) in hooks {
             let Some(versioned) = hook.request_if_matching(review, &version, &mut versions, object, old).await? else {
                 continue;

@@ -208,7 +208,8 @@ fn admission_request(review: &Review<'_>, version: &Kind) -> Value {
             RESOURCE: descriptor.plural
         })
     };
-    let (descriptor, user) = (&version.descriptor, review.user);
+    let descriptor = &version.descriptor;
+    let user = review.user;
     let user = object!(UserInfo { USERNAME: user.name, UID: user.uid, GROUPS: user.groups, EXTRA: user.extra });
     let mut request = omit_empty(object!(AdmissionRequest {
         KIND: kind(if has_resource_kind(review) {

@@ -155,7 +155,8 @@ impl Hook {
         if self.conditions.is_empty() {
             return Ok(Some(versioned));
         }
-        let (started, labels) = (Instant::now(), self.labels(review, [("kind", "webhook".to_owned())]));
+        let started = Instant::now();
+        let labels = self.labels(review, [("kind", "webhook".to_owned())]);
         let satisfied = Inputs::new(review, &versioned).match_conditions(&self.conditions).await;
         metrics::histogram!("apiserver_admission_match_condition_evaluation_seconds", &labels)
             .record(started.elapsed());
@@ -171,7 +172,8 @@ impl Hook {
 
     /// Calls the webhook, applies its failure policy and records metrics.
     pub async fn invoke(&self, review: &Review<'_>, versioned: &VersionedRequest) -> Result<WebhookOutcome, ApiError> {
-        let (name, started) = (&self.name, Instant::now());
+        let name = &self.name;
+        let started = Instant::now();
         if review.dry_run && !self.supports_dry_run {
             return Err(ApiError::bad_request(format!("admission webhook {name:?} does not support dry run")));
         }
@@ -189,7 +191,8 @@ impl Hook {
                 (Err(error), code, "apiserver_internal_error")
             }
         };
-        let (code, rejected) = (code.min(600).to_string(), ("rejected", outcome.is_err().to_string()));
+        let code = code.min(600).to_string();
+        let rejected = ("rejected", outcome.is_err().to_string());
         metrics::histogram!(
             "apiserver_admission_webhook_admission_duration_seconds",
             &self.labels(review, [rejected.clone()])
@@ -229,7 +232,8 @@ impl Hook {
             "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
         let version = self.review_version.ok_or_else(|| unknown.to_owned())?;
         let server = self.server.as_ref().map_err(|cause| format!("could not get REST client: {cause}"))?;
-        let (request, uid) = (review.request, new_uid());
+        let request = review.request;
+        let uid = new_uid();
         request.base.release_seats();
         let span = request.base.span.call(match self.phase {
             Phase::Admit => "Call mutating webhook",
@@ -270,7 +274,8 @@ impl Hook {
     }
 
     fn denial(&self, status: &Status) -> ApiError {
-        let (denied, reason) = (format!("admission webhook {:?} denied the request", self.name), status.reason());
+        let denied = format!("admission webhook {:?} denied the request", self.name);
+        let reason = status.reason();
         let message = match [status.message(), reason].into_iter().find(|cause| !cause.is_empty()) {
             Some(cause) => format!("{denied}: {cause}"),
             None => format!("{denied} without explanation"),

@@ -48,7 +48,8 @@ impl Plugin for SignerCheck {
             return None;
         }
         // Use the stored signer name: the one in the request is arbitrary, because this update does not persist it.
-        let (new, old) = (object?, old?);
+        let new = object?;
+        let old = old?;
         let signer = CertificateSigningRequest::of(old).spec().signer_name();
         if !(self.needs_permission)(new, old) {
             return None;

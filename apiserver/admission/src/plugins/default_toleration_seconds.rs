@@ -60,7 +60,8 @@ mod tests {
 
     #[test]
     fn adds_only_missing_tolerations() {
-        let (not_ready, unreachable) = (NOT_READY, UNREACHABLE);
+        let not_ready = NOT_READY;
+        let unreachable = UNREACHABLE;
         let cases = [
             (json!(null), vec![not_ready, unreachable]),
             (json!([{"operator": "Exists"}]), vec![]),

@@ -116,7 +116,8 @@ fn too_many_requests(reason: &str) -> String {
 }
 
 fn source_and_object(event: &Event) -> String {
-    let (source, object) = (event.source(), event.involved_object());
+    let source = event.source();
+    let object = event.involved_object();
     [
         source.component(),
         source.host(),

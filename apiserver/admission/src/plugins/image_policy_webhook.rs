@@ -74,7 +74,8 @@ impl ImagePolicyWebhook {
         let settings = settings.context("no config specified")?;
         let Configuration { image_policy } = settings::decode_unversioned(settings.clone())?;
         let kubeconfig = Kubeconfig::load(Path::new(&image_policy.kube_config_file))?;
-        let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
+        let second = Duration::from_secs(1);
+        let minute = Duration::from_secs(60);
         let backoff = Backoff::default();
         let initial_delay = normalize_duration(
             image_policy.retry_backoff,
@@ -199,7 +200,8 @@ mod tests {
 
     #[test]
     fn durations_have_defaults_and_bounds() {
-        let (second, minute) = (Duration::from_secs(1), Duration::from_secs(60));
+        let second = Duration::from_secs(1);
+        let minute = Duration::from_secs(60);
         let read = |value| normalize_duration(value, second, 5 * second, minute).ok();
         assert_eq!([-1, 0, 7, 60].map(read), [0, 5, 7, 60].map(|s| Some(Duration::from_secs(s))));
         assert_eq!([-2, 61, i64::MAX].map(read), [None; 3]);

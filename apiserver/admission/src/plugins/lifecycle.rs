@@ -108,7 +108,8 @@ async fn active_namespace(request: &ResourceRequest<'_>, object: &str) -> Result
     if !namespace.deleting() {
         return Ok(namespace);
     }
-    let (descriptor, name) = (&request.kind.descriptor, namespace.name());
+    let descriptor = &request.kind.descriptor;
+    let name = namespace.name();
     let reason = format!("unable to create new content in namespace {name} because it is being terminated");
     let error = ApiError::forbidden(descriptor.group, descriptor.plural, object, reason);
     Err(error.with_cause("NamespaceTerminating", format!("namespace {name} is being terminated"), "metadata.namespace"))

@@ -94,7 +94,8 @@ fn limits<'a>(range: &'a LimitRange, kind: &'a str) -> impl Iterator<Item = &'a 
 /// Applies the range's default requests and limits to the containers and records them in an annotation. Upstream:
 /// `mergePodResourceRequirements`.
 fn set_defaults(pod: &mut Pod, range: &LimitRange) {
-    let (mut requests, mut default_limits) = (ResourceList::new(), ResourceList::new());
+    let mut requests = ResourceList::new();
+    let mut default_limits = ResourceList::new();
     for limit in limits(range, "Container") {
         requests.extend(resource_list::parse(limit.default_request().raw()));
         default_limits.extend(resource_list::parse(limit.default().raw()));

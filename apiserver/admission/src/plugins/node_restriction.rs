@@ -230,8 +230,10 @@ fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), 
         meta.managed_fields_mut().remove();
         claim
     };
-    let (new, old) = (without_node_fields(new), without_node_fields(old));
-    let (new, old) = (PersistentVolumeClaim::of(&new), PersistentVolumeClaim::of(&old));
+    let new = without_node_fields(new);
+    let old = without_node_fields(old);
+    let new = PersistentVolumeClaim::of(&new);
+    let old = PersistentVolumeClaim::of(&old);
     if equality::equal(new, old) {
         return Ok(());
     }
@@ -266,7 +268,8 @@ fn admit_token_request<'a>(
 fn bound_pod(review: &Review<'_>, node: &str, request: &TokenRequest) -> Result<Value, ApiError> {
     let forbid = |reason: &str| Err(review.forbidden(reason));
     let bound = request.spec().bound_object_ref();
-    let (name, uid) = (bound.name(), bound.uid());
+    let name = bound.name();
+    let uid = bound.uid();
     if bound.api_version() != "v1" || bound.kind() != "Pod" || name.is_empty() {
         return forbid("node requested token not bound to a pod");
     }

@@ -48,7 +48,8 @@ fn changes_owner_references(new: &Value, old: Option<&Value>) -> bool {
 }
 
 async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>) -> Result<(), ApiError> {
-    let (user, forbid) = (review.request.user, |reason: String| Err(review.forbidden_for(new, reason)));
+    let user = review.request.user;
+    let forbid = |reason: String| Err(review.forbidden_for(new, reason));
     // A create is exempt: its owner references can only cause the deletion of the user's own object.
     let delete = Attributes { verb: Verb::Delete.as_str(), ..**review };
     if review.operation == Operation::Update
@@ -68,7 +69,8 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
         return Ok(());
     }
     for owner in blocking {
-        let (api_version, kind) = (owner.api_version(), owner.kind());
+        let api_version = owner.api_version();
+        let kind = owner.kind();
         let served = review.request.app.kinds.load_full();
         let (group, version) = group_version(api_version).unwrap_or_default();
         let Some(kind) = served.registry.kind(group, version, kind) else {
@@ -130,7 +132,8 @@ mod tests {
 
     #[test]
     fn only_newly_blocking_references_are_returned() {
-        let (plain, blocking) = (json!({"uid": "a"}), json!({"uid": "a", "blockOwnerDeletion": true}));
+        let plain = json!({"uid": "a"});
+        let blocking = json!({"uid": "a", "blockOwnerDeletion": true});
         let count = |new: &Value, old: Option<Value>| newly_blocking(&owned(json!([new])), old.as_ref()).len();
         assert_eq!(count(&plain, None), 0);
         assert_eq!(count(&blocking, None), 1);

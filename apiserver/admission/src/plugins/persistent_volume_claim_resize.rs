@@ -30,7 +30,8 @@ impl Plugin for PersistentVolumeClaimResize {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let (claim, old) = (PersistentVolumeClaim::of(object?), PersistentVolumeClaim::of(old?));
+        let claim = PersistentVolumeClaim::of(object?);
+        let old = PersistentVolumeClaim::of(old?);
         if !review.is_operation_on(&[Operation::Update], "", "PersistentVolumeClaim")
             || requested_size(claim) <= requested_size(old)
         {

@@ -58,7 +58,8 @@ impl Plugin for PodGroupWorkloadExists {
     ) -> Option<AdmissionFuture<'a>> {
         let group = object.filter(|_| review.creates(GROUP, "PodGroup"))?;
         let reference = &group[SPEC][POD_GROUP_TEMPLATE_REF][WORKLOAD];
-        let (name, template) = (reference[WORKLOAD_NAME].as_str()?, reference[POD_GROUP_TEMPLATE_NAME].as_str()?);
+        let name = reference[WORKLOAD_NAME].as_str()?;
+        let template = reference[POD_GROUP_TEMPLATE_NAME].as_str()?;
         check_with_fresh_retry(review.request, move || {
             let namespace = PartialObjectMetadata::of(group).metadata().namespace();
             let problem = workload_problem(WORKLOADS.get_in(review.request, namespace, name)?, &quote(name), template);
@@ -94,7 +95,9 @@ impl Plugin for JobValidation {
         if !review.is_kind("batch", "Job") || review.operation != Operation::Update || !review.subresource.is_empty() {
             return None;
         }
-        let (features, job, old) = (review.request.app.features(), Job::of(object?), Job::of(old?));
+        let features = review.request.app.features();
+        let job = Job::of(object?);
+        let old = Job::of(old?);
         let applies = features.enabled(Gate::GenericWorkload) && !features.has(Change::POD_GROUP_ADMISSION);
         if !applies || job.spec().parallelism() == old.spec().parallelism() {
             return None;
@@ -112,7 +115,8 @@ impl Plugin for JobValidation {
 
 /// Returns the name of the gang that a Job's template names, or else of one that the Job controls.
 fn gang_of(review: &Review<'_>, job: &Job) -> Result<Option<String>, ApiError> {
-    let (namespace, uid) = (job.metadata().namespace(), job.metadata().uid());
+    let namespace = job.metadata().namespace();
+    let uid = job.metadata().uid();
     let groups: Vec<Value> = match job.spec().template().spec().scheduling_group().pod_group_name() {
         Some(name) => POD_GROUPS.get_in(review.request, namespace, name)?.into_iter().collect(),
         None => {

@@ -26,7 +26,8 @@ impl Plugin for PodResizeValidator {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let (pod, old) = (Pod::of(object?), Pod::of(old?));
+        let pod = Pod::of(object?);
+        let old = Pod::of(old?);
         if !changes_bound_pod(review, pod, &["resize"])
             || !review.request.app.features().has(Change::POD_RESIZE_VALIDATOR)
         {
@@ -57,7 +58,8 @@ impl Plugin for NodeDeclaredFeatureValidator {
         object: Option<&'a Value>,
         old: Option<&'a Value>,
     ) -> Option<AdmissionFuture<'a>> {
-        let (pod, old) = (Pod::of(object?), Pod::of(old?));
+        let pod = Pod::of(object?);
+        let old = Pod::of(old?);
         if !changes_bound_pod(review, pod, &["", "resize"]) || pod.spec().is_shared_with(old.spec()) {
             return None;
         }

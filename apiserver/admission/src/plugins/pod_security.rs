@@ -334,7 +334,8 @@ fn invalid(name: &str, errors: &[LabelError]) -> ApiError {
 /// Whether a pod update requires a new evaluation: it changes an image or adds a container. Upstream:
 /// `isSignificantPodUpdate`.
 fn is_significant_update(new: &Value, old: &Value) -> bool {
-    let (new, old) = (Pod::of(new).spec, Pod::of(old).spec);
+    let new = Pod::of(new).spec;
+    let old = Pod::of(old).spec;
     let images = |spec, list| container_list(spec, list).iter().map(Container::image);
     if [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS].into_iter().any(|list| images(new, list).ne(images(old, list))) {
         return true;
@@ -357,7 +358,8 @@ fn evaluate_pods(
     let non_exempt = parsed
         .filter(|pod| !exempt_classes.iter().any(|c| c == Pod::of(pod).spec.runtime_class_name().unwrap_or_default()));
     let mut controllers: BTreeSet<String> = BTreeSet::new();
-    let (mut queue, mut replicas) = (Vec::new(), Vec::new());
+    let mut queue = Vec::new();
+    let mut replicas = Vec::new();
     for pod in non_exempt {
         let is_replica = controller_uid(&pod).is_some_and(|uid| !controllers.insert(uid.to_owned()));
         if is_replica { replicas.push(pod) } else { queue.push(pod) }

@@ -108,8 +108,10 @@ impl ResourceQuota {
         object: &Value,
         old: Option<&Value>,
     ) -> Result<StatusCharge, ApiError> {
-        let (kind, limited) = (review.request.kind.clone(), self.limited.clone());
-        let (name, subresource) = (review.name.to_owned(), review.subresource.to_owned());
+        let kind = review.request.kind.clone();
+        let limited = self.limited.clone();
+        let name = review.name.to_owned();
+        let subresource = review.subresource.to_owned();
         let context = evaluator.context(review.request.app)?;
         // Evaluators read the storage version, whose fields a beta version may have in other places.
         let as_stored = |object: &Value| {
@@ -119,9 +121,12 @@ impl ResourceQuota {
             }
             stored
         };
-        let (object, old) = (as_stored(object), old.map(as_stored));
+        let object = as_stored(object);
+        let old = old.map(as_stored);
         StatusCharge::new(review.request, ("", "resourcequotas"), move |quotas| {
-            let (descriptor, subresource, old) = (&kind.descriptor, subresource.as_str(), old.as_ref());
+            let descriptor = &kind.descriptor;
+            let subresource = subresource.as_str();
+            let old = old.as_ref();
             let request = QuotaRequest { descriptor, evaluator, subresource, object: &object, old, context: &context };
             let parsed: Vec<Quota> = quotas.iter().map(Quota::parse).collect();
             let updates = check::check_request(&request, &parsed, &limited).map_err(|error| match error {

@@ -131,7 +131,8 @@ fn cached_account(request: &ResourceRequest<'_>, namespace: &str, name: &str) ->
 
 /// Looks up a service account, waiting briefly if it is the default one.
 async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, String> {
-    let (request, namespace) = (review.request, review.namespace);
+    let request = review.request;
+    let namespace = review.namespace;
     let failed =
         |reason: &dyn std::fmt::Display| format!("error looking up service account {namespace}/{name}: {reason}");
     let lookup = || cached_account(request, namespace, name).map_err(|e| failed(&e));

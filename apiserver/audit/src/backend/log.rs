@@ -110,7 +110,8 @@ impl Writer {
 fn write_pending(queue: mpsc::Receiver<Pending>, mut write: impl FnMut(&[u8]) -> io::Result<()>) {
     let mut left_over = None;
     while let Some(first) = left_over.take().or_else(|| queue.recv().ok()) {
-        let (mut bytes, mut batch) = (first.lines.len(), vec![first]);
+        let mut bytes = first.lines.len();
+        let mut batch = vec![first];
         for pending in queue.try_iter() {
             bytes += pending.lines.len();
             if bytes > BATCH_BYTES_MAX {
@@ -135,9 +136,11 @@ mod tests {
 
     #[test]
     fn waiting_lines_are_written_together_and_share_their_result() {
-        let (room, (queue, pending)) = (Arc::new(Semaphore::new(4)), mpsc::channel());
+        let room = Arc::new(Semaphore::new(4));
+        let (queue, pending) = mpsc::channel();
         let results = [10, 20, BATCH_BYTES_MAX + 1, 5].map(|len| {
-            let ((written, result), _room) = (oneshot::channel(), room.clone().try_acquire_owned().unwrap());
+            let (written, result) = oneshot::channel();
+            let _room = room.clone().try_acquire_owned().unwrap();
             queue.send(Pending { lines: vec![b'x'; len].into(), written, _room }).unwrap();
             result
         });

@@ -66,7 +66,8 @@ impl RotatingFile {
 
     /// Appends whole lines.
     pub fn write(&mut self, lines: &[u8]) -> io::Result<()> {
-        let (len, max) = (lines.len() as u64, self.limits.bytes_max);
+        let len = lines.len() as u64;
+        let max = self.limits.bytes_max;
         if max == 0 {
             return self.file.write_all(lines);
         }

@@ -113,7 +113,8 @@ impl Sink {
             }
             return None;
         }
-        let (destination, is_strict) = (self.destination.clone(), self.mode == Mode::BlockingStrict);
+        let destination = self.destination.clone();
+        let is_strict = self.mode == Mode::BlockingStrict;
         let progress = Box::pin(async move { destination.write(vec![bytes]).await });
         Some(Write { progress: Some(progress), is_strict, name, background: self.background.clone() })
     }

@@ -28,7 +28,8 @@ pub fn parse(text: &str) -> Result<Vec<Record>, CsvError> {
     let mut records = Vec::new();
     while !rest.is_empty() {
         if let Some(next) = rest.strip_prefix('\n') {
-            (rest, line) = (next, line + 1);
+            rest = next;
+            line += 1;
             continue;
         }
         let mut record = Record { line, columns: Vec::new() };

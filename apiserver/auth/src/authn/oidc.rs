@@ -87,7 +87,8 @@ impl Oidc {
     /// Verifies a token's signature, issuer, audience and validity period, and returns its claims and expiry.
     async fn verify(&self, provider: &Provider, jwt: &Jwt<'_>, now: i64) -> Result<(Map, i64), String> {
         if !self.spec.signing_algorithms.iter().any(|a| a == jwt.algorithm()) {
-            let (expected, got) = (&self.spec.signing_algorithms, jwt.algorithm());
+            let expected = &self.spec.signing_algorithms;
+            let got = jwt.algorithm();
             return Err(format!("oidc: malformed jwt: unexpected signature algorithm {got:?}; expected {expected:?}"));
         }
         let payload = provider.verify(jwt).await.map_err(|e| format!("failed to verify signature: {e}"))?;

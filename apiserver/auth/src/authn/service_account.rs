@@ -168,7 +168,8 @@ impl Verifier {
         };
         let common: Vec<String> = token_audiences.iter().filter(|a| requested.contains(a)).cloned().collect();
         if common.is_empty() && !self.audiences.is_empty() {
-            let (token_audiences, requested) = (quoted(token_audiences), quoted(requested));
+            let token_audiences = quoted(token_audiences);
+            let requested = quoted(requested);
             return Err(AuthnError::invalid(format!(
                 "token audiences {token_audiences} is invalid for the target audiences {requested}"
             )));

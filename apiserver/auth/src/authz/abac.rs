@@ -52,7 +52,8 @@ impl PolicySpec {
         let text = |key: &str| policy.get(key).and_then(Value::as_str).unwrap_or_default();
         let versioned = !text("apiVersion").is_empty() || !text("kind").is_empty();
         if versioned && (text("apiVersion"), text("kind")) != (API_VERSION, "Policy") {
-            let (kind, version) = (text("kind"), text("apiVersion"));
+            let kind = text("kind");
+            let version = text("apiVersion");
             bail!("no kind {kind:?} is registered for version {version:?}");
         }
         let raw_spec = if versioned { policy.get("spec").cloned().unwrap_or_default() } else { policy };

@@ -75,7 +75,8 @@ mod tests {
 
     #[tokio::test]
     async fn the_first_opinion_decides_and_reasons_accumulate() {
-        let (user, root) = (User { name: "u".into(), ..User::default() }, User::loopback());
+        let user = User { name: "u".into(), ..User::default() };
+        let root = User::loopback();
         assert!(root.is_in(MASTERS));
         let chain = Chain::new(vec![Box::new(Masters), Box::new(AlwaysDeny)]);
         assert!(decide(&chain, &root).await.is_allowed());

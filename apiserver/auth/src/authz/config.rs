@@ -195,14 +195,16 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
     let file: AuthorizationConfiguration = file.decode_strictly().map_err(|e| one(e.to_string()))?;
     let version = file.api_version.strip_prefix(API_GROUP).filter(|version| API_VERSIONS.contains(version));
     if version.is_none() || file.kind != "AuthorizationConfiguration" {
-        let (kind, version) = (&file.kind, &file.api_version);
+        let kind = &file.kind;
+        let version = &file.api_version;
         return Err(one(format!("no kind {kind:?} is registered for version {version:?}")));
     }
     if file.authorizers.is_empty() {
         return Err(one("authorizers: Required value: at least one authorization mode must be defined".to_owned()));
     }
     let mut errors = Vec::new();
-    let (mut types, mut names) = (BTreeSet::new(), BTreeSet::new());
+    let mut types = BTreeSet::new();
+    let mut names = BTreeSet::new();
     let mut modes = Vec::new();
     for (i, entry) in file.authorizers.iter().enumerate() {
         let field_path = format!("authorizers[{i}]");

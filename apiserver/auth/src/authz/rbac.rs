@@ -93,7 +93,8 @@ impl Rbac {
     /// Returns the rules that apply to a user in a namespace (cluster-wide if empty), and the roles that are missing.
     /// Upstream: `RulesFor`.
     pub fn rules_for(&self, user: &User, namespace: &str) -> (Vec<Arc<PolicyRule>>, Vec<RoleMissing>) {
-        let (mut user_rules, mut missing_roles) = (Vec::new(), Vec::new());
+        let mut user_rules = Vec::new();
+        let mut missing_roles = Vec::new();
         self.index.read().visit(user, namespace, &mut |_, _, rules| {
             match rules {
                 Ok(rules) => user_rules.extend(rules.iter().cloned()),

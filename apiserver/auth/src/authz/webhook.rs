@@ -123,7 +123,8 @@ impl Webhook {
         if self.conditions.is_empty() {
             return Ok(true);
         }
-        let (request, started) = (with_empty_fields(spec), Instant::now());
+        let request = with_empty_fields(spec);
+        let started = Instant::now();
         let mut failure = None;
         let is_excluded = self.conditions.iter().any(|condition| match condition.evaluate_condition(&request) {
             Ok(matches) => !matches,

@@ -131,10 +131,12 @@ const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 impl PublicKey {
     pub(super) fn rsa(n: &[u8], e: &[u8]) -> Result<Self, KeyError> {
         let trim = |b: &[u8]| b.iter().copied().skip_while(|b| *b == 0).collect::<Vec<u8>>();
-        let (n, e) = (trim(n), trim(e));
+        let n = trim(n);
+        let e = trim(e);
         let bits = n.first().map_or(0, |first| n.len() * 8 - first.leading_zeros() as usize);
         if !RSA_BITS.contains(&bits) {
-            let (low, high) = (RSA_BITS.start(), RSA_BITS.end());
+            let low = RSA_BITS.start();
+            let high = RSA_BITS.end();
             return Err(KeyError::Unusable(format!("RSA key has {bits} bits, {low} to {high} are needed")));
         }
         Self::with_id(Material::Rsa { n, e })
@@ -265,7 +267,8 @@ impl PublicKey {
 /// Returns every public key in a PEM file, from public keys, certificates and private keys. A block that is unusable is
 /// an error only if there is no other key. Upstream: `ParsePublicKeysPEM`.
 pub fn keys_in_pem(pem: &[u8]) -> Result<Vec<PublicKey>, KeyError> {
-    let (mut keys, mut failure) = (Vec::new(), KeyError::None);
+    let mut keys = Vec::new();
+    let mut failure = KeyError::None;
     for (kind, der) in sections(pem) {
         match key_in_section(kind, &der) {
             Ok(key) => keys.extend(key),

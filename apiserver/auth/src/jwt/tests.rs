@@ -73,7 +73,8 @@ fn the_key_id_matches_kube_apiserver() {
 #[test]
 fn only_the_keys_algorithms_are_accepted() {
     let claims = json!({"sub": "system:admin"});
-    let (rsa, p256) = (public(RSA_PUBLIC), public(P256_PUBLIC));
+    let rsa = public(RSA_PUBLIC);
+    let p256 = public(P256_PUBLIC);
     // Algorithm confusion: an HMAC keyed with the public key, which anyone can compute.
     let secret = aws_lc_rs::hmac::Key::new(aws_lc_rs::hmac::HMAC_SHA256, RSA_PUBLIC.as_bytes());
     let header = json!({"alg": "HS256", "kid": rsa.id()});

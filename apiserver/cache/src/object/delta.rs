@@ -26,7 +26,8 @@ pub(super) enum Part<'d> {
 impl Delta {
     /// Returns `None` if the delta would take more than `bytes_max`.
     pub fn new(base: &[u8], mut text: &[u8], bytes_max: usize) -> Option<Delta> {
-        let (mut runs, mut position) = (Vec::new(), 0);
+        let mut runs = Vec::new();
+        let mut position = 0;
         while !text.is_empty() {
             let room = bytes_max.checked_sub(runs.len() + HEADER_BYTES)?;
             let (literal_len, skipped) = find_match(&base[position..], text, room).unwrap_or((text.len(), 0));
@@ -49,7 +50,8 @@ impl Delta {
     /// Calls `visit` with the parts of a range of the text, in order. None is empty.
     #[inline]
     pub fn for_each_part<'d>(&'d self, wanted: Range<usize>, mut visit: impl FnMut(Part<'d>)) {
-        let (mut runs, mut offset) = (&*self.0, 0);
+        let mut runs = &*self.0;
+        let mut offset = 0;
         // Returns which of the `len` bytes at `offset` are wanted.
         let overlap = |offset: usize, len: usize| {
             let [start, end] = [wanted.start, wanted.end].map(|bound| bound.clamp(offset, offset + len) - offset);
@@ -119,7 +121,8 @@ mod tests {
             let mut text = base.clone();
             for _ in 0..round % 7 {
                 let start = random.random_range(0..=text.len());
-                let (end, len) = (text.len().min(start + random.random_range(0..600)), random.random_range(0..600));
+                let end = text.len().min(start + random.random_range(0..600));
+                let len = random.random_range(0..600);
                 text.splice(start..end, noise(random, len, letters));
             }
             let delta = Delta::new(&base, &text, usize::MAX).unwrap();
@@ -133,7 +136,8 @@ mod tests {
     #[test]
     fn a_delta_holds_only_what_differs() {
         let random = &mut StdRng::seed_from_u64(2);
-        let (base, other) = (noise(random, 9000, 255), noise(random, 9000, 255));
+        let base = noise(random, 9000, 255);
+        let other = noise(random, 9000, 255);
         // A replacement, a long deletion and a long insertion.
         let text =
             [&base[..100], &other[..40], &base[140..1000], &base[3000..6000], &other[..1000], &base[6000..]].concat();

@@ -33,7 +33,8 @@ impl JsonLine {
             None => JsonLine::Whole(document),
             Some((template, None)) => JsonLine::Template(template),
             Some((template, Some(delta))) => {
-                let (index, len) = (document.index().clone(), document.text().len());
+                let index = document.index().clone();
+                let len = document.text().len();
                 JsonLine::Replica(Box::new(Replica { template, delta, index, len }))
             }
         }

@@ -45,14 +45,17 @@ impl Template {
             template.has_replicas.store(true, Ordering::Relaxed);
             return Some((template, Some(delta)));
         }
-        let (document, message, has_replicas) = (document.clone(), OnceLock::new(), AtomicBool::new(false));
+        let document = document.clone();
+        let message = OnceLock::new();
+        let has_replicas = AtomicBool::new(false);
         let template = Arc::new(Template { document, message, shape, create_revision, has_replicas });
         TEMPLATES.lock().insert(shape, Arc::downgrade(&template));
         Some((template, None))
     }
 
     fn delta(&self, document: &Document, create_revision: u64) -> Option<Delta> {
-        let (base, text) = (self.document.text().as_bytes(), document.text().as_bytes());
+        let base = self.document.text().as_bytes();
+        let text = document.text().as_bytes();
         let bytes_max = text.len() / DELTA_PART_MAX;
         // An object without siblings would only keep its old version in memory.
         let is_shared = create_revision != self.create_revision || self.has_replicas.load(Ordering::Relaxed);
@@ -88,7 +91,8 @@ mod tests {
     #[test]
     fn a_template_is_shared_until_its_last_user_is_dropped() {
         let find = |name, created| Template::find(&document("shared", name, "x"), created).unwrap();
-        let ((first, no_delta), (second, delta)) = (find("a", 1), find("b", 2));
+        let (first, no_delta) = find("a", 1);
+        let (second, delta) = find("b", 2);
         assert!(Arc::ptr_eq(&first, &second) && no_delta.is_none() && delta.unwrap().memory_bytes() < 64);
         let shape = first.shape;
         drop(first);

@@ -66,7 +66,8 @@ mod tests {
 
     #[test]
     fn a_variant_beyond_the_budget_lasts_while_it_is_held() {
-        let (object, form) = (Object::decode("a", &value::pack(b"{}", 1), 1, 1, &[]).unwrap(), Arc::new(()));
+        let object = Object::decode("a", &value::pack(b"{}", 1), 1, 1, &[]).unwrap();
+        let form = Arc::new(());
         let found = || object.variant(&form).map(|json| json.len());
         drop(object.cache_variant(&form, vec![0; 1].into()));
         assert_eq!((found(), object.variant(&Arc::new(()))), (Some(1), None));

@@ -42,7 +42,9 @@ impl Batcher {
 
     /// Records that a message is sent.
     pub fn record_send(&mut self, outstanding: usize) {
-        (self.concurrency, self.sent_at, self.timer) = (outstanding, Some(Instant::now()), None);
+        self.concurrency = outstanding;
+        self.sent_at = Some(Instant::now());
+        self.timer = None;
     }
 
     pub fn sent_at(&self) -> Option<Instant> {
@@ -87,7 +89,10 @@ mod tests {
     /// Sends requests to a store whose rounds take 2 ms and may overlap. In each tick, `arrives` gets the number of
     /// outstanding requests. With an `interval` of zero, nothing waits.
     async fn simulate(batcher: &mut Batcher, interval: Duration, mut arrives: impl FnMut(usize) -> bool) -> Outcome {
-        let (mut waiting, mut in_flight, mut latencies, mut messages) = (Vec::new(), Vec::new(), Vec::new(), 0);
+        let mut waiting = Vec::new();
+        let mut in_flight = Vec::new();
+        let mut latencies = Vec::new();
+        let mut messages = 0;
         while latencies.len() < REQUESTS {
             tokio::time::advance(TICK).await;
             let now = Instant::now();
@@ -150,7 +155,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_wait_ends_an_interval_after_the_last_message() {
-        let (mut batcher, hour) = (Batcher::default(), Duration::from_secs(3600));
+        let mut batcher = Batcher::default();
+        let hour = Duration::from_secs(3600);
         assert!(poll_fn(|cx| batcher.poll_elapsed(cx, hour)).now_or_never().is_some(), "the first message");
         batcher.record_send(8);
         assert!(poll_fn(|cx| batcher.poll_elapsed(cx, hour)).now_or_never().is_none());

@@ -206,8 +206,10 @@ mod tests {
 
     #[tokio::test]
     async fn stalled_handshake_times_out() {
-        let (dir, pair) = (tempfile::tempdir().unwrap(), rcgen::generate_simple_self_signed(Vec::new()).unwrap());
-        let (cert, key) = (dir.path().join("cert"), dir.path().join("key"));
+        let dir = tempfile::tempdir().unwrap();
+        let pair = rcgen::generate_simple_self_signed(Vec::new()).unwrap();
+        let cert = dir.path().join("cert");
+        let key = dir.path().join("key");
         std::fs::write(&cert, pair.cert.pem()).unwrap();
         std::fs::write(&key, pair.signing_key.serialize_pem()).unwrap();
         let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -128,7 +128,8 @@ impl Members {
         self.leader.send_if_modified(|current| {
             let is_news = current.url.is_empty() || (current.url == url && !current.confirmed);
             if is_news {
-                (current.url, current.confirmed) = (url.to_owned(), true);
+                current.url = url.to_owned();
+                current.confirmed = true;
             }
             is_news
         });
@@ -212,7 +213,8 @@ impl Members {
 
     /// Resolves when a session opens with a member that is neither the present one nor the one at `url`.
     pub async fn entrance_moves_elsewhere(&self, url: &str) {
-        let (mut session, before) = (self.session(), self.entrance());
+        let mut session = self.session();
+        let before = self.entrance();
         let is_elsewhere = |entrance: &Entrance| entrance.url != url && Some(&entrance.url) != before.as_ref();
         // `self` owns the sender, so this cannot fail.
         let _ = session.wait_for(|entrance| entrance.as_ref().is_some_and(is_elsewhere)).await;

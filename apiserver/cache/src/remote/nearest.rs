@@ -107,7 +107,8 @@ impl Reports {
 
     /// Records that a session has failed at `url`.
     pub fn avoid(&mut self, url: &str) {
-        let (report, now) = (self.0.entry(url.to_owned()).or_default(), Instant::now());
+        let report = self.0.entry(url.to_owned()).or_default();
+        let now = Instant::now();
         let duration = match report.avoided {
             Some((until, _)) if now < until => return,
             Some((until, last)) if now < until + AVOIDED_MAX => (2 * last).min(AVOIDED_MAX),

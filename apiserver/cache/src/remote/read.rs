@@ -114,7 +114,8 @@ impl Remote {
 
 async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<v1::KeyValue>, tonic::Status> {
     let mut chunks = client.range(request).await?.into_inner();
-    let (mut kvs, mut bytes) = (Vec::new(), 0);
+    let mut kvs = Vec::new();
+    let mut bytes = 0;
     // A member of an earlier release ignores the size limit. Only its stream is cancelled before the end.
     while let Some(chunk) = chunks.message().await?
         && bytes < RANGE_BYTES_MAX
@@ -126,7 +127,8 @@ async fn range(mut client: ReadClient, request: v1::RangeRequest) -> Result<Vec<
 }
 
 async fn read_events(mut client: ReadClient, request: v1::HistoryRequest) -> Result<PastEvents, tonic::Status> {
-    let (up_to, mut room) = (request.up_to_revision, request.bytes_max);
+    let up_to = request.up_to_revision;
+    let mut room = request.bytes_max;
     let mut batches = client.history(request).await?.into_inner();
     let mut events: Vec<v1::Event> = Vec::new();
     // A member of an earlier release ignores the limit. Only its stream is cancelled before the end.

@@ -77,7 +77,9 @@ pub(crate) async fn run(
     contact: Arc<LeaderContact>,
     writer: Arc<TxnWriter>,
 ) {
-    let (position, keyspace, lineage) = (writer.position.clone(), writer.keyspace.clone(), Lineage::default());
+    let position = writer.position.clone();
+    let keyspace = writer.keyspace.clone();
+    let lineage = Lineage::default();
     let mut session = Session {
         store,
         members,
@@ -102,7 +104,8 @@ pub(crate) async fn run(
             Some(url) => rotation.choose(&members, url),
             None => rotation.next(&members).await,
         };
-        let (started, revision) = (Instant::now(), session.revision());
+        let started = Instant::now();
+        let revision = session.revision();
         let end = session.follow(&url).await;
         members.set_session(None);
         session.fences.close(&end.to_string());
@@ -186,7 +189,8 @@ impl Session {
         }
         let after_revision = self.revision();
         let position = self.position.with_fingerprints();
-        let (prefix, kubernetes_minor) = (self.keyspace.prefix.key(""), Release::LATEST.minor().into());
+        let prefix = self.keyspace.prefix.key("");
+        let kubernetes_minor = Release::LATEST.minor().into();
         let open = v1::session_request::Open { prefix, after_revision, position, kubernetes_minor };
         let opening = client.session(Negotiation::request(self.fences.open(open)));
         let response = self.members.unless_superseded(url, opening).await.ok_or(SessionEnd::Move(None))??;

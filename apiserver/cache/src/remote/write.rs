@@ -243,7 +243,8 @@ impl TxnWriter {
         metrics::counter!("kuorum_store_write_streams_lost_total").increment(1);
         let mut state = self.state.lock();
         state.stream += 1;
-        (state.last_error, state.progress) = (last_error.to_owned(), None);
+        state.last_error = last_error.to_owned();
+        state.progress = None;
         state.failing_since.get_or_insert_with(Instant::now);
         let sent_through = std::mem::take(&mut state.sent_through);
         for (_, pending) in state.pending.range_mut(..=sent_through) {
@@ -266,7 +267,8 @@ impl TxnWriter {
     /// Fails all pending and new transactions until [`TxnWriter::resume`].
     pub fn suspend(&self) {
         let mut state = self.state.lock();
-        (state.is_suspended, state.last_error) = (true, SUSPENDED.to_owned());
+        state.is_suspended = true;
+        state.last_error = SUSPENDED.to_owned();
         state.pending.clear();
     }
 
@@ -311,7 +313,8 @@ impl TxnWriter {
             }
         }
         if decided {
-            (state.decided, state.progress) = (Some(Instant::now()), None);
+            state.decided = Some(Instant::now());
+            state.progress = None;
         }
         // The next message may have waited only for this round.
         let waker = if state.has_complete_batch() { state.waker.take() } else { None };

@@ -40,7 +40,8 @@ impl Resource {
         };
         self.decode(name, key, value, (created, modified)).map_or_else(
             |error| {
-                let (prefix, reason) = (&spec.prefix, error.to_string());
+                let prefix = &spec.prefix;
+                let reason = error.to_string();
                 tracing::error!(
                     key = name,
                     prefix,
@@ -49,7 +50,8 @@ impl Resource {
                 );
                 // The value is a slice of a larger message.
                 let stored = (!self.drops_bodies()).then(|| Bytes::copy_from_slice(value));
-                let (revision, create_revision) = (modified, created);
+                let revision = modified;
+                let create_revision = created;
                 DecodedValue::Unreadable(Unreadable { key: name.into(), revision, reason, create_revision, stored })
             },
             DecodedValue::Object,

@@ -42,7 +42,8 @@ impl Resource {
         revision: u64,
         under_hub_lock: impl FnOnce(Box<dyn FnOnce() + '_>),
     ) {
-        let (mut objects, mut unreadable) = (Vec::with_capacity(values.len()), Vec::new());
+        let mut objects = Vec::with_capacity(values.len());
+        let mut unreadable = Vec::new();
         for value in values {
             match value {
                 DecodedValue::Object(object) => objects.push(self.kept_part(object)),
@@ -58,8 +59,10 @@ impl Resource {
         under_hub_lock(Box::new(|| {
             self.shared.observers.replaced(state.objects.iter());
             {
-                let (mut current, mut current_nodes) = (self.shared.index.write(), self.shared.nodes.write());
-                (*current, *current_nodes) = (index, nodes);
+                let mut current = self.shared.index.write();
+                let mut current_nodes = self.shared.nodes.write();
+                *current = index;
+                *current_nodes = nodes;
                 self.shared.unreadable.replace(unreadable);
                 self.shared.state.store(state.clone());
             }
@@ -102,7 +105,8 @@ impl Resource {
     /// Replaces the state for readers only.
     pub(crate) fn swap_unobserved(&self, state: Arc<ResourceState>, changes: &[Change]) {
         {
-            let (mut index, mut nodes) = (self.shared.index.write(), self.shared.nodes.write());
+            let mut index = self.shared.index.write();
+            let mut nodes = self.shared.nodes.write();
             for change in changes {
                 nodes.update(change.before.as_ref(), change.after.as_ref());
                 match (&change.before, &change.after) {

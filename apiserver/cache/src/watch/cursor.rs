@@ -80,7 +80,8 @@ impl EventCursor {
                 BucketPoll::Ended(reason) => return Poll::Ready(Err(self.explain(reason))),
                 BucketPoll::Evicted { caught_up } => self.fall_behind(caught_up),
                 BucketPoll::Shared(shared) => {
-                    (*position, self.revision) = (shared.to, shared.revision);
+                    *position = shared.to;
+                    self.revision = shared.revision;
                     return Poll::Ready(Ok(Next::Encoded(shared)));
                 }
                 BucketPoll::Events(events) => {
@@ -127,7 +128,8 @@ impl EventCursor {
             Some(read) => read,
             None => {
                 let Subscription { key, bucket, joined, .. } = &self.subscription;
-                let (hub, after) = (self.source.hub(), self.revision);
+                let hub = self.source.hub();
+                let after = self.revision;
                 let read = match hub.recent(|recent| recent.missed(key, Revisions { after, up_to: *joined })) {
                     Missed::InRing(batch) => match incomplete_range(&batch.events, self.inspects) {
                         Some(range) => tokio::spawn(self.source.read(key.clone(), range)),
@@ -155,7 +157,8 @@ impl EventCursor {
 
     /// Spares the client an attempt to resume a closed watch from a compacted revision.
     fn explain(&self, reason: WatchError) -> WatchError {
-        let (requested, oldest) = (self.revision, self.source.compact_revision());
+        let requested = self.revision;
+        let oldest = self.source.compact_revision();
         if reason == WatchError::Closed && requested < oldest {
             WatchError::Expired { requested, oldest }
         } else {

@@ -167,7 +167,8 @@ pub(super) fn whole_revisions<'e>(
     events: impl Iterator<Item = &'e Arc<Event>>,
     limits: ChunkLimits,
 ) -> Vec<Arc<Event>> {
-    let (mut taken, mut bytes) = (Vec::<Arc<Event>>::new(), 0);
+    let mut taken = Vec::<Arc<Event>>::new();
+    let mut bytes = 0;
     for event in events {
         bytes += event.json_len();
         let is_full = taken.len() >= limits.events || bytes > limits.bytes;

@@ -138,7 +138,8 @@ impl Hub {
     /// Moves a watcher whose next events were evicted to the end of its bucket.
     pub fn rejoin(&self, subscription: &mut Subscription) {
         let state = self.state.lock();
-        (subscription.position, subscription.joined) = (subscription.bucket.end(), state.recent.newest());
+        subscription.position = subscription.bucket.end();
+        subscription.joined = state.recent.newest();
     }
 
     /// Reads or extends the recent events. The resource's state does not change meanwhile.

@@ -106,7 +106,8 @@ impl EventIndex {
             if position - last > GAP_ENTRIES_MAX + 1 || entry.revision - run.up_to > GAP_REVISIONS_MAX {
                 break;
             }
-            (last, run.up_to) = (position, entry.revision);
+            last = position;
+            run.up_to = entry.revision;
         }
         run
     }

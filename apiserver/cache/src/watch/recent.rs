@@ -66,7 +66,9 @@ impl RecentEvents {
     /// Records an event that could not be decoded. Only watchers that pass its revision will fail.
     pub fn push_unreadable(&mut self, revision: u64) {
         self.index.push_unreadable(revision);
-        (self.ring, self.ring_bytes, self.horizon) = (VecDeque::new(), 0, revision);
+        self.ring = VecDeque::new();
+        self.ring_bytes = 0;
+        self.horizon = revision;
     }
 
     /// Drops the oldest events beyond the ring's limits.
@@ -97,7 +99,8 @@ impl RecentEvents {
         self.index.prepend(older.index, up_to);
         if self.horizon == up_to {
             older.ring.append(&mut self.ring);
-            (self.ring, self.horizon) = (older.ring, older.horizon);
+            self.ring = older.ring;
+            self.horizon = older.horizon;
             self.ring_bytes += older.ring_bytes;
             // This evicts only events of `older`, which are in no bucket.
             self.evict(|_| {});

@@ -202,7 +202,8 @@ impl Watcher {
     }
 
     fn set_backlog(&mut self, batch: Batch) {
-        (self.backlog, self.read_ahead) = (batch.events.into(), batch.read_ahead);
+        self.backlog = batch.events.into();
+        self.read_ahead = batch.read_ahead;
     }
 
     fn take_backlog(&mut self, limits: ChunkLimits) -> Vec<Arc<Event>> {
@@ -269,7 +270,8 @@ impl Watcher {
             }
         }
         if initial_end.is_some() {
-            (self.initial, self.pinned) = (None, None);
+            self.initial = None;
+            self.pinned = None;
         }
         Chunk { bytes: Bytes::from(out), revision: 0, initial_end }
     }

@@ -263,7 +263,8 @@ impl MemoryBackend {
         self.round_trip().await?;
         let mut data = self.data.lock();
         data.check_not_compacted(after)?;
-        let (mut past, mut bytes) = (PastEvents { events: Vec::new(), reached: up_to }, 0);
+        let mut past = PastEvents { events: Vec::new(), reached: up_to };
+        let mut bytes = 0;
         let later = &data.events[data.events.partition_point(|event| event.revision <= after)..];
         for event in later.iter().filter(|event| event.key.starts_with(prefix.as_bytes())) {
             if event.revision > past.reached {
@@ -335,7 +336,8 @@ impl Backend for MemoryBackend {
     fn commit(&self, txn: Txn, _: Instant) -> BoxFuture<'_, Result<CommitOutcome, StoreError>> {
         let mut data = self.data.lock();
         let release = data.holds_transaction().then(|| self.released.notified());
-        let (interleaves, latency) = (data.interleaves, data.latency);
+        let interleaves = data.interleaves;
+        let latency = data.latency;
         let travel = move || async move {
             if !latency.is_zero() {
                 tokio::time::sleep(latency / 2).await;

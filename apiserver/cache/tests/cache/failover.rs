@@ -80,7 +80,8 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
     let mut watcher = watch(&resource, WatchStart::After(0)).await;
     let done = Arc::new(AtomicBool::new(false));
     let chaos = {
-        let (cluster, done) = (cluster.clone(), done.clone());
+        let cluster = cluster.clone();
+        let done = done.clone();
         tokio::spawn(async move {
             for round in 0..60 {
                 cluster.drop_responses(round % 4 == 0);
@@ -94,7 +95,9 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
     };
     let mut tasks = Vec::new();
     for writer in 0..8 {
-        let (store, resource, done) = (store.clone(), resource.clone(), done.clone());
+        let store = store.clone();
+        let resource = resource.clone();
+        let done = done.clone();
         tasks.push(tokio::spawn(async move {
             let mut committed = BTreeMap::new();
             while !done.load(Ordering::SeqCst) {

@@ -179,7 +179,8 @@ impl Cluster {
         let mut data = self.data.lock().unwrap();
         data.current.retain(|key, _| keys.iter().any(|kept| key == kept));
         data.history = v1::HistoryIdentity { cluster_id: 1, id: first_revision, first_revision };
-        (data.revision, data.compacted) = (first_revision, first_revision);
+        data.revision = first_revision;
+        data.compacted = first_revision;
         data.log.clear();
     }
 
@@ -211,7 +212,8 @@ impl Cluster {
         let mut data = self.data.lock().unwrap();
         let key = data.current.remove(key.as_bytes()).unwrap().key;
         data.revision += 1;
-        let (kind, revision) = (v1::event::Kind::Delete.into(), data.revision);
+        let kind = v1::event::Kind::Delete.into();
+        let revision = data.revision;
         data.log.push(v1::Event { kind, key, revision, ..Default::default() });
         self.revision.send_replace(revision);
     }
@@ -233,7 +235,8 @@ impl ClusterState {
         for (index, compare) in txn.compares.iter().enumerate() {
             let current = self.current.get(&compare.key);
             if current.map_or(0, |kv| kv.mod_revision) != compare.mod_revision {
-                let (index, current) = (index as u32, current.cloned());
+                let index = index as u32;
+                let current = current.cloned();
                 return Outcome::Failed(v1::txn_result::CompareFailed { index, current, revision: self.revision });
             }
         }
@@ -244,7 +247,8 @@ impl ClusterState {
             let prev = self.current.get(&put.key).cloned();
             let create_revision = prev.as_ref().map_or(revision, |kv| kv.create_revision);
             let version = prev.as_ref().map_or(1, |kv| kv.version + 1);
-            let (key, value) = (put.key, put.value);
+            let key = put.key;
+            let value = put.value;
             let kv = v1::KeyValue {
                 key: key.clone(),
                 value: value.clone(),
@@ -301,9 +305,12 @@ impl Store for Member {
     ) -> Result<Response<Self::SessionStream>, Status> {
         let mut requests = request.into_inner();
         let (out, responses) = mpsc::channel(16);
-        let (data, mut revision) = (self.cluster.data.clone(), self.cluster.revision.subscribe());
+        let data = self.cluster.data.clone();
+        let mut revision = self.cluster.revision.subscribe();
         data.lock().unwrap().session_member = self.id;
-        let (id, member_id, leader) = (self.id, self.id as u64 + 1, self.leader());
+        let id = self.id;
+        let member_id = self.id as u64 + 1;
+        let leader = self.leader();
         tokio::spawn(async move {
             let Ok(Some(v1::SessionRequest { request: Some(RequestKind::Open(open)) })) = requests.message().await
             else {
@@ -373,7 +380,9 @@ impl Store for Member {
         &self,
         request: Request<Streaming<v1::WriteRequest>>,
     ) -> Result<Response<Self::WriteStream>, Status> {
-        let (id, cluster, leader) = (self.id, self.cluster.clone(), self.leader());
+        let id = self.id;
+        let cluster = self.cluster.clone();
+        let leader = self.leader();
         let is_leader = leader.member_id == id as u64 + 1;
         let forwards =
             !is_leader && cluster.data.lock().unwrap().forwards && request.metadata().contains_key(FORWARD_KEY);
@@ -397,7 +406,8 @@ impl Store for Member {
                         data.write_member = id;
                         let mut results = Vec::new();
                         for txn in request.txns {
-                            let (seq, request_id) = (txn.seq, (request.client_id.clone(), txn.seq));
+                            let seq = txn.seq;
+                            let request_id = (request.client_id.clone(), txn.seq);
                             if let Some(recorded) = data.responses.get(&request_id).cloned() {
                                 data.duplicates += 1;
                                 results.push(recorded);
@@ -430,7 +440,8 @@ impl Store for Member {
         data.admit(request.position.as_ref())?;
         data.range_starts.push(request.start.clone());
         let history = Some(data.history);
-        let (mut held, start) = (self.cluster.held_range.subscribe(), request.start.clone());
+        let mut held = self.cluster.held_range.subscribe();
+        let start = request.start.clone();
         let released = async move { drop(held.wait_for(|held| held.is_none_or(|held| start != held)).await) };
         if request.revision != 0 && request.revision < data.compacted {
             return Err(Status::out_of_range("compacted"));

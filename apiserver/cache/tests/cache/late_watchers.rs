@@ -154,7 +154,8 @@ async fn a_converting_watcher_is_shown_each_missed_object_before_its_event() {
     let cache = Fixture::new();
     let mut watcher = cache.watch(0, None).await;
     cache.churn(100, 1, LARGE).await;
-    let (mut staged, mut delivered) = (Vec::new(), Vec::new());
+    let mut staged = Vec::new();
+    let mut delivered = Vec::new();
     while staged.len() < 100 {
         let objects = std::future::poll_fn(|cx| watcher.poll_stage(cx)).await.unwrap();
         staged.extend(objects.iter().map(|object| object.revision()));
@@ -170,7 +171,8 @@ async fn a_converting_watcher_is_shown_each_missed_object_before_its_event() {
 #[tokio::test(start_paused = true)]
 async fn only_the_compaction_of_a_missed_event_expires_a_watcher() {
     let cache = Fixture::new();
-    let (mut overtaken, mut unaffected) = (cache.watch(0, Some(0)).await, cache.watch(0, Some(1)).await);
+    let mut overtaken = cache.watch(0, Some(0)).await;
+    let mut unaffected = cache.watch(0, Some(1)).await;
     cache.churn(2, 2, 10).await;
     cache.churn(100, 1, LARGE).await;
     cache.backend().compact(1);

@@ -26,7 +26,8 @@ async fn observers_run_before_and_event_handlers_after_publication() {
         store.register(ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: false, fields: vec![] });
     store.start();
     let new_observer = || Arc::new(CountingObserver(resource.clone(), Mutex::default()));
-    let (before, after) = (new_observer(), new_observer());
+    let before = new_observer();
+    let after = new_observer();
     resource.observe(before.clone());
     resource.add_event_handler(after.clone());
     for name in ["a", "b"] {

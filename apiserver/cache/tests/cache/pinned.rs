@@ -169,7 +169,8 @@ async fn a_stalled_watcher_does_not_hold_the_ring() {
 async fn few_initial_events_pin_no_snapshot() {
     let cache = Fixture::with_budget(usize::MAX);
     cache.rewrite().await;
-    let (snapshot, scope) = (cache.resource.snapshot(), Scope { name: Some("1".into()), ..Scope::default() });
+    let snapshot = cache.resource.snapshot();
+    let scope = Scope { name: Some("1".into()), ..Scope::default() };
     let mut watcher = cache.resource.watch(WatchStart::State, scope, None, deadline()).await.unwrap();
     cache.rewrite().await;
     assert_eq!(cache.store.pinned().bytes, 0);

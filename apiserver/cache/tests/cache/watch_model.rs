@@ -391,7 +391,8 @@ async fn the_node_index_serves_only_the_current_snapshot() {
     let mut fixture = Fixture::new();
     let on = |field| Some(Thing { label: 'x', field });
     fixture.write(vec![("ns0/o0".into(), on('x')), ("ns0/o1".into(), on('y')), ("ns1/o0".into(), on('x'))]).await;
-    let (scope, old) = (Scope { field: Some((0, "x".into())), ..Scope::default() }, fixture.resource.snapshot());
+    let scope = Scope { field: Some((0, "x".into())), ..Scope::default() };
+    let old = fixture.resource.snapshot();
     assert_eq!(fixture.resource.node_cursor(&old, &scope, "").unwrap().remaining(), 2);
     fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
     assert!(fixture.resource.node_cursor(&old, &scope, "").is_none());
@@ -419,7 +420,8 @@ async fn lagging_watcher_reuses_encoded_chunks() {
     let mut fixture = Fixture::new();
     let watch =
         || fixture.resource.watch(WatchStart::After(fixture.store.revision()), Scope::default(), None, deadline());
-    let (mut first, mut second) = (watch().await.unwrap(), watch().await.unwrap());
+    let mut first = watch().await.unwrap();
+    let mut second = watch().await.unwrap();
     let mut encoded = Vec::new();
     for _ in 0..3 {
         fixture.write(vec![("ns0/o0".into(), Some(Thing { label: 'x', field: 'y' }))]).await;

@@ -111,7 +111,8 @@ async fn a_fence_waits_behind_an_event_that_takes_longer_than_any_timeout() {
     (0..3).for_each(|member| cluster.set_link(member, ONE_MEGABIT));
     let (store, _) = front_end(&cluster);
     store.wait_ready().await;
-    let (start, revision) = (Instant::now(), cluster.put(KEY, packed(&"a".repeat(1_500_000))));
+    let start = Instant::now();
+    let revision = cluster.put(KEY, packed(&"a".repeat(1_500_000)));
     assert_eq!(store.fence(deadline()).await, Ok(revision));
     assert!((12..15).contains(&start.elapsed().as_secs()), "sent once, and not in {:?}", start.elapsed());
 }

@@ -32,7 +32,8 @@ pub struct Checker<'a> {
 impl<'a> Checker<'a> {
     pub fn new(node_count: usize, variables: Vec<(&'a str, Ty)>, extensions: Extensions) -> Self {
         let checked = CheckedTypes { types: vec![Ty::Error; node_count], calls: vec![Vec::new(); node_count] };
-        let (unifier, errors) = (Unifier::default(), Vec::new());
+        let unifier = Unifier::default();
+        let errors = Vec::new();
         Checker { extensions, scope: variables, unifier, checked, errors, lenient: false }
     }
 
@@ -85,7 +86,8 @@ impl<'a> Checker<'a> {
                 Ty::list(item.unwrap_or_else(|| self.unifier.param()))
             }
             Expr::Map(entries) => {
-                let (mut key, mut value) = (None, None);
+                let mut key = None;
+                let mut value = None;
                 for entry in entries {
                     let ty = self.check_node(&entry.key);
                     key = Some(self.join(key, ty));

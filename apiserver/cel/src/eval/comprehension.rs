@@ -79,7 +79,8 @@ impl<'a> Evaluator<'a, '_> {
         range: &Value<'a>,
         collect_step: &CollectStep<'a>,
     ) -> EvalResult<'a> {
-        let (mut list, mut entries) = (Vec::new(), Entries::default());
+        let mut list = Vec::new();
+        let mut entries = Entries::default();
         for (first, second) in items(comprehension, range)? {
             self.budget.spend_steps(read_steps(&first, second.as_ref()))?;
             let depth = self.variables.len();

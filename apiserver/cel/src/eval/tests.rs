@@ -122,7 +122,8 @@ impl<'a> ReferenceEvaluator<'a> {
             (_, [a, b]) if call.target.is_none() => operators::binary(function, a, b, &self.budget),
             _ => {
                 let (target, arguments) = values.split_at(usize::from(call.target.is_some()));
-                let (patterns, budget) = (&self.patterns, &self.budget);
+                let patterns = &self.patterns;
+                let budget = &self.budget;
                 functions::call(&functions::FunctionCall {
                     function,
                     target: target.first(),

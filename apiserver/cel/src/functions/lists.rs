@@ -116,7 +116,8 @@ fn list_method<'a>(list: &List<'a>, function: &str, arguments: &[Value<'a>], bud
 }
 
 fn distinct<'a>(list: &List<'a>, budget: &Budget) -> EvalResult<'a> {
-    let (mut seen, mut kept) = (Entries::default(), Vec::new());
+    let mut seen = Entries::default();
+    let mut kept = Vec::new();
     for item in list.iter() {
         if seen.insert(item.clone(), Value::Null, budget)? {
             kept.push(item);

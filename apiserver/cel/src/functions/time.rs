@@ -55,7 +55,8 @@ fn component<'a>(time: Timestamp, function: &str, zone: &[Value<'a>]) -> Option<
         return Some(Err(Error::new(format!("unknown time zone {zone}"))));
     };
     let seconds = time.seconds.saturating_add(offset);
-    let (days, of_day) = (seconds.div_euclid(DAY_SECONDS), seconds.rem_euclid(DAY_SECONDS));
+    let days = seconds.div_euclid(DAY_SECONDS);
+    let of_day = seconds.rem_euclid(DAY_SECONDS);
     let text = Timestamp { seconds, nanos: 0 }.to_rfc3339();
     // The text is `2006-01-02T…`, because timestamps are limited to four-digit years.
     let number = |from: usize, to: usize| text.get(from..to).and_then(|digits| digits.parse::<i64>().ok()).unwrap_or(0);
@@ -89,7 +90,8 @@ fn parse_fixed_offset(zone: &str) -> Option<i64> {
         None => (1, zone.strip_prefix('+').unwrap_or(zone)),
     };
     let (hours, minutes) = rest.split_once(':')?;
-    let (hours, minutes): (i64, i64) = (hours.parse().ok()?, minutes.parse().ok()?);
+    let hours: i64 = hours.parse().ok()?;
+    let minutes: i64 = minutes.parse().ok()?;
     ((0..24).contains(&hours) && (0..60).contains(&minutes)).then(|| sign * (hours * 3600 + minutes * 60))
 }
 

@@ -178,7 +178,8 @@ const IDENTIFIER: &str = "argument is not an identifier";
 
 /// Removes the two variable names from the front of `args`.
 fn take_two_names(args: &mut Vec<Node>) -> Result<IterationVariables, SyntaxError> {
-    let (first, second) = (expect_identifier(&args[0], SIMPLE_NAME)?, expect_identifier(&args[1], SIMPLE_NAME)?);
+    let first = expect_identifier(&args[0], SIMPLE_NAME)?;
+    let second = expect_identifier(&args[1], SIMPLE_NAME)?;
     if first == second {
         return Err(SyntaxError::offset(args[1].offset, format!("duplicate variable name: {first}")));
     }
@@ -328,7 +329,8 @@ fn if_present(
     let present = builder.method("hasValue", target, Vec::new());
     let value = builder.method("value", target_copy, Vec::new());
     let bound = builder.binding(variable, value, args.remove(1));
-    let (some, none) = (wrap(builder, bound), builder.call("optional.none", Vec::new()));
+    let some = wrap(builder, bound);
+    let none = builder.call("optional.none", Vec::new());
     Ok(builder.call(operators::CONDITIONAL, vec![present, some, none]))
 }
 

@@ -95,7 +95,8 @@ impl Tokens {
 
     /// Reports that nothing in the grammar begins with the next two tokens.
     pub fn no_viable_alternative(&mut self) -> SyntaxError {
-        let (first, second) = (self.get(0).0.clone(), self.get(1).0.clone());
+        let first = self.get(0).0.clone();
+        let second = self.get(1).0.clone();
         // The message omits text that is no token.
         let gap = self.source[first.end..second.start].split(|c: char| !c.is_ascii_whitespace()).next();
         let text = [&self.source[first], gap.unwrap_or_default(), &self.source[second]].concat();

@@ -158,7 +158,8 @@ impl Parser {
 
     /// Parses terms joined by `&&` or `||` into a balanced tree.
     fn logical(&mut self, symbol: &str, function: &str) -> ParseResult {
-        let (mut terms, mut offsets) = (Vec::new(), Vec::new());
+        let mut terms = Vec::new();
+        let mut offsets = Vec::new();
         loop {
             let term = if symbol == "||" { self.logical("&&", operators::AND) } else { self.binary(0) };
             terms.push(term?);
@@ -201,7 +202,8 @@ impl Parser {
 
     fn unary(&mut self) -> ParseResult {
         self.tokens.require(&[EXPRESSION])?;
-        let (offset, symbol) = (self.tokens.offset(), self.tokens.kind(0));
+        let offset = self.tokens.offset();
+        let symbol = self.tokens.kind(0);
         let function = match symbol {
             "!" => operators::NOT,
             // A single minus is part of the numeric literal after it.

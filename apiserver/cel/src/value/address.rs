@@ -25,7 +25,9 @@ fn go_error(text: &str) -> String {
 type SyntaxResult<'t> = Result<(), (&'static str, &'t str)>;
 
 fn check_v4(text: &str) -> SyntaxResult<'_> {
-    let (mut value, mut digits, mut dots) = (0u32, 0, 0);
+    let mut value = 0u32;
+    let mut digits = 0;
+    let mut dots = 0;
     let mut before = '.';
     for (at, c) in text.char_indices() {
         match c {
@@ -70,10 +72,12 @@ fn check_v6(text: &str) -> SyntaxResult<'_> {
                 return Err(("too many hex fields to fit an embedded IPv4 at the end of the address", rest));
             }
             check_v4(rest)?;
-            (rest, bytes) = ("", bytes + 4);
+            rest = "";
+            bytes += 4;
             break;
         }
-        (rest, bytes) = (&rest[digits..], bytes + 2);
+        rest = &rest[digits..];
+        bytes += 2;
         let Some(after) = rest.strip_prefix(':') else {
             if rest.is_empty() {
                 break;
@@ -88,7 +92,8 @@ fn check_v6(text: &str) -> SyntaxResult<'_> {
             if shortened {
                 return Err(("multiple :: in address", rest));
             }
-            (rest, shortened) = (after, true);
+            rest = after;
+            shortened = true;
         }
     }
     match (rest, bytes, shortened) {

@@ -61,7 +61,8 @@ fn is_within(time: Option<SystemTime>, age: Duration, now: SystemTime) -> bool {
 
 impl Candidate {
     pub fn new(object: &Value) -> Self {
-        let (meta, text) = (object_meta(object), |field: Name| object[SPEC][field].as_str().unwrap_or_default());
+        let meta = object_meta(object);
+        let text = |field: Name| object[SPEC][field].as_str().unwrap_or_default();
         let version = |field| Some(Version { build: BuildMetadata::EMPTY, ..text(field).parse().ok()? });
         Candidate {
             name: meta.name().to_owned(),

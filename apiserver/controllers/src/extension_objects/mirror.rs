@@ -60,14 +60,16 @@ impl Mirror {
 
     /// Returns the number of objects in a namespace, or `None` while the server cannot be followed.
     pub fn count(&self, namespace: &str) -> Option<usize> {
-        let (state, prefix) = (self.state.lock(), format!("{namespace}/"));
+        let state = self.state.lock();
+        let prefix = format!("{namespace}/");
         let keys = state.objects.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
         state.is_current.then(|| keys.count())
     }
 
     /// Follows the server until the future is dropped.
     pub(super) async fn follow(&self, app: &App, user: &User, listener: &dyn Listener) {
-        let (mut pause, mut server_changes) = (PAUSE_MIN, app.extensions.changes());
+        let mut pause = PAUSE_MIN;
+        let mut server_changes = app.extensions.changes();
         loop {
             // What was known before, also under an earlier leadership, is outdated until the list is complete.
             self.state.lock().is_current = false;
@@ -126,7 +128,8 @@ impl Mirror {
     }
 
     fn put(&self, object: &Value, listener: &dyn Listener) -> Result<(), CallError> {
-        let (key, after) = (object_key(object), self.resource.summarize(object));
+        let key = object_key(object);
+        let after = self.resource.summarize(object);
         let mut state = self.state.lock();
         let replaced = state.objects.get(&key).map_or(0, |before| key.len() + before.len());
         let bytes = state.bytes - replaced + key.len() + after.len();

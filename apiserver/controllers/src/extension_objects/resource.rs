@@ -101,7 +101,8 @@ impl ExtensionResource {
 
     /// Returns the path of the collection in `namespace`, or in all namespaces if that is empty.
     pub fn collection_path(&self, namespace: &str) -> String {
-        let (api_version, plural) = (self.api_version(), escape_segment(&self.plural));
+        let api_version = self.api_version();
+        let plural = escape_segment(&self.plural);
         match namespace {
             "" => format!("/apis/{api_version}/{plural}"),
             namespace => format!("/apis/{api_version}/namespaces/{}/{plural}", escape_segment(namespace)),
@@ -144,7 +145,8 @@ impl ExtensionResource {
         namespace: &str,
         mut each: impl FnMut(&Value) -> Result<(), CallError>,
     ) -> Result<Option<String>, CallError> {
-        let (server, collection) = (self.server(app)?, self.collection_path(namespace));
+        let server = self.server(app)?;
+        let collection = self.collection_path(namespace);
         let mut path = format!("{collection}?limit={PAGE_SIZE}");
         for page in 0..PAGES_MAX {
             let list = match server.send_as(user, Method::GET, &path, ACCEPT_LIST, None).await {
@@ -170,7 +172,9 @@ impl ExtensionResource {
         version: &str,
         mut each: impl FnMut(&Value) -> Result<(), CallError>,
     ) -> Result<(), CallError> {
-        let (collection, version, seconds) = (self.collection_path(""), escape(version, b""), WATCH_DURATION.as_secs());
+        let collection = self.collection_path("");
+        let version = escape(version, b"");
+        let seconds = WATCH_DURATION.as_secs();
         let path = format!(
             "{collection}?watch=true&allowWatchBookmarks=true&resourceVersion={version}&timeoutSeconds={seconds}"
         );
@@ -230,7 +234,8 @@ mod tests {
 
     #[test]
     fn events_span_frames_up_to_a_limit() {
-        let (mut line, mut events) = (Vec::new(), Vec::new());
+        let mut line = Vec::new();
+        let mut events = Vec::new();
         let mut keep = |event: &Value| {
             events.push(event.clone());
             Ok(())

@@ -55,7 +55,8 @@ impl AvailabilityChecker {
     }
 
     pub async fn fetch_openapi(&self, server: &ExtensionEndpoint<'_>) {
-        let (v2, v3) = (fetch_json(server, "/openapi/v2", JSON).await, fetch_json(server, "/openapi/v3", JSON).await);
+        let v2 = fetch_json(server, "/openapi/v2", JSON).await;
+        let v3 = fetch_json(server, "/openapi/v3", JSON).await;
         self.update_documents(|documents| {
             if let Some(v2) = v2 {
                 documents.v2 = Arc::new(v2);
@@ -122,8 +123,8 @@ fn from_list(list: &Value) -> Option<Vec<DiscoveryResource>> {
     let mut indexes = HashMap::new();
     for entry in APIResourceList::of(list).resources() {
         let (name, subresource) = entry.name().split_once('/').unwrap_or((entry.name(), ""));
-        let (DiscoveryResource { verbs, short_names, categories, .. }, response_kind) =
-            (DiscoveryResource::deserialize(&**entry).ok()?, ResponseKind::deserialize(&**entry).ok()?);
+        let DiscoveryResource { verbs, short_names, categories, .. } = DiscoveryResource::deserialize(&**entry).ok()?;
+        let response_kind = ResponseKind::deserialize(&**entry).ok()?;
         let index = *indexes.entry(name).or_insert_with(|| {
             let scope = if entry.namespaced() { "Namespaced" } else { "Cluster" };
             resources.push(DiscoveryResource {

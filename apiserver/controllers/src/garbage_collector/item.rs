@@ -227,7 +227,8 @@ impl GarbageCollector {
             }
             Source::Store(kind) => Ok(ignore_not_found(self.client.send(method, &item.path(kind), Some(body)).await)?),
             Source::Extension(resource) => {
-                let (user, name) = (&self.extensions.user, (item.namespace(), item.name()));
+                let user = &self.extensions.user;
+                let name = (item.namespace(), item.name());
                 resource.call(&self.app, user, method, name, Some(body)).await.map_err(ControllerError::Extension)
             }
         }

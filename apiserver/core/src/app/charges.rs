@@ -83,7 +83,8 @@ impl ChargeQueues {
         txn: Txn,
         deadline: Instant,
     ) -> Option<Result<CommitOutcome, StoreError>> {
-        let ((compares, ops), (done, outcome)) = (txn.into_parts(), oneshot::channel());
+        let (compares, ops) = txn.into_parts();
+        let (done, outcome) = oneshot::channel();
         self.enqueue(store, Write { charge, compares, ops, deadline, goes_alone: false, done });
         outcome.await.ok()
     }
@@ -99,7 +100,8 @@ impl ChargeQueues {
 
     /// The channels need no bound of their own, because each write belongs to a request that holds a seat.
     fn enqueue(self: &Arc<Self>, store: &Store, write: Write) {
-        let (prefix, mut queues) = (write.charge.prefix(), self.queues.lock());
+        let prefix = write.charge.prefix();
+        let mut queues = self.queues.lock();
         let unsent = match queues.get(&prefix) {
             Some(queue) => queue.send(write).err().map(|error| error.0),
             None => Some(write),

@@ -93,7 +93,8 @@ impl Extensions {
     }
 
     fn parse_api_service(&self, object: &Object) -> Option<Arc<Extension>> {
-        let (name, object) = (object.name(), object.value());
+        let name = object.name();
+        let object = object.value();
         let spec = APIService::of(&object).spec();
         // Proxying this group would make it impossible to delete the APIService again.
         if !spec.service().is_object() || spec.group() == "apiregistration.k8s.io" {

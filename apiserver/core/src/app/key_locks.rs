@@ -53,7 +53,8 @@ impl KeyLocks {
         if let Some(holder) = &*latest {
             let _ = timeout_at(holder.expires, holder.released.cancelled()).await;
         }
-        let (released, expires) = (CancellationToken::new(), Instant::now() + HOLD_TIME_MAX);
+        let released = CancellationToken::new();
+        let expires = Instant::now() + HOLD_TIME_MAX;
         *latest = Some(Holder { released: released.clone(), expires });
         KeyLockGuard { expires, _release: Arc::new(released.drop_guard()), _queue: queue.clone() }
     }

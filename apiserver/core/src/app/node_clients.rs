@@ -38,7 +38,8 @@ impl NodeClients {
             ..unverified.clone()
         };
         let client = |route, settings, flag| Client::with_route(route, settings).map_err(ConfigError::load(flag));
-        let (certificate, ca) = ("kubelet-client-certificate", "kubelet-certificate-authority");
+        let certificate = "kubelet-client-certificate";
+        let ca = "kubelet-certificate-authority";
         Ok(NodeClients {
             unverified_kubelet: client(route, &unverified, certificate)?,
             kubelet: client(route, &verified, ca)?,

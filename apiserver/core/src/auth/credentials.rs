@@ -53,7 +53,8 @@ impl Credentials {
     /// that is not UTF-8 is still returned, so that its request is not served as anonymous.
     pub fn bearer_token(&self) -> Option<Cow<'_, str>> {
         let mut words = self.authorization.as_ref()?.as_bytes().trim_ascii().split(|byte| *byte == b' ');
-        let (scheme, token) = (words.next()?, words.next()?);
+        let scheme = words.next()?;
+        let token = words.next()?;
         (scheme.eq_ignore_ascii_case(b"bearer") && !token.is_empty()).then(|| String::from_utf8_lossy(token))
     }
 

@@ -160,8 +160,8 @@ pub fn use_signer(config: &Config, authenticator: &mut Authenticator) {
 /// Waits for the external signer, if there is one. Fails if its responses are invalid or contradict the flags.
 pub async fn connect_signer(config: &Config, authenticator: &Authenticator) -> Result<(), SetupError> {
     let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) else { return Ok(()) };
-    let (requested, max) =
-        (config.authentication.service_account_max_token_expiration.as_secs(), signer.connect().await?);
+    let requested = config.authentication.service_account_max_token_expiration.as_secs();
+    let max = signer.connect().await?;
     if i64::try_from(requested).is_ok_and(|requested| requested > max) {
         return Err(SetupError::Expiration { requested, max });
     }
@@ -183,7 +183,8 @@ fn signing_key(path: &Path) -> Result<SigningKey, SetupError> {
 /// Returns the deduplicated keys of `--service-account-key-file`, or else the signing key and the public keys in its
 /// file, which `kuorum pki replace` puts there.
 fn verifying_keys(config: &Config, signing: Option<&SigningKey>) -> Result<Vec<PublicKey>, SetupError> {
-    let (flag, files) = ("service-account-key-file", &config.service_account_key_file);
+    let flag = "service-account-key-file";
+    let files = &config.service_account_key_file;
     let mut keys: Vec<PublicKey> = Vec::new();
     for path in files {
         let pem = read(flag, path)?;
@@ -247,7 +248,8 @@ fn issuer_of_flags(config: &Config) -> Result<Option<Arc<Oidc>>, SetupError> {
 /// Fetches the issuers' keys and reloads the configuration file whenever it changes. As in kube-apiserver, the previous
 /// configuration stays in effect until all issuers of the new one have their keys.
 pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
-    let (first, replaced) = (authenticator.tokens.oidc.load_full(), &CancellationToken::new());
+    let first = authenticator.tokens.oidc.load_full();
+    let replaced = &CancellationToken::new();
     let initialize = replaced.run_until_cancelled(join_all(first.iter().map(|issuer| issuer.initialize())));
     let reload = async {
         let Some(file) = &authenticator.file else { return };

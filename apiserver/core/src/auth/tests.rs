@@ -109,7 +109,8 @@ async fn anonymous_may_be_limited_to_paths() {
 
 #[tokio::test]
 async fn a_certificate_needs_client_usage_and_a_trusted_ca() {
-    let (trusted, untrusted) = (TestCa::new("own"), TestCa::new("strange"));
+    let trusted = TestCa::new("own");
+    let untrusted = TestCa::new("strange");
     let auth = authenticator(&Config::default(), Some(&trusted));
     let (username, groups) = identify(&auth, &trusted.client("bob"), &[]).await.unwrap();
     assert_eq!((username.as_str(), groups), ("bob", vec!["staff".to_owned(), "system:authenticated".to_owned()]));
@@ -141,7 +142,8 @@ fn with_front_proxy(proxy: &TestCa, allowed: &[&str]) -> Config {
 
 #[tokio::test]
 async fn only_the_front_proxy_can_assert_identities() {
-    let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
+    let clients = TestCa::new("clients");
+    let proxies = TestCa::new("proxies");
     let auth = authenticator(&with_front_proxy(&proxies, &["front"]), Some(&clients));
     let credentials = Credentials::take(&mut headers(&SPOOFED), auth.header_names());
     let identity = auth.authenticate(&proxies.client("front"), &credentials, "/").await.unwrap();
@@ -160,7 +162,8 @@ async fn only_the_front_proxy_can_assert_identities() {
 
 #[tokio::test]
 async fn a_front_proxy_that_trusts_client_certificates_needs_allowed_names() {
-    let (key, mut params) = (KeyPair::generate().unwrap(), CertificateParams::default());
+    let key = KeyPair::generate().unwrap();
+    let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let root = params.self_signed(&key).unwrap().pem();
     let reissued = params.self_signed(&key).unwrap().pem();
@@ -170,7 +173,8 @@ async fn a_front_proxy_that_trusts_client_certificates_needs_allowed_names() {
     let intermediate = params.signed_by(&KeyPair::generate().unwrap(), &signer).unwrap().pem();
     let bundle = format!("{namesake}{root}");
 
-    let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
+    let clients = TestCa::new("clients");
+    let proxies = TestCa::new("proxies");
     for (case, client_pem, proxy_pem, is_shared) in [
         ("the same CA", &root, &root, true),
         ("in the clients' bundle", &bundle, &root, true),
@@ -193,7 +197,9 @@ async fn a_front_proxy_that_trusts_client_certificates_needs_allowed_names() {
 
 #[tokio::test(start_paused = true)]
 async fn a_reload_does_not_turn_clients_into_front_proxies() {
-    let (clients, proxies, next) = (TestCa::new("clients"), TestCa::new("proxies"), TestCa::new("next"));
+    let clients = TestCa::new("clients");
+    let proxies = TestCa::new("proxies");
+    let next = TestCa::new("next");
     let auth = authenticator(&with_front_proxy(&proxies, &[]), Some(&clients));
     let [client_pem, proxy_pem, next_pem] =
         [&clients, &proxies, &next].map(|ca| std::fs::read(ca.file.path()).unwrap());
@@ -218,7 +224,8 @@ async fn a_reload_does_not_turn_clients_into_front_proxies() {
 
 #[tokio::test]
 async fn gates_decide_whether_uids_are_read() {
-    let (clients, proxies) = (TestCa::new("clients"), TestCa::new("proxies"));
+    let clients = TestCa::new("clients");
+    let proxies = TestCa::new("proxies");
     for (gates, expected) in [
         ("", ["from-certificate", "0"]),
         ("AllowParsingUserUIDFromCertAuth=false", ["", "0"]),
@@ -269,7 +276,8 @@ async fn websocket_tokens_are_authenticated() {
 async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     use futures_util::FutureExt;
 
-    let (ca, file) = (TestCa::new("clients"), tempfile::NamedTempFile::new().unwrap());
+    let ca = TestCa::new("clients");
+    let file = tempfile::NamedTempFile::new().unwrap();
     let mut config = Config::default();
     config.authentication.client_ca_crl_file = Some(file.path().to_owned());
     let no_ca = Arc::new(ClientCa::load(None).unwrap());
@@ -285,7 +293,9 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
         key_identifier_method: rcgen::KeyIdMethod::Sha256,
     };
     std::fs::write(file.path(), empty.signed_by(&ca.signer).unwrap().der()).unwrap();
-    let (authenticator, leaked, other) = (authenticator(&config, Some(&ca)), ca.client("alice"), ca.client("alice"));
+    let authenticator = authenticator(&config, Some(&ca));
+    let leaked = ca.client("alice");
+    let other = ca.client("alice");
     let is_accepted = async |peer, fields: &[_]| {
         let credentials = Credentials::take(&mut headers(fields), None);
         authenticator.authenticate(peer, &credentials, "/").await.is_ok()

@@ -91,9 +91,12 @@ mod tests {
     #[test]
     fn a_cached_result_follows_the_validity_of_the_intermediate() {
         let [root_key, middle_key, leaf_key] = [(); 3].map(|()| KeyPair::generate().unwrap());
-        let (root, mut middle) = (ca_params("root"), ca_params("middle"));
-        (middle.not_before, middle.not_after) = (date_time_ymd(2030, 1, 1), date_time_ymd(2031, 1, 1));
-        let (begins, ends) = (middle.not_before.unix_timestamp(), middle.not_after.unix_timestamp());
+        let root = ca_params("root");
+        let mut middle = ca_params("middle");
+        middle.not_before = date_time_ymd(2030, 1, 1);
+        middle.not_after = date_time_ymd(2031, 1, 1);
+        let begins = middle.not_before.unix_timestamp();
+        let ends = middle.not_after.unix_timestamp();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(file.path(), root.self_signed(&root_key).unwrap().pem()).unwrap();
         let ca = ClientCa::load(Some(file.path())).unwrap();

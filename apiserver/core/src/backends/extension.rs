@@ -56,7 +56,8 @@ impl ExtensionEndpoint<'_> {
         accept: &'static str,
         body: Option<&Value>,
     ) -> Result<Bytes, CallError> {
-        let (url, mut headers) = (self.url(path)?, request_headers(user, accept)?);
+        let url = self.url(path)?;
+        let mut headers = request_headers(user, accept)?;
         if method == Method::PATCH {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
         }

@@ -133,7 +133,8 @@ pub fn relay_response(request: &Request, backend_response: http::Response<Incomi
     } else {
         Body::relayed(with_deadline(request.deadline, body))
     });
-    (*response.status_mut(), *response.headers_mut()) = (parts.status, parts.headers);
+    *response.status_mut() = parts.status;
+    *response.headers_mut() = parts.headers;
     strip_hop_by_hop(response.headers_mut());
     for name in CORS {
         response.headers_mut().remove(name);

@@ -63,7 +63,8 @@ impl ServiceRef {
         if spec.r#type() == "ExternalName" {
             return Ok(vec![host_port(spec.external_name(), port)]);
         }
-        let (to_endpoints, cluster_ip) = (app.config.backends.enable_aggregator_routing, spec.cluster_ip());
+        let to_endpoints = app.config.backends.enable_aggregator_routing;
+        let cluster_ip = spec.cluster_ip();
         if !to_endpoints && cluster_ip == "None" {
             return Err("cannot route to service with ClusterIP \"None\"".to_owned());
         }

@@ -89,7 +89,9 @@ impl Webhook {
         span: &Span,
     ) -> Result<Value, GuardError<WebhookCallError>> {
         let time_left = move || timeout.min(deadline.saturating_duration_since(Instant::now()));
-        let (app, target, initial_timeout) = (request.app.clone(), self.target.clone(), time_left());
+        let app = request.app.clone();
+        let target = self.target.clone();
+        let initial_timeout = time_left();
         let response_bytes_max = RESPONSE_LIMIT_BYTES_MIN.max(GROWTH_MAX * review.len());
         let mut headers = HeaderMap::new();
         span.inject(&mut headers);

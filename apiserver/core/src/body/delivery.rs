@@ -175,7 +175,8 @@ impl Delivery {
     pub fn enqueue(self: &Arc<Self>, part: &impl Buf) -> QueuedPartGuard {
         self.queued_parts.fetch_add(1, Ordering::Relaxed);
         let buffer = (part.chunk().as_ptr().addr(), part.remaining());
-        let (queue, shard) = (&self.deliveries.0, SHARD.with(|shard| *shard));
+        let queue = &self.deliveries.0;
+        let shard = SHARD.with(|shard| *shard);
         let mut parts = queue.shards[shard].0.lock();
         let id = parts.next_id;
         parts.next_id += 1;
@@ -241,12 +242,14 @@ impl QueuedPart {
 impl Queue {
     /// Returns whether any part is queued. Otherwise, the next one starts another sweeper.
     fn sweep(&self, now: Instant, budget_bytes: usize) -> bool {
-        let (mut shards, stats) = (self.shards.each_ref().map(|shard| shard.0.lock()), &mut *self.stats.lock());
+        let mut shards = self.shards.each_ref().map(|shard| shard.0.lock());
+        let stats = &mut *self.stats.lock();
         let has_parts = shards.iter().any(|parts| !parts.by_id.is_empty());
         self.has_sweeper.store(has_parts, Ordering::Relaxed);
         let mut stalled = Vec::new();
         for part in shards.iter_mut().flat_map(|parts| parts.by_id.values_mut()) {
-            let (idle, aborted) = (part.idle(now), *part.delivery.aborted.lock());
+            let idle = part.idle(now);
+            let aborted = *part.delivery.aborted.lock();
             if let Some(aborted) = aborted {
                 if aborted + RESET_TIMEOUT <= now {
                     part.delivery.abort.connection.abort();
@@ -260,12 +263,14 @@ impl Queue {
         // Keep the newest parts, and abort the responses that have been stalled the longest.
         stalled.sort_by_key(|part| part.progress.map(|(since, _)| since));
         let mut kept = HashMap::new();
-        let (mut bytes, mut largest) = (0, 0);
+        let mut bytes = 0;
+        let mut largest = 0;
         let mut keep = |buffer @ (_, size): (usize, usize)| {
             *kept.entry(buffer).or_insert_with(|| {
                 let fits = bytes + size - size.max(largest) <= budget_bytes;
                 if fits {
-                    (bytes, largest) = (bytes + size, size.max(largest));
+                    bytes += size;
+                    largest = size.max(largest);
                 }
                 fits
             })
@@ -301,7 +306,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_timeout_resets_the_stream_and_then_closes_the_connection() {
-        let (deliveries, part) = (Deliveries::default(), Bytes::from_static(b"part"));
+        let deliveries = Deliveries::default();
+        let part = Bytes::from_static(b"part");
         let deadline = Instant::now() + Duration::from_secs(60);
         let (stuck, _guard) = queue(&deliveries, Some(deadline), &part);
         let (released, guard) = queue(&deliveries, Some(deadline), &part);
@@ -318,8 +324,11 @@ mod tests {
 
     #[tokio::test]
     async fn with_an_idle_timeout_a_response_outlives_its_deadline_while_it_is_read() {
-        let (deliveries, part, idle_timeout) = (Deliveries::default(), Bytes::from(vec![0; MIB]), 10 * GRACE);
-        let (abort, deadline) = (AbortHandles { stream: None, connection: AbortHandle::new_pair().0 }, Instant::now());
+        let deliveries = Deliveries::default();
+        let part = Bytes::from(vec![0; MIB]);
+        let idle_timeout = 10 * GRACE;
+        let abort = AbortHandles { stream: None, connection: AbortHandle::new_pair().0 };
+        let deadline = Instant::now();
         let guard =
             deliveries.begin(SendLimits { idle_timeout, ..SendLimits::until(deadline) }, abort.clone()).enqueue(&part);
         for (seconds, bytes, is_aborted) in [(2, 0, false), (11, MIB / 4, false), (20, 1, false), (21, 0, true)] {
@@ -331,10 +340,12 @@ mod tests {
 
     #[tokio::test]
     async fn held_bytes_of_a_stalled_body_count_once() {
-        let (deliveries, part) = (Deliveries::default(), Bytes::from_static(b"part"));
+        let deliveries = Deliveries::default();
+        let part = Bytes::from_static(b"part");
         let abort = AbortHandles { stream: None, connection: AbortHandle::new_pair().0 };
         let delivery = deliveries.begin(SendLimits { held_bytes: MIB, ..SendLimits::default() }, abort);
-        let (_guards, now) = ([delivery.enqueue(&part), delivery.enqueue(&part)], Instant::now());
+        let _guards = [delivery.enqueue(&part), delivery.enqueue(&part)];
+        let now = Instant::now();
         for (time, bytes) in [(now, 0), (now + GRACE, MIB + part.len())] {
             deliveries.0.sweep(time, MIB);
             assert_eq!(deliveries.0.stats.lock().stalled_bytes, bytes);

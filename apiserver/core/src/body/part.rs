@@ -175,7 +175,8 @@ impl PartBuilder {
 impl Sources {
     /// Returns the copied bytes with the `shared` pieces between them.
     fn interleave(&self, shared: Vec<SharedPiece>) -> Slices<'_> {
-        let (mut slices, mut start) = (Vec::with_capacity(2 * shared.len() + 1), 0);
+        let mut slices = Vec::with_capacity(2 * shared.len() + 1);
+        let mut start = 0;
         for SharedPiece { at, source, range } in shared {
             slices.extend([&self.copied[start..at], &(*self.retained[source]).as_ref()[range]]);
             start = at;
@@ -204,7 +205,8 @@ mod tests {
     #[test]
     fn slices_read_the_same_for_any_step_size() {
         for step in 1..=9 {
-            let (mut part, mut text) = (part(), Vec::new());
+            let mut part = part();
+            let mut text = Vec::new();
             while part.has_remaining() {
                 let mut slices = [IoSlice::new(&[]); 8];
                 let count = part.chunks_vectored(&mut slices);
@@ -222,7 +224,8 @@ mod tests {
     #[test]
     fn large_pieces_are_shared_and_their_document_is_held_once() {
         let document = Document::new("0123456789".repeat(SHARED_BYTES_MIN));
-        let (mut builder, mut expected) = (PartBuilder::default(), Vec::new());
+        let mut builder = PartBuilder::default();
+        let mut expected = Vec::new();
         for range in [1..2000, 5..9, 3..1500, 7..3000] {
             expected.extend_from_slice(&document.text().as_bytes()[range.clone()]);
             builder.push(Piece::shared(&document, range));

@@ -128,7 +128,8 @@ impl Payload {
             return Err(too_large());
         }
         let mut first: Option<Bytes> = None;
-        let (mut all, mut reserved) = (Vec::new(), None);
+        let mut all = Vec::new();
+        let mut reserved = None;
         while let Some(frame) = incoming.frame().await {
             let frame = frame.map_err(|e| ApiError::bad_request(format!("cannot read the request body: {e}")))?;
             let Ok(data) = frame.into_data() else { continue };

@@ -125,7 +125,8 @@ impl ConversionWebhook {
     }
 
     fn converted_objects(&self, review: &Value, response_review: &Value) -> Result<Vec<Value>, String> {
-        let (strict, uid) = (self.review_version == "v1", review["request"]["uid"].as_str().unwrap_or_default());
+        let strict = self.review_version == "v1";
+        let uid = review["request"]["uid"].as_str().unwrap_or_default();
         if strict && format_gvk(response_review) != format_gvk(review) {
             return Err(format!(
                 "expected webhook response of {}, got {}",
@@ -165,7 +166,8 @@ fn validate_all(to: &Kind, originals: &[Value], converted: Vec<Value>) -> Result
 
 /// Validates a converted object. Within `metadata`, a webhook may only change labels and annotations.
 fn validate_converted(to: &Kind, index: usize, original: &Value, mut converted: Value) -> Result<Value, String> {
-    let (sent, returned) = (PartialObjectMetadata::of(original), PartialObjectMetadata::of(&converted));
+    let sent = PartialObjectMetadata::of(original);
+    let returned = PartialObjectMetadata::of(&converted);
     for (label, expected, received) in
         [("groupVersion", to.api_version.as_str(), returned.api_version()), ("kind", sent.kind(), returned.kind())]
     {
@@ -175,7 +177,8 @@ fn validate_converted(to: &Kind, index: usize, original: &Value, mut converted: 
             ));
         }
     }
-    let (sent, returned) = (sent.metadata(), returned.metadata());
+    let sent = sent.metadata();
+    let returned = returned.metadata();
     for (label, expected, received) in [
         ("name", sent.name(), returned.name()),
         ("namespace", sent.namespace(), returned.namespace()),

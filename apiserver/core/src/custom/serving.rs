@@ -240,7 +240,8 @@ impl ServedCrd {
 /// Whether a CRD names a built-in resource, which takes precedence. One that is turned off still has its keys.
 pub fn is_built_in(registry: &Registry, crd: &Value) -> bool {
     let spec = CustomResourceDefinition::of(crd).spec();
-    let (group, plural) = (spec.group(), spec.names().plural());
+    let group = spec.group();
+    let plural = spec.names().plural();
     let kinds = registry.group(group).into_iter().flat_map(|group| group.kinds());
     let mut built_in = kinds.chain(registry.disabled()).filter(|kind| kind.custom.is_none());
     built_in.any(|kind| (kind.descriptor.group, kind.descriptor.plural) == (group, plural))

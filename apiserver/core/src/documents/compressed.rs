@@ -110,7 +110,8 @@ mod tests {
         let document = Document::from_parts(&parts, hash_parts(&parts));
         assert_eq!(String::from_utf8(document.decompress()).unwrap(), texts.concat());
         assert!(document.gzip.len() < 5_000);
-        let (whole, other) = (CompressedPart::new(texts.concat().as_bytes()), CompressedPart::new(b"one;"));
+        let whole = CompressedPart::new(texts.concat().as_bytes());
+        let other = CompressedPart::new(b"one;");
         assert_eq!(Document::new(texts.concat().as_bytes(), "".into()).decompress(), document.decompress());
         assert_ne!(hash_parts(&[&whole]), hash_parts(&[&other]));
     }

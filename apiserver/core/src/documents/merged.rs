@@ -89,7 +89,8 @@ impl MergedDocuments {
             let listed: Vec<Value> = groups.iter().map(MergedGroup::to_api_group).collect();
             let group_document = |group: &MergedGroup| {
                 let mut document = group.to_api_group();
-                (document[APIGroup::KIND], document[APIGroup::API_VERSION]) = ("APIGroup".into(), "v1".into());
+                document[APIGroup::KIND] = "APIGroup".into();
+                document[APIGroup::API_VERSION] = "v1".into();
                 (format!("/apis/{}", group.name), encode(&document))
             };
             Discovery {
@@ -194,7 +195,8 @@ impl MergedGroup {
         self.versions.retain(|(_, existing)| name_of(existing) != part.version);
         self.versions.push((part.version_priority, version));
         self.versions.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| compare_versions(name_of(&a.1), name_of(&b.1))));
-        (self.priority, self.extended) = (self.priority.max(part.group_priority), true);
+        self.priority = self.priority.max(part.group_priority);
+        self.extended = true;
     }
 
     fn to_api_group(&self) -> Value {
@@ -246,7 +248,8 @@ mod tests {
             "io.k8s.api.admission.v1.AdmissionRequest",
         ];
         let definitions: kuorum_schema::Map = names.iter().map(|name| (*name, json!({"type": "object"}))).collect();
-        let (group, v2) = ("example.io".to_owned(), Arc::new(json!({"definitions": definitions})));
+        let group = "example.io".to_owned();
+        let v2 = Arc::new(json!({"definitions": definitions}));
         let merged = MergedDocuments::new(vec![Arc::new(ExtensionDocuments { group, v2, ..Default::default() })]);
         let registry = Registry::builtin().unwrap();
         let local = openapi::Documents::new(&registry, None);

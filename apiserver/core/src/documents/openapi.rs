@@ -377,7 +377,8 @@ fn resource(kind: &Kind) -> openapi::Resource {
             })
             .collect(),
         schema: kind.custom.as_ref().map(|version| {
-            let (crd, index) = (version.crd.clone(), version.index);
+            let crd = version.crd.clone();
+            let index = version.index;
             CustomSchema::new(move || crd.open_api(index))
         }),
         delete_returns_object: kind.descriptor.return_deleted_object,
@@ -434,7 +435,8 @@ mod tests {
 
     #[test]
     fn unchanged_documents_are_reused() {
-        let (boats, cars) = (crd_kinds("boats", "Boat", "sail"), crd_kinds("cars", "Car", "wheel"));
+        let boats = crd_kinds("boats", "Boat", "sail");
+        let cars = crd_kinds("cars", "Car", "wheel");
         let before = with_crds(&registry(), &[&boats, &cars]);
         let before_documents = Documents::new(&before, None);
         let apps = before_documents.v3("apis/apps/v1", Encoding::Protobuf).unwrap();

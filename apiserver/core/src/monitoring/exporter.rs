@@ -61,7 +61,8 @@ impl Buckets {
     }
 
     fn render(&self, key: &Key, text: &mut String) {
-        let (name, labels) = (key.name(), LabelSet::from_key_and_global(key, &Default::default()));
+        let name = key.name();
+        let labels = LabelSet::from_key_and_global(key, &Default::default());
         let bounds = self.bounds.iter().map(f64::to_string).chain(["+Inf".to_owned()]);
         let mut total = 0;
         for (bound, count) in bounds.zip(&self.counts) {

@@ -54,7 +54,8 @@ impl StatusCharge {
 
     /// Commits `txn` together with the charge. The outer error is the charge's rejection.
     pub(super) async fn commit(self: Arc<Self>, txn: Txn) -> Result<Result<CommitOutcome, StoreError>, ApiError> {
-        let (app, deadline) = (&self.request.app, self.request.deadline);
+        let app = &self.request.app;
+        let deadline = self.request.deadline;
         let (compares, _) = txn.clone().into_parts();
         loop {
             if is_outdated(&app.store, &compares) {
@@ -83,8 +84,8 @@ impl Charge for StatusCharge {
     fn read(&self) -> Result<SharedObjects, ApiError> {
         // An object that cannot be decrypted might apply to the write.
         self.resource.check_all_readable(self.namespace()).map_err(store_error)?;
-        let (mut shared, mut cursor) =
-            (SharedObjects::default(), self.resource.snapshot().cursor(self.namespace(), ""));
+        let mut shared = SharedObjects::default();
+        let mut cursor = self.resource.snapshot().cursor(self.namespace(), "");
         while let Some(object) = cursor.next_object() {
             let value = object.value();
             if value.is_null() {

@@ -125,7 +125,8 @@ fn decode_custom_resource(
     validation: FieldValidation,
     old: &Value,
 ) -> Result<Value, ApiError> {
-    let (format, expected) = (body_format(request)?, ExpectedKind::from_kind(request.kind));
+    let format = body_format(request)?;
+    let expected = ExpectedKind::from_kind(request.kind);
     if format == Format::Protobuf {
         return Err(ApiError::unsupported_media_type(
             "the body of the request was in an unknown format - accepted media types include: application/json, application/yaml",

@@ -34,7 +34,8 @@ pub fn ensure_namespace_matches(request: &ResourceRequest<'_>, object: &mut Valu
 
 /// Checks that the object's name matches the URL. Upstream: `checkName`.
 pub fn check_name(request: &ResourceRequest<'_>, object: &Value) -> Result<(), ApiError> {
-    let (name, url_name) = (object_meta(object).name(), request.info.name());
+    let name = object_meta(object).name();
+    let url_name = request.info.name();
     if name.is_empty() {
         return Err(ApiError::bad_request(format!(
             "the name of the object ({url_name} based on URL) was undeterminable: name must be provided"

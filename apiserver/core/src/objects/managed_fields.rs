@@ -179,7 +179,8 @@ pub fn record_server_write(
 /// Records the manager in the body of an action (a TokenRequest), which has its own kind and is not stored.
 pub fn record_action(request: &ResourceRequest<'_>, body: &mut Value, schema: &Schema, manager: &str) {
     let type_meta = PartialObjectMetadata::of(body);
-    let (api_version, kind) = (type_meta.api_version().to_owned(), type_meta.kind().to_owned());
+    let api_version = type_meta.api_version().to_owned();
+    let kind = type_meta.kind().to_owned();
     let tracker = FieldTracker {
         schema,
         api_version: &api_version,

@@ -171,7 +171,8 @@ impl<'a> Observed<'a> {
     async fn recover(mut self, reason: PreconditionReason, current: Option<Arc<Object>>) -> Result<Self, ApiError> {
         match reason {
             PreconditionReason::Object => {
-                (self.object, self.confirmed) = (current, true);
+                self.object = current;
+                self.confirmed = true;
                 self.acquire_lock(self.key()).await;
                 self.catch_up();
                 Ok(self)

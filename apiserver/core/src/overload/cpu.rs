@@ -78,9 +78,11 @@ mod tests {
     #[tokio::test]
     async fn a_flood_is_overtaken_by_other_owners_and_by_every_other_priority() {
         for (owner, priority) in [(2, Priority::System), (1, Priority::Probe), (1, Priority::Critical)] {
-            let (queues, until) = (Arc::new(CpuQueues::new(1)), Instant::now() + Duration::from_secs(600));
+            let queues = Arc::new(CpuQueues::new(1));
+            let until = Instant::now() + Duration::from_secs(600);
             let start = |owner: u8, priority| {
-                let (queues, owner) = (queues.clone(), Owner::Address([192, 0, 2, owner].into()));
+                let queues = queues.clone();
+                let owner = Owner::Address([192, 0, 2, owner].into());
                 tokio::spawn(async move { queues.take_turn(&owner, priority, until).await })
             };
             let flood: Vec<_> = (0..2000).map(|_| start(1, Priority::System)).collect();

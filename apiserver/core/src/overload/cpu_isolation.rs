@@ -102,8 +102,8 @@ impl Executor {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (this, task) =
-            (self.clone(), Task { account: Some(self.account_for(name)), expensive: true, tolerated: false });
+        let this = self.clone();
+        let task = Task { account: Some(self.account_for(name)), expensive: true, tolerated: false };
         async move { this.drive(Box::pin(work), task).await.0 }
     }
 
@@ -126,7 +126,8 @@ impl Executor {
     pub async fn charge_to(&self, user: impl Hash, input_bytes: Option<usize>) -> Option<SemaphorePermit<'_>> {
         let id = self.account_for(user);
         let account = &self.accounts[id.0];
-        let (is_heavy, is_large) = (account.is_heavy(), input_bytes.is_none_or(|bytes| bytes > LARGE_INPUT_BYTES));
+        let is_heavy = account.is_heavy();
+        let is_large = input_bytes.is_none_or(|bytes| bytes > LARGE_INPUT_BYTES);
         let permit = (is_heavy || is_large).then(|| self.tolerate(account, input_bytes?)).flatten();
         update_task(|task| (task.account, task.tolerated) = (Some(id), permit.is_some()));
         if permit.is_some() {
@@ -184,7 +185,8 @@ impl Executor {
         F: Future<Output: Send> + Unpin + Send + 'static,
     {
         let wakeup = Arc::new(Wakeup::default());
-        let (this, waker) = (self.clone(), Waker::from(wakeup.clone()));
+        let this = self.clone();
+        let waker = Waker::from(wakeup.clone());
         let poll = move || {
             let (task, progress) = this.poll(&mut work, task, true, &mut Context::from_waker(&waker));
             (work, task, progress)
@@ -213,7 +215,8 @@ impl Executor {
 
 /// Runs a task that reads files. Each poll has a blocking thread of its own, so a disk that hangs stops only this task.
 pub async fn blocking(work: impl Future<Output = ()> + Send + 'static) {
-    let (mut work, wakeup) = (work.boxed(), Arc::new(Wakeup::default()));
+    let mut work = work.boxed();
+    let wakeup = Arc::new(Wakeup::default());
     loop {
         let waker = Waker::from(wakeup.clone());
         let poll = move || work.poll_unpin(&mut Context::from_waker(&waker)).is_pending().then_some(work);

@@ -80,7 +80,8 @@ impl<K: Key> FairQueue<K> {
             return None;
         }
         state.last_ticket += 1;
-        let ((grant, granted), position) = (oneshot::channel(), (!is_urgent, state.last_ticket));
+        let (grant, granted) = oneshot::channel();
+        let position = (!is_urgent, state.last_ticket);
         account.waiting.insert(position, (amount, grant));
         state.waiting += 1;
         state.reconsider(owner);
@@ -120,8 +121,9 @@ impl<K: Key> State<K> {
             match account.waiting.first_entry().filter(|next| fits(account.held, next.get().0, self.limits.per_owner)) {
                 Some(next) if fits(self.held, next.get().0, self.limits.total) => {
                     let (amount, grant) = next.remove();
-                    (account.held, self.held, self.waiting) =
-                        (account.held + amount, self.held + amount, self.waiting - 1);
+                    account.held += amount;
+                    self.held += amount;
+                    self.waiting -= 1;
                     // The permit has the receiver, and gives the amount back when it is dropped.
                     let _ = grant.send(());
                     self.turns.push_back(owner);
@@ -211,7 +213,8 @@ mod tests {
 
     #[test]
     fn an_urgent_request_overtakes_its_owners_full_queue() {
-        let (queue, owner) = (FairQueue::new(Limits { total: 2, per_owner: 1 }), Owner::Address([192, 0, 2, 1].into()));
+        let queue = FairQueue::new(Limits { total: 2, per_owner: 1 });
+        let owner = Owner::Address([192, 0, 2, 1].into());
         let mut flood: Vec<_> = std::iter::from_fn(|| queue.enqueue(&owner, 1, false)).collect();
         assert_eq!(flood.len(), 1 + WAITING_MAX);
         let mut urgent = queue.enqueue(&owner, 1, true).unwrap();

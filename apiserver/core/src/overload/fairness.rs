@@ -107,7 +107,8 @@ impl Fairness {
 
     /// Waits for seats.
     pub async fn acquire(&self, flow: &Classification, request: &SeatRequest<'_>) -> Result<Permit, Overloaded> {
-        let (flow, info) = (&flow.0, request.info);
+        let flow = &flow.0;
+        let info = request.info;
         let watch = info.verb == Verb::Watch;
         let work = (request.work)(flow.level.request_seats_max(), &flow.metrics);
         let distinguisher = flow.distinguisher(&request.user.name, info.namespace);

@@ -57,7 +57,8 @@ impl Throttled {
         if is_rejected && cause == Cause::Cpu {
             metrics::counter!("kuorum_shed_requests_total").increment(1);
         }
-        let (mut entries, now) = (self.0.lock(), Instant::now());
+        let mut entries = self.0.lock();
+        let now = Instant::now();
         let counts = entries.entry((owner.clone(), cause)).or_insert(Counts { delayed: 0, rejected: 0, last: now });
         *if is_rejected { &mut counts.rejected } else { &mut counts.delayed } += 1;
         counts.last = now;

@@ -89,7 +89,8 @@ impl Transfer {
             let before = self.0.lock().unsent_bytes;
             tokio::time::sleep_until(deadline.min(Instant::now() + Duration::from_secs(1))).await;
             let mut state = self.0.lock();
-            let (speed, seconds) = (before - state.unsent_bytes, (deadline - Instant::now()).as_secs() as usize);
+            let speed = before - state.unsent_bytes;
+            let seconds = (deadline - Instant::now()).as_secs() as usize;
             if speed < LARGE_BYTES_MIN || state.unsent_bytes <= speed * seconds / 2 {
                 state.turn = None;
             }

@@ -129,7 +129,8 @@ impl LastModes {
 /// Authorizes a request's impersonation headers. Returns the impersonated user, or `None` if the request does not
 /// impersonate.
 pub async fn impersonate(request: &Request, last_modes: &LastModes) -> Result<Option<Impersonated>, ApiError> {
-    let (caller, headers) = (&*request.user, request.credentials.impersonation());
+    let caller = &*request.user;
+    let headers = request.credentials.impersonation();
     if headers.is_none() {
         return Ok(None);
     }
@@ -190,7 +191,8 @@ impl ModeCheck<'_> {
     /// Without constrained impersonation, kube-apiserver checks the UID last.
     async fn run(&self, checks_uid_first: bool) -> Result<User, ApiError> {
         // Mask the node and pod names, so that the decision is the same for every associated node.
-        let (caller, info) = (&*self.request.user, self.request.info());
+        let caller = &*self.request.user;
+        let info = self.request.info();
         let masked;
         let caller = if self.mode == Mode::AssociatedNode {
             let keys = caller.extra.keys().cloned().collect();
@@ -371,7 +373,9 @@ fn format_user(user: &User) -> String {
         let entries: Vec<String> = user.extra.iter().map(|(k, v)| format!("{}:{}", quote(k), list(v))).collect();
         format!("map[string][]string{{{}}}", entries.join(", "))
     };
-    let (name, uid, groups) = (quote(&user.name), quote(&user.uid), list(&user.groups));
+    let name = quote(&user.name);
+    let uid = quote(&user.uid);
+    let groups = list(&user.groups);
     format!("&user.DefaultInfo{{Name:{name}, UID:{uid}, Groups:{groups}, Extra:{extra}}}")
 }
 

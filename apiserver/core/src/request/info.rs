@@ -148,7 +148,8 @@ impl<'a> RequestInfo<'a> {
             Target::Collection(selectors) => (raw(&selectors.fields), raw(&selectors.labels)),
             _ => (Selector::None, Selector::None),
         };
-        let (name, subresource) = (self.name(), self.subresource());
+        let name = self.name();
+        let subresource = self.subresource();
         let resource_attributes = Attributes::for_resource(user, self.verb.as_str(), self.group, self.resource);
         Attributes { version, subresource, namespace, name, path, fields, labels, ..resource_attributes }
     }

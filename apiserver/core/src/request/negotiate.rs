@@ -259,7 +259,9 @@ impl<'a> Clause<'a> {
 
     fn negotiate_format(&self, format: Format, views: Views) -> Option<Accept> {
         let mut accept = Accept { format, ..Accept::default() };
-        let (mut group, mut version, mut kind) = ("", "", "");
+        let mut group = "";
+        let mut version = "";
+        let mut kind = "";
         for (key, value) in &self.params {
             match *key {
                 "as" => kind = value,

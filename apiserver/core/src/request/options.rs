@@ -69,7 +69,8 @@ impl ListOptions {
             let error = FieldError::forbidden("sendInitialEvents", detail);
             return Err(ApiError::invalid("meta.k8s.io", "ListOptions", "", &[error]));
         }
-        (options.send_initial_events, options.resource_version_match) = (None, String::new());
+        options.send_initial_events = None;
+        options.resource_version_match = String::new();
         Ok(options)
     }
 

@@ -101,7 +101,8 @@ pub fn unescape(text: &str, query: bool) -> Option<Cow<'_, str>> {
         match bytes[index] {
             b'%' => {
                 let hex = |b: u8| (b as char).to_digit(16);
-                let (high, low) = (hex(*bytes.get(index + 1)?)?, hex(*bytes.get(index + 2)?)?);
+                let high = hex(*bytes.get(index + 1)?)?;
+                let low = hex(*bytes.get(index + 2)?)?;
                 out.push((high * 16 + low) as u8);
                 index += 3;
             }

@@ -18,7 +18,8 @@ const INDENTED_BYTES: usize = 256;
 
 /// Indents a JSON document that arrives in pieces.
 pub fn indented(mut pieces: impl Iterator<Item = Bytes> + Send + 'static) -> Body {
-    let (mut indenter, mut piece) = (Indenter::default(), Bytes::new());
+    let mut indenter = Indenter::default();
+    let mut piece = Bytes::new();
     body(move |out| {
         if piece.is_empty() {
             piece = pieces.next()?;
@@ -30,8 +31,9 @@ pub fn indented(mut pieces: impl Iterator<Item = Bytes> + Send + 'static) -> Bod
 
 /// Writes JSON documents as YAML, one after the other and without a separator.
 pub fn yaml(documents: impl Iterator<Item = Arc<str>> + Send + 'static) -> Body {
-    let (mut writers, mut writer, mut text) =
-        (documents.map(yaml::Writer::new), yaml::Writer::default(), String::new());
+    let mut writers = documents.map(yaml::Writer::new);
+    let mut writer = yaml::Writer::default();
+    let mut text = String::new();
     body(move |out| {
         text.clear();
         if !writer.write_next(&mut text) {
@@ -62,7 +64,8 @@ impl<I: Iterator<Item = Vec<u8>> + Send + 'static> List<I> {
             (!members.is_empty()).then(|| codec::print(&Value::Object(members), &mut json))?;
             Some(json)
         };
-        let ([before, after], key) = (self.other_members().map(document), self.items_key);
+        let [before, after] = self.other_members().map(document);
+        let key = self.items_key;
         let items = self.items.enumerate().map(move |(index, item)| match index {
             0 => [b"{\"", key.as_bytes(), b"\":[", &item, b"]}"].concat(),
             _ => [b"[", &item[..], b"]"].concat(),
@@ -75,7 +78,9 @@ impl<I: Iterator<Item = Vec<u8>> + Send + 'static> List<I> {
         let (head, tail) = cbor::around_list(&before, self.items_key, self.len, &after);
         let schema =
             cbor::built_in_type(&parse_own(&self.envelope)).and_then(|list| list.at_path(&[self.items_key, "*"]));
-        let (mut head, mut items, mut tail) = (Some(head), self.items, Some(tail));
+        let mut head = Some(head);
+        let mut items = self.items;
+        let mut tail = Some(tail);
         body(move |out| {
             if let Some(head) = head.take() {
                 out.extend(head);

@@ -126,7 +126,8 @@ impl Renderer {
         match self.view {
             View::Object | View::Table if self.convert => {
                 SlowPath::Conversion.count();
-                let (mut value, mut out) = (object.value(), Vec::new());
+                let mut value = object.value();
+                let mut out = Vec::new();
                 self.kind.from_storage(&mut value);
                 kuorum_schema::protobuf::encode(&value, &self.kind.schema, &mut out);
                 out.into()
@@ -222,7 +223,8 @@ impl Renderer {
 
     fn write_cached_row(&self, object: &Object, now_unix: i64, out: &mut Vec<u8>) {
         let document = object.document();
-        let (json, metadata) = (document.text().trim_ascii_end(), &partial::cached_metadata(&self.kind, &document));
+        let json = document.text().trim_ascii_end();
+        let metadata = &partial::cached_metadata(&self.kind, &document);
         if let Some(changed) = self.changed_json(object) {
             return self.write_row(&changed, json.as_bytes(), metadata, now_unix, out);
         }

@@ -17,7 +17,8 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
         return Some(converted);
     }
     SlowPath::Conversion.count();
-    let (mut value, mut json) = (object.value(), Vec::with_capacity(object.json_len() + 64));
+    let mut value = object.value();
+    let mut json = Vec::with_capacity(object.json_len() + 64);
     kind.from_storage(&mut value);
     codec::encode(&value, &kind.schema, &mut json);
     let renamed = in_api_version(kind, object);

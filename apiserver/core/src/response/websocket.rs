@@ -73,7 +73,8 @@ fn over_websocket(
     handshake: impl FnOnce(&HeaderMap) -> Result<Response, StatusCode>,
     messages: impl Fn(Bytes) -> Vec<Message> + Send + 'static,
 ) -> Response {
-    let (deliveries, request) = (&request.app.deliveries, request.parts());
+    let deliveries = &request.app.deliveries;
+    let request = request.parts();
     // HTTP/2 has no upgrades.
     let upgrade = request.extensions.get::<OnUpgrade>().filter(|_| is_websocket(&request.headers));
     let Some(upgrade) = upgrade.cloned() else { return response };

@@ -54,7 +54,8 @@ impl Exporter {
 
 impl SpanExporter for Exporter {
     async fn export(&self, batch: Vec<SpanData>) -> OTelSdkResult {
-        let (otlp, spans) = (self.otlp.clone(), batch.len());
+        let otlp = self.otlp.clone();
+        let spans = batch.len();
         let task = self.runtime.spawn(async move {
             tokio::time::timeout(TIMEOUT, otlp.export(batch)).await.unwrap_or(Err(OTelSdkError::Timeout(TIMEOUT)))
         });

@@ -67,7 +67,8 @@ impl Seeds {
     }
 
     fn entry(&self, envelope: &Envelope, create: impl FnOnce() -> watch::Receiver<State>) -> Entry {
-        let (id, mut known) = (envelope.id(), self.known.lock());
+        let id = envelope.id();
+        let mut known = self.known.lock();
         if known.len() >= SEEDS_MAX && !known.contains_key(&id) {
             known.clear();
         }
@@ -76,7 +77,9 @@ impl Seeds {
 
     fn spawn_task(&self, envelope: Envelope) -> watch::Receiver<State> {
         let (state, receiver) = watch::channel(None);
-        let (provider, client, arrivals) = (self.provider.clone(), self.client.clone(), self.arrivals.clone());
+        let provider = self.provider.clone();
+        let client = self.client.clone();
+        let arrivals = self.arrivals.clone();
         tokio::spawn(async move {
             let mut pause = RETRY_PAUSE_MIN;
             while !state.is_closed() {

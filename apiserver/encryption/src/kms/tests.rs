@@ -167,7 +167,8 @@ async fn a_call_waits_for_a_plugin_that_restarts_and_a_reader_only_for_its_timeo
     let Fixture { plugin, config, _dir } = start().await;
     let writer = Kms::new(&config, Arc::default(), Default::default());
     writer.poll().await.unwrap();
-    let (value, away) = (encrypted_value(&writer), format!("{}.away", config.socket));
+    let value = encrypted_value(&writer);
+    let away = format!("{}.away", config.socket);
     std::fs::rename(&config.socket, &away).unwrap();
     let config = KmsConfig { timeout: Duration::from_secs(600), ..config };
     let reader = Kms::new(&config, Arc::default(), Default::default());

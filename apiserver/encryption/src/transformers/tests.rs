@@ -24,7 +24,9 @@ fn keys(algorithm: &str, names: &[(&str, &str)]) -> String {
 
 #[test]
 fn rules_for_the_same_resource_add_up() {
-    let (key_tags, old, new) = (Arc::default(), keys("aescbc", &[("old", A)]), keys("aesgcm", &[("new", B)]));
+    let key_tags = Arc::default();
+    let old = keys("aescbc", &[("old", A)]);
+    let new = keys("aesgcm", &[("new", B)]);
     let encrypted = Bytes::from(secrets(&key_tags, &old).encrypt(SECRETS, KEY, PLAIN).unwrap().unwrap());
     let rules = [new, old].map(|provider| format!("- {{resources: [secrets], providers: [{provider}]}}\n"));
     let both = transformers(&key_tags, &rules.concat());

@@ -38,7 +38,10 @@ impl Fixture {
 
     /// Asserts that the cached totals match the individual requests and queues.
     fn assert_invariants(&self) {
-        let (mut executing, mut waiting, mut seats_executing, mut seats_waiting) = (0, 0, 0, 0);
+        let mut executing = 0;
+        let mut waiting = 0;
+        let mut seats_executing = 0;
+        let mut seats_waiting = 0;
         self.set.for_each_request(|request| {
             let seats = u64::from(request.work.seats_max());
             if request.started.is_some() {
@@ -53,7 +56,9 @@ impl Fixture {
         assert_eq!((executing, waiting), (self.set.executing, self.set.waiting));
         assert_eq!(seats_executing + lingering, self.set.seats_in_use);
         assert_eq!(seats_waiting, self.set.seats_waiting);
-        let (mut in_use, mut length, mut active) = (0, 0, 0);
+        let mut in_use = 0;
+        let mut length = 0;
+        let mut active = 0;
         self.set.for_each_queue(|_, queue| {
             in_use += queue.seats_in_use;
             length += queue.len();

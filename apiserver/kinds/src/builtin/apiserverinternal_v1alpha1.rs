@@ -90,9 +90,12 @@ fn validate_name(name: &str, _is_prefix: bool) -> Vec<String> {
 
 /// Upstream: `validateStorageVersionStatus`.
 fn validate_status(status: &Value) -> Errors {
-    let (mut errors, mut seen, list) = (Errors::new(), HashSet::new(), Path::STATUS.child(STORAGE_VERSIONS));
+    let mut errors = Errors::new();
+    let mut seen = HashSet::new();
+    let list = Path::STATUS.child(STORAGE_VERSIONS);
     for (index, server) in servers(status).iter().enumerate() {
-        let (id, path) = (text(&server[API_SERVER_ID]), list.index(index));
+        let id = text(&server[API_SERVER_ID]);
+        let path = list.index(index);
         if !seen.insert(id) {
             errors.push(FieldError::duplicate(path.child(API_SERVER_ID), &id.into()));
         }
@@ -116,8 +119,10 @@ fn validate_status(status: &Value) -> Errors {
 }
 
 fn validate_versions(server: &Value, path: &Path, errors: &mut Errors) {
-    let (encoding, decodable) = (text(&server[ENCODING_VERSION]), Items::<&str>::of(&server[DECODABLE_VERSIONS]));
-    let (decodable_path, served_path) = (path.child(DECODABLE_VERSIONS), path.child(SERVED_VERSIONS));
+    let encoding = text(&server[ENCODING_VERSION]);
+    let decodable = Items::<&str>::of(&server[DECODABLE_VERSIONS]);
+    let decodable_path = path.child(DECODABLE_VERSIONS);
+    let served_path = path.child(SERVED_VERSIONS);
     validate_api_version(encoding, path.child(ENCODING_VERSION), errors);
     for (index, version) in decodable.iter().enumerate() {
         validate_api_version(version, decodable_path.index(index), errors);
@@ -163,7 +168,8 @@ fn validate_api_version(api_version: &str, path: Path, errors: &mut Errors) {
 fn validate_conditions(conditions: Items<&Value>, errors: &mut Errors) {
     let mut positions = HashMap::new();
     for (index, condition) in conditions.iter().enumerate() {
-        let (kind, path) = (text(&condition[TYPE]), Path::STATUS.index(index));
+        let kind = text(&condition[TYPE]);
+        let path = Path::STATUS.index(index);
         if let Some(earlier) = positions.insert(kind, index) {
             let detail = format!("the type of the condition is not unique, it also appears in conditions[{earlier}]");
             errors.push(FieldError::invalid(path.child(TYPE), &kind.into(), &detail));

@@ -56,7 +56,8 @@ fn text(candidate: &Value, field: Name) -> &str {
 
 /// Upstream: `ValidateLeaseCandidateSpec`.
 fn validate(candidate: &Value) -> Errors {
-    let (spec, mut errors) = (&candidate[SPEC], Errors::new());
+    let spec = &candidate[SPEC];
+    let mut errors = Errors::new();
     required(spec, LEASE_NAME, &Path::SPEC, &mut errors);
     let emulation = version(candidate, EMULATION_VERSION, &mut errors);
     required(spec, BINARY_VERSION, &Path::SPEC, &mut errors);

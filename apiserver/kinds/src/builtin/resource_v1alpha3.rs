@@ -80,7 +80,8 @@ mod tests {
         for (minor, has_status, errors, time) in
             [(34, false, 1, "before"), (35, true, 0, "before"), (36, true, 0, "now")]
         {
-            let ((rules, context), mut new) = (under(minor), rule(json!({}), "None"));
+            let (rules, context) = under(minor);
+            let mut new = rule(json!({}), "None");
             rules.hooks.prepare_update.unwrap()(&mut new, &rule(json!({}), "NoSchedule"), &context);
             assert_eq!(rules.has_status(), has_status, "1.{minor}");
             assert_eq!(rules.hooks.validate_create.unwrap()(&new, &context).len(), errors, "1.{minor}");

@@ -52,7 +52,8 @@ fn validate(spec: &Value) -> Errors {
     if !spec[CONTROLLER_REF].is_null() {
         validate_controller(&spec[CONTROLLER_REF], &Path::SPEC.child(CONTROLLER_REF), &mut errors);
     }
-    let (groups, path) = (Items::<&Value>::of(&spec[POD_GROUPS]), Path::SPEC.child(POD_GROUPS));
+    let groups = Items::<&Value>::of(&spec[POD_GROUPS]);
+    let path = Path::SPEC.child(POD_GROUPS);
     match groups.len() {
         0 => errors.push(FieldError::required(path, "must have at least one item")),
         1..=GROUPS_MAX => validate_groups(groups, &path, &mut errors),
@@ -75,7 +76,8 @@ fn validate_controller(reference: &Value, path: &Path, errors: &mut Errors) {
 fn validate_groups(groups: Items<&Value>, list: &Path, errors: &mut Errors) {
     let mut seen = HashSet::new();
     for (index, group) in groups.iter().enumerate() {
-        let (name, path) = (group[NAME].as_str().unwrap_or_default(), list.index(index));
+        let name = group[NAME].as_str().unwrap_or_default();
+        let path = list.index(index);
         invalid_each(path.child(NAME), name, names::validate_dns1123_label(name), errors);
         if !seen.insert(name) {
             errors.push(FieldError::duplicate(path.child(NAME), &name.into()));

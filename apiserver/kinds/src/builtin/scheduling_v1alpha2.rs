@@ -32,7 +32,8 @@ pub const KINDS: &[ResourceDescriptor] = &[
 ];
 
 const fn alpha(beta: ResourceDescriptor, hooks: Hooks) -> ResourceDescriptor {
-    let (since, hash_version) = (Release::new(36), Some("v1alpha2"));
+    let since = Release::new(36);
+    let hash_version = Some("v1alpha2");
     ResourceDescriptor { since, until: Some(since), hash_version, hooks, ..beta.in_version("v1alpha2") }
 }
 

@@ -196,7 +196,8 @@ fn pod_fields_are_dropped_unless_enabled_or_in_use() {
             "/spec/topologySpreadConstraints/0/matchLabelKeys",
         ),
     ] {
-        let ([off, on], pod) = (positions(gate), pod(spec));
+        let [off, on] = positions(gate);
+        let pod = pod(spec);
         assert_eq!(create(&pod, off).unwrap().pointer(pointer), None, "{gate}");
         let updated = update(&create(&pod, on).unwrap(), "", relabel(), off).unwrap();
         assert!(updated.pointer(pointer).is_some(), "{gate}");
@@ -211,7 +212,8 @@ fn enabled_pod_features_are_validated() {
         let source = merged(json!({"signerName": "example.com/a", "keyType": "ED25519"}), &source);
         json!({"volumes": [{"name": "v", "projected": {"sources": [{"podCertificate": source}]}}]})
     };
-    let (signals, comparisons) = (Gate::ContainerStopSignals, Gate::TaintTolerationComparisonOperators);
+    let signals = Gate::ContainerStopSignals;
+    let comparisons = Gate::TaintTolerationComparisonOperators;
     let certificates = Gate::PodCertificateRequest;
     create(&pod(certificate(json!({"credentialBundlePath": "b"}))), positions(certificates)[1]).unwrap();
     for (gate, spec, message) in [
@@ -249,7 +251,8 @@ fn spread_keys_are_merged_into_the_selector_only_with_the_gate() {
 #[test]
 fn deletion_cost_is_checked_with_the_gate_unless_already_invalid() {
     let annotations = json!({"metadata": {"annotations": {"controller.kubernetes.io/pod-deletion-cost": "high"}}});
-    let (pod, [off, on]) = (merged(pod(json!({})), &annotations), positions(Gate::PodDeletionCost));
+    let pod = merged(pod(json!({})), &annotations);
+    let [off, on] = positions(Gate::PodDeletionCost);
     assert_rejected(create(&pod, on), "must be a 32bit integer");
     update(&create(&pod, off).unwrap(), "", relabel(), on).unwrap();
 }
@@ -295,8 +298,8 @@ fn the_defaulting_fix_completes_and_keeps_pod_level_resources() {
 #[test]
 fn a_bound_pod_may_be_nominated_only_without_the_gate() {
     let [off, on] = positions(Gate::ClearingNominatedNodeNameAfterBinding);
-    let (old, patch) =
-        (create(&pod(json!({"nodeName": "n"})), on).unwrap(), json!({"status": {"nominatedNodeName": "m"}}));
+    let old = create(&pod(json!({"nodeName": "n"})), on).unwrap();
+    let patch = json!({"status": {"nominatedNodeName": "m"}});
     update(&old, "status", patch.clone(), off).unwrap();
     assert_rejected(update(&old, "status", patch, on), "already bound to a node");
 }
@@ -401,7 +404,8 @@ fn autoscaler_conditions_have_a_non_negative_generation() {
 #[test]
 fn ambiguous_addresses_are_accepted_only_without_strict_validation() {
     let [off, on] = positions(Gate::StrictIPCIDRValidation);
-    let (ip, cidr) = ("010.0.0.1", "10.0.0.1/8");
+    let ip = "010.0.0.1";
+    let cidr = "10.0.0.1/8";
     let service =
         |spec: Value| object("v1", "Service", json!({"spec": merged(json!({"ports": [{"port": 80}]}), &spec)}));
     let slice = |ip: &str| {

@@ -130,7 +130,8 @@ impl CelValidator {
 
     /// Validates a schema's default, which is at `path`, as an unchanged value and then as a new one.
     pub fn validate_default(schema: &JSONSchemaProps, node: &SchemaNode, features: Features, path: &Path) -> Errors {
-        let (new, mut errors) = (schema.default(), Errors::new());
+        let new = schema.default();
+        let mut errors = Errors::new();
         if !has_rules(schema) {
             return errors;
         }

@@ -48,7 +48,8 @@ fn validate_subschema(schema: &Props, in_meta: Option<Surround>, features: Featu
 
 /// Each stage runs only if the earlier ones found nothing.
 fn validate_default(schema: &Props, in_meta: Option<Surround>, features: Features, path: &Path, errors: &mut Errors) {
-    let (default, node) = (schema.default(), SchemaNode::compile(schema));
+    let default = schema.default();
+    let node = SchemaNode::compile(schema);
     if in_meta.is_none() && has_unknown_fields(default, schema, false) {
         errors.push(FieldError::invalid(path, default, "must not have unknown fields"));
     }
@@ -142,7 +143,8 @@ mod tests {
             (ruled("self > oldSelf"), "failed rule"),
             (ruled("self"), "rule compile error: cel expression must evaluate to a bool"),
         ] {
-            let (schema, mut errors) = (json!({"type": "object", "properties": {"a": property}}), Errors::new());
+            let schema = json!({"type": "object", "properties": {"a": property}});
+            let mut errors = Errors::new();
             validate(Props::of(&schema), Features::default(), &Path::new("s"), &mut errors);
             assert!(errors.len() == 1 && errors[0].message.contains(expected), "{errors:?}");
         }

@@ -15,7 +15,8 @@ pub enum Notation {
 
 /// Returns a field's schema, and its path as errors print it: `property[key]`.
 pub fn resolve<'s>(mut schema: &'s Props, path: &str, notation: Notation) -> Result<(&'s Props, String), String> {
-    let (mut tokens, mut printed) = (tokens(path), String::new());
+    let mut tokens = tokens(path);
+    let mut printed = String::new();
     while let Some(token) = tokens.next() {
         let name = match token {
             "." => tokens.next().ok_or(UNEXPECTED_END)?.to_owned(),

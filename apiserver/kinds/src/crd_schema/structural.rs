@@ -108,7 +108,9 @@ fn combinators(schema: &Props) -> [(&'static str, Items<'_, &Props>); 3] {
 
 /// Upstream: `validateStructuralInvariants`.
 fn validate_invariants(schema: &Props, level: Level, path: &Path, errors: &mut Errors) {
-    let (kind, item, additional) = (schema.r#type(), schema.items(), schema.additional_properties());
+    let kind = schema.r#type();
+    let item = schema.items();
+    let additional = schema.additional_properties();
     if kind == "array" && !item.is_object() {
         errors.push(FieldError::required(path.child(Props::ITEMS), "must be specified"));
     }
@@ -277,8 +279,8 @@ fn validate_nested_completeness(condition: &Props, schema: &Props, paths: [&Path
         let paths = [&schema_path.child(Props::ITEMS), &path.child(Props::ITEMS)];
         validate_nested_completeness(item, Props::of(schema.items()), paths, errors);
     }
-    let (schema_properties, validation_properties) =
-        (schema_path.child(Props::PROPERTIES), path.child(Props::PROPERTIES));
+    let schema_properties = schema_path.child(Props::PROPERTIES);
+    let validation_properties = path.child(Props::PROPERTIES);
     for (name, inner) in condition.properties().iter() {
         let property_schema = Props::of(&schema.properties().raw()[name]);
         validate_nested_completeness(

@@ -71,11 +71,13 @@ pub fn next_status<'v>(crd: &Value, group: impl Iterator<Item = &'v Value>, now:
 
 /// Accepts the requested names that no other CRD in `group` uses. Upstream: `calculateNamesAndConditions`.
 fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str) -> Option<Value> {
-    let (requested, current) = (crd.spec().names(), crd.status().accepted_names());
+    let requested = crd.spec().names();
+    let current = crd.status().accepted_names();
     if equal(requested, current) {
         return None;
     }
-    let (mut resources, mut kinds) = (BTreeSet::new(), BTreeSet::new());
+    let mut resources = BTreeSet::new();
+    let mut kinds = BTreeSet::new();
     for names in group.map(|other| Crd::of(other).status().accepted_names()) {
         resources.extend([names.plural(), names.singular()]);
         resources.extend(names.short_names().iter());

@@ -63,7 +63,8 @@ pub fn of(definition: &str, field: &str, features: Features) -> Vec<&'static Rul
     static RULES: LazyLock<Rules> = LazyLock::new(|| {
         let mut rules = Rules::new();
         for mut cells in TABLE.lines().map(|line| line.split('\t')) {
-            let (definition, field) = (cells.next().unwrap_or_default(), cells.next().unwrap_or_default());
+            let definition = cells.next().unwrap_or_default();
+            let field = cells.next().unwrap_or_default();
             let mut of_field: Vec<_> = cells.map(parse_gated).collect();
             of_field.sort_by_key(|gated| gated.rule.rank());
             rules.entry(definition).or_default().insert(field, of_field);

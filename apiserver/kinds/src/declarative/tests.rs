@@ -7,7 +7,8 @@ use super::*;
 
 fn messages(kind: &str, spec: Value, old_spec: Option<Value>, features: Features) -> Vec<String> {
     let schema = catalog().kind("scheduling.k8s.io", "v1beta1", kind).unwrap();
-    let (old, mut errors) = (old_spec.map(|spec| json!({"spec": spec})), Errors::new());
+    let old = old_spec.map(|spec| json!({"spec": spec}));
+    let mut errors = Errors::new();
     validate(&schema, &json!({"spec": spec}), old.as_ref(), features, &mut errors);
     errors.iter().map(FieldError::full_message).collect()
 }

@@ -35,7 +35,8 @@ impl Kind {
     /// Returns where kube-apiserver stores the kind, below its `--etcd-prefix`. The path has no group, except for CRDs,
     /// custom resources and APIServices. Upstream: `ResourcePrefix` and `SpecialDefaultResourcePrefixes`.
     pub fn etcd_directory(&self) -> String {
-        let (group, plural) = (self.descriptor.group, self.descriptor.plural);
+        let group = self.descriptor.group;
+        let plural = self.descriptor.plural;
         match (group, plural) {
             _ if self.is_served_by_extension_server() => format!("{group}/{plural}"),
             ("", "endpoints") => "services/endpoints".to_owned(),

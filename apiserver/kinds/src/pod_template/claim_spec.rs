@@ -69,7 +69,8 @@ fn validate_class_name(class: Option<&str>, path: Path, errors: &mut Errors) {
 }
 
 fn validate_data_sources(spec: &PersistentVolumeClaimSpec, allows_any_group: bool, path: &Path, errors: &mut Errors) {
-    let (source, reference) = (TypedObjectReference::of(spec.data_source()), spec.data_source_ref());
+    let source = TypedObjectReference::of(spec.data_source());
+    let reference = spec.data_source_ref();
     for (key, data_source) in [("dataSource", source), ("dataSourceRef", reference)] {
         if data_source.is_object() {
             validate_data_source(data_source, allows_any_group, &path.child(key), errors);
@@ -90,7 +91,8 @@ fn validate_data_sources(spec: &PersistentVolumeClaimSpec, allows_any_group: boo
 fn validate_data_source(source: &TypedObjectReference, allows_any_group: bool, path: &Path, errors: &mut Errors) {
     required(source, TypedObjectReference::NAME, path, errors);
     required(source, TypedObjectReference::KIND, path, errors);
-    let (group, kind) = (source.api_group().unwrap_or_default(), source.kind());
+    let group = source.api_group().unwrap_or_default();
+    let kind = source.kind();
     if group.is_empty() {
         if kind != "PersistentVolumeClaim" {
             let detail = "must be 'PersistentVolumeClaim' when referencing the default apiGroup";

@@ -189,7 +189,8 @@ pub fn qos_class(pod: &Pod, features: Features) -> &'static str {
 }
 
 fn qos_class_of<'a>(requirements: impl IntoIterator<Item = &'a ResourceRequirements>) -> &'static str {
-    let (mut any, mut guaranteed) = (false, true);
+    let mut any = false;
+    let mut guaranteed = true;
     for resources in requirements {
         for name in ["cpu", "memory"] {
             let [request, limit] = [resources.requests(), resources.limits()]

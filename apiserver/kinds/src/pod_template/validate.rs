@@ -96,7 +96,8 @@ pub(super) struct PodSpecContext<'a> {
 
 /// Validates a Pod's annotations and spec, on create and update. Upstream: `validatePodMetadataAndSpec`.
 pub fn validate_pod(pod: &Pod, options: &Options, errors: &mut Errors) {
-    let (meta, spec) = (pod.metadata(), pod.spec());
+    let meta = pod.metadata();
+    let spec = pod.spec();
     let path = Path::SPEC;
     annotations::validate(meta, spec, options, &Path::new("metadata.annotations"), errors);
     validate_pod_spec(spec, meta, true, options, &path, errors);

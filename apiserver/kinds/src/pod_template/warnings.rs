@@ -106,7 +106,8 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
         old_seccomp(SECCOMP_POD, &mut warnings);
     }
     let annotated = |prefix: &str| annotations.keys().any(|key| key.starts_with(prefix));
-    let (has_seccomp, has_app_armor) = (annotated(SECCOMP_CONTAINER), annotated(APP_ARMOR_ANNOTATION));
+    let has_seccomp = annotated(SECCOMP_CONTAINER);
+    let has_app_armor = annotated(APP_ARMOR_ANNOTATION);
     for (list, i, container) in all_containers(spec) {
         if has_seccomp && !container.security_context().seccomp_profile().is_object() {
             old_seccomp(&format!("{SECCOMP_CONTAINER}{}", container.name()), &mut warnings);
@@ -271,7 +272,8 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
     // Earlier definitions, by container port and protocol.
     let mut by_container_port: HashMap<(i64, &str), HostPorts> = HashMap::new();
     for (i, (field_path, port)) in all.iter().enumerate() {
-        let (host_port, host_ip) = (port.host_port(), port.host_ip());
+        let host_port = port.host_port();
+        let host_ip = port.host_ip();
         if !host_ip.is_empty() && host_port == 0 {
             warnings.push(format!(
                 "{field_path}: hostIP set without hostPort: {{Name:{} HostPort:0 ContainerPort:{} Protocol:{} HostIP:{host_ip}}}",
@@ -283,7 +285,8 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
         let others = by_container_port.entry((port.container_port(), port.protocol())).or_default();
         for (earlier, other) in overlapping_ports(others, host_port, host_ip).into_iter().map(|position| &all[position])
         {
-            let (other_port, other_ip) = (other.host_port(), other.host_ip());
+            let other_port = other.host_port();
+            let other_ip = other.host_ip();
             if warnings.len() >= WARNINGS_MAX {
                 return;
             }

@@ -144,7 +144,8 @@ pub fn matches(text: &str, pattern: &str) -> bool {
     else {
         return text == pattern;
     };
-    let (head, rest) = (&pattern[..offset], &pattern[offset + placeholder.len()..]);
+    let head = &pattern[..offset];
+    let rest = &pattern[offset + placeholder.len()..];
     let Some(tail) = text.strip_prefix(head) else { return false };
     (0..=tail.len()).filter(|&n| tail.is_char_boundary(n)).any(|n| matches(&tail[n..], rest))
 }

@@ -7,7 +7,8 @@ use super::*;
 
 /// Encodes an object as kube-apiserver stores it.
 pub fn to_protobuf(object: &Value, schema: &Schema) -> Vec<u8> {
-    let (mut message, mut stored) = (Vec::new(), Vec::new());
+    let mut message = Vec::new();
+    let mut stored = Vec::new();
     protobuf::encode(object, schema, &mut message);
     protobuf::wrap_in_envelope(text(object, "apiVersion"), text(object, "kind"), &message, &mut stored);
     stored
@@ -62,7 +63,8 @@ fn unknown_fields_are_dropped_and_named() {
     assert_eq!(decoded.dropped_fields, ["spec.containers[].future"]);
     assert_eq!(served(&decoded)["spec"]["containers"][0].get("future"), None);
 
-    let (mut message, mut stored) = (Vec::new(), Vec::new());
+    let mut message = Vec::new();
+    let mut stored = Vec::new();
     protobuf::write_nested(2, &mut message, |spec| protobuf::write_string(99, "future", spec));
     protobuf::wrap_in_envelope("v1", "Pod", &message, &mut stored);
     assert_eq!(decoder.decode("", "pods", &stored).unwrap().dropped_fields, ["field 99 of PodSpec"]);

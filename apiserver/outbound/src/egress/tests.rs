@@ -29,7 +29,8 @@ async fn assert_echoes(protocol: &str, transport: Value) {
 }
 
 async fn echo_after_connect(stream: impl AsyncReadExt + AsyncWriteExt + Unpin) {
-    let (mut stream, mut head) = (BufReader::new(stream), String::new());
+    let mut stream = BufReader::new(stream);
+    let mut head = String::new();
     while !head.ends_with("\r\n\r\n") {
         stream.read_line(&mut head).await.unwrap();
     }
@@ -42,8 +43,10 @@ async fn echo_after_connect(stream: impl AsyncReadExt + AsyncWriteExt + Unpin) {
 #[tokio::test]
 async fn http_connect_works_over_tcp_and_unix_socket() {
     let dir = tempfile::tempdir().unwrap();
-    let (tcp, path) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), dir.path().join("proxy"));
-    let (url, socket) = (format!("http://{}", tcp.local_addr().unwrap()), UnixListener::bind(&path).unwrap());
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let path = dir.path().join("proxy");
+    let url = format!("http://{}", tcp.local_addr().unwrap());
+    let socket = UnixListener::bind(&path).unwrap();
     tokio::spawn(async move {
         echo_after_connect(tcp.accept().await.unwrap().0).await;
         echo_after_connect(socket.accept().await.unwrap().0).await;
@@ -93,8 +96,10 @@ fn unsupported_configurations_are_rejected() {
 
 #[test]
 fn every_field_has_an_effect() {
-    let (dir, issued) = (tempfile::tempdir().unwrap(), rcgen::generate_simple_self_signed(Vec::new()).unwrap());
-    let (cert, key) = (dir.path().join("crt"), dir.path().join("key"));
+    let dir = tempfile::tempdir().unwrap();
+    let issued = rcgen::generate_simple_self_signed(Vec::new()).unwrap();
+    let cert = dir.path().join("crt");
+    let key = dir.path().join("key");
     std::fs::write(&cert, issued.cert.pem()).unwrap();
     std::fs::write(&key, issued.signing_key.serialize_pem()).unwrap();
     let example = format!(

@@ -63,7 +63,8 @@ async fn long_running_requests_leave_the_streams_to_other_calls() {
         }
     })
     .await;
-    let (client, mut watches) = (Client::from_kubeconfig(&kubeconfig(&server)).unwrap(), Vec::new());
+    let client = Client::from_kubeconfig(&kubeconfig(&server)).unwrap();
+    let mut watches = Vec::new();
     for _ in 0..5 {
         let watch = http::Request::get(&server.url).extension(LongRunning).body(Body::default()).unwrap();
         watches.push(tokio::time::timeout(TIMEOUT, client.stream(watch)).await.unwrap().unwrap());

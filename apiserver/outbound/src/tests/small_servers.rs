@@ -18,7 +18,8 @@ struct SmallServer {
 impl SmallServer {
     async fn start(path: &str, responses: Vec<impl Into<Vec<u8>>>) -> Self {
         let mut responses: Vec<Vec<u8>> = responses.into_iter().rev().map(Into::into).collect();
-        let (acceptor, listener) = (acceptor(), TcpListener::bind("127.0.0.1:0").await.unwrap());
+        let acceptor = acceptor();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = Client::new(&format!("https://{}{path}", listener.local_addr().unwrap()), None).unwrap();
         let server = SmallServer { client, requests: Arc::default() };
         let requests = server.requests.clone();
@@ -123,7 +124,8 @@ async fn deliveries_follow_only_redirects_that_keep_the_body() {
 
 #[tokio::test]
 async fn retry_after_and_backoff_share_one_limit() {
-    let (busy, broken) = (response("429 Busy\r\nRetry-After: 0", ""), response("500 Broken", ""));
+    let busy = response("429 Busy\r\nRetry-After: 0", "");
+    let broken = response("500 Broken", "");
     let busy_then_broken = [vec![busy.clone(); 9], vec![broken.clone(), busy.clone()]].concat();
     for (responses, requests) in
         [(vec![busy], 11), (vec![broken], 5), (busy_then_broken, 11), (vec![response("403 Forbidden", "")], 1)]

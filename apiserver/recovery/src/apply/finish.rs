@@ -103,7 +103,8 @@ impl Wave<'_> {
         for _ in 0..STABLE_POLLS {
             sleep(SETTLE_POLL);
             let live = location.get(self.api)?.body;
-            let (now, replicas) = (&live["status"], live["spec"]["replicas"].as_i64());
+            let now = &live["status"];
+            let replicas = live["spec"]["replicas"].as_i64();
             if now["currentRevision"] != status["currentRevision"] {
                 // The controller also moves on when all pods are updated.
                 return Ok(replicas == Some(now["updatedReplicas"].as_i64().unwrap_or(0)));

@@ -30,7 +30,9 @@ fn send(config: &WebhookClientConfig, review: &Value, api: &dyn Api) -> Result<R
         return Ok(api.call_webhook(url, config.ca_bundle(), review).map_err(|error| with_causes(&error)));
     }
     let service = config.service();
-    let (namespace, name, port) = (service.namespace(), service.name(), service.port().unwrap_or(443));
+    let namespace = service.namespace();
+    let name = service.name();
+    let port = service.port().unwrap_or(443);
     let path = service.path().unwrap_or("/");
     let proxy = format!("/api/v1/namespaces/{namespace}/services/https:{name}:{port}/proxy{path}");
     let response = api.call(Method::POST, &proxy, Some(review))?;

@@ -240,7 +240,9 @@ impl Candidate {
             Some(policy) if policy != "Retain" && request.as_ref().is_none_or(is_held_by) => Ok(policy.to_owned()),
             _ => return Ok(None),
         };
-        let (id, cause, api_version) = (id.clone(), cause.clone(), api_version.clone());
+        let id = id.clone();
+        let cause = cause.clone();
+        let api_version = api_version.clone();
         Ok(Some(Endangered { id, cause, api_version, policy_field: storage.policy, policy }))
     }
 }

@@ -26,7 +26,8 @@ pub(super) fn warnings(steps: &[Step], selection: &Selection, api: &dyn Api) -> 
         _ => return Ok(Vec::new()),
     };
     let discovery = api.call(Method::GET, "/apis", None)?.body;
-    let (mut warnings, mut unlisted) = (Vec::new(), Vec::new());
+    let mut warnings = Vec::new();
+    let mut unlisted = Vec::new();
     for (scope, found) in scopes.iter().zip(concurrently(&scopes, |scope| objects_in(scope, &discovery, api))) {
         let Some(found) = found? else {
             unlisted.push(scope.resource.as_str());

@@ -67,7 +67,8 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
 
 /// Puts each object in a later wave than what it needs. A cycle of owners is cut at one of its references.
 fn waves(places: &BTreeMap<&ObjectId, Place>, items: &BTreeMap<ObjectId, Item>) -> HashMap<ObjectId, usize> {
-    let (mut waves, mut entered) = (HashMap::<ObjectId, usize>::new(), HashSet::new());
+    let mut waves = HashMap::<ObjectId, usize>::new();
+    let mut entered = HashSet::new();
     // A depth-first search with its own stack, since a chain of owners may have any length.
     let mut stack: Vec<(&ObjectId, bool)> = places.keys().map(|id| (*id, false)).collect();
     while let Some((id, is_expanded)) = stack.pop() {

@@ -24,7 +24,9 @@ pub(super) fn resolve(steps: &mut [Step]) {
 
 /// Blocks what needs a blocked object, and leaves out what only objects own that a controller replaces.
 fn propagate(steps: &mut [Step]) {
-    let (mut blocked, mut emptied, mut replaced) = (HashSet::new(), HashSet::new(), HashSet::new());
+    let mut blocked = HashSet::new();
+    let mut emptied = HashSet::new();
+    let mut replaced = HashSet::new();
     let mut absent = HashSet::<String>::new();
     for step in steps {
         let owners = Vec::from_iter(owner_uids(&step.object));

@@ -128,7 +128,8 @@ fn reduce_binding(binding: &mut RoleBinding, later: &RoleBinding) -> Option<Stri
 }
 
 fn reduce_role(role: &mut ClusterRole, later: &ClusterRole) -> Option<String> {
-    let (mut rules, mut is_reduced) = (Vec::new(), role.aggregation_rule() != later.aggregation_rule());
+    let mut rules = Vec::new();
+    let mut is_reduced = role.aggregation_rule() != later.aggregation_rule();
     for rule in role.rules() {
         let shared = Vec::from_iter(later.rules().iter().filter_map(|other| intersect(rule, other)));
         if intersect(rule, rule).is_none_or(|whole| shared.contains(&whole)) {

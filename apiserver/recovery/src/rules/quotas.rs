@@ -11,7 +11,8 @@ pub(crate) const QUOTAS: &str = "resourcequotas";
 /// A quota that was lowered below its usage starts with limits that cover the usage. They are lowered at the end.
 pub(super) fn prepare(quota: &Value, creation: &mut Creation) {
     let quantity = |value: &Value| Quantity::parse(value.as_str()?).ok();
-    let (mut hard, mut exceeded) = (quota["spec"]["hard"].clone(), Vec::new());
+    let mut hard = quota["spec"]["hard"].clone();
+    let mut exceeded = Vec::new();
     for (resource, limit) in hard.as_object_mut().into_iter().flatten() {
         let used = &quota["status"]["used"][resource];
         if quantity(used) > quantity(limit) {

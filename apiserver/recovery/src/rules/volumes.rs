@@ -249,7 +249,8 @@ pub(crate) fn rebind(
     api: &dyn Api,
 ) -> Result<Option<String>> {
     const ATTEMPTS: usize = 5;
-    let (name, mut former) = (claim.spec().volume_name(), Value::clone(claim));
+    let name = claim.spec().volume_name();
+    let mut former = Value::clone(claim);
     object_meta_mut(&mut former).uid_mut().set(former_uid);
     let mut failure = None;
     for _ in 0..ATTEMPTS {

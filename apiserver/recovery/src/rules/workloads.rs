@@ -118,7 +118,9 @@ fn runs_images_of(template: &PodSpec, pod: &Pod) -> bool {
 
 /// Returns whether the status of a workload shows pods of an earlier template, or its rollout is paused.
 pub(crate) fn is_in_rollout(id: &ObjectId, object: &Value) -> bool {
-    let (deployment, set, daemons) = (Deployment::of(object), StatefulSet::of(object), DaemonSet::of(object));
+    let deployment = Deployment::of(object);
+    let set = StatefulSet::of(object);
+    let daemons = DaemonSet::of(object);
     match id.resource.as_str() {
         DEPLOYMENTS => {
             deployment.spec().paused() || deployment.status().updated_replicas() < deployment.status().replicas()
@@ -197,7 +199,8 @@ pub(super) fn stay_halted(set: &mut DaemonSet, live: &DaemonSet) -> Option<Strin
 
 /// Keeps a StatefulSet from having fewer replicas than its `live` or last version, if their claims would be deleted.
 pub(super) fn keep_claims(set: &mut StatefulSet, live: &StatefulSet) -> Option<String> {
-    let (wanted, running) = (ordinals(set), ordinals(live));
+    let wanted = ordinals(set);
+    let running = ordinals(live);
     let is_scaled_down = !running.is_empty() && (running.start < wanted.start || running.end > wanted.end);
     if !is_scaled_down || set.spec().persistent_volume_claim_retention_policy().when_scaled() != "Delete" {
         return None;

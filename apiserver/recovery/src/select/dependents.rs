@@ -17,7 +17,8 @@ use crate::source::Keys;
 impl Loader<'_> {
     /// Adds the dependents. For a namespace, it also notes the other cluster-scoped objects among `deleted`.
     pub(super) fn load_dependents(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
-        let (mut by_owner, mut unreadable) = (HashMap::<String, Vec<(ObjectId, String)>>::new(), Vec::new());
+        let mut by_owner = HashMap::<String, Vec<(ObjectId, String)>>::new();
+        let mut unreadable = Vec::new();
         let mut deleted_outside = Vec::new();
         self.reader.state(self.selection.revision, &self.candidates(deleted), &mut |id, object| {
             match object {

@@ -16,14 +16,17 @@ impl Loader<'_> {
     /// Fills in [`Item::later`]. It also replaces each terminating object with its version from before the deletion
     /// began, if the source has that. That version has the finalizers that were removed since.
     pub(super) fn follow(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
-        let (target, revision, items) = (self.target, self.selection.revision, &mut self.selection.items);
+        let target = self.target;
+        let revision = self.selection.revision;
+        let items = &mut self.selection.items;
         let followed = Vec::from_iter(items.iter().filter(|(id, item)| item.left_out.is_none() || *id == target));
         let keys = self.reader.keys(followed.iter().map(|(id, _)| *id));
         let since = if followed.iter().any(|(_, item)| is_terminating(&item.object)) { 0 } else { revision };
 
         // An accident is a time at which one of `causes` was terminating or gone.
         let causes = [target.clone(), ObjectId::of_namespace(&target.namespace)];
-        let (mut accidents, mut deletions) = (Vec::<(ObjectId, Range<u64>)>::new(), HashMap::<ObjectId, u64>::new());
+        let mut accidents = Vec::<(ObjectId, Range<u64>)>::new();
+        let mut deletions = HashMap::<ObjectId, u64>::new();
         if items.get(target).is_some_and(|item| is_terminating(&item.object)) {
             deletions.insert(target.clone(), 0);
         }

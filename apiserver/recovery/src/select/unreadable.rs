@@ -52,7 +52,8 @@ impl Item {
     fn unreadable(id: &ObjectId, cause: String, role: Role) -> Self {
         // A plan tells objects apart by their UIDs.
         let object = json!({"apiVersion": "v1", "metadata": {"uid": format!("unknown {id}")}});
-        let (left_out, unreadable) = (Some("it cannot be read"), Some(cause));
+        let left_out = Some("it cannot be read");
+        let unreadable = Some(cause);
         Self { role, object, left_out, unreadable, is_adopted: false, later: Later::default() }
     }
 }
@@ -83,7 +84,8 @@ pub(super) fn state_or_nearest(
 /// Returns the next readable version of each object that exists at `revision`, or else the previous one. After a key
 /// rotation, the next one is usually the same object under the new key.
 fn nearest_versions(reader: &Reader, revision: u64, keys: &Keys) -> Result<BTreeMap<ObjectId, Value>> {
-    let (mut nearest, mut settled) = (BTreeMap::new(), BTreeSet::new());
+    let mut nearest = BTreeMap::new();
+    let mut settled = BTreeSet::new();
     if keys.single.is_empty() {
         return Ok(nearest);
     }

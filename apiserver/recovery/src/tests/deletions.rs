@@ -33,7 +33,8 @@ fn plan_now(history: &History, api: &MockApi, target: &str) -> Plan {
 #[test]
 fn volume_of_a_terminating_claim_is_named_and_retained() {
     for (policy, expected) in [("Delete", &["disk"][..]), ("Recycle", &["disk"]), ("Retain", &[])] {
-        let (history, api) = (bound(policy), cluster([volume(policy), terminating(claim())]));
+        let history = bound(policy);
+        let api = cluster([volume(policy), terminating(claim())]);
         let plan = plan_now(&history, &api, CLAIM);
         assert_eq!((endangered(&plan).as_slice(), api.writes()), (expected, 0));
         for volume in &plan.endangered {
@@ -48,7 +49,8 @@ fn volume_of_a_terminating_claim_is_named_and_retained() {
 
 #[test]
 fn volume_that_cannot_be_read_or_patched_counts_as_endangered() {
-    let (history, api) = (bound("Retain"), cluster([volume("Retain"), terminating(claim())]));
+    let history = bound("Retain");
+    let api = cluster([volume("Retain"), terminating(claim())]);
     api.forbid("persistentvolumes");
     let plan = plan_now(&history, &api, CLAIM);
     assert!(plan.endangered[0].warning().contains("was not checked"));
@@ -114,7 +116,8 @@ fn ephemeral_volume_of_a_pod_that_is_being_replaced_is_neither_awaited_nor_retai
 
 #[test]
 fn terminating_volume_is_retained_and_returns_so() {
-    let (history, api) = (bound("Delete"), cluster([terminating(volume("Delete")), claim()]));
+    let history = bound("Delete");
+    let api = cluster([terminating(volume("Delete")), claim()]);
     let selection = select(&history.reader(), &id(VOLUME), Some(history.revision()), false).unwrap();
     let first = plan_now(&history, &api, VOLUME);
     first.endangered[0].retain(&api).unwrap();
@@ -130,7 +133,8 @@ const LAST_POD: &str = "core/pods/shop/db-1";
 
 /// Returns a history in which a StatefulSet is scaled from two replicas to one, and the revision before that.
 fn scaled_down() -> (History, Option<u64>) {
-    let (mut history, mut disk) = (shop(), volume("Delete"));
+    let mut history = shop();
+    let mut disk = volume("Delete");
     let spec = json!({"replicas": 2, "volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
     let set = object(SET, "StatefulSet", json!({"spec": spec}));
     disk["spec"]["claimRef"] = json!({"namespace": "shop", "name": "data-db-1", "uid": LAST_CLAIM});

@@ -11,7 +11,8 @@ use crate::metadata::owner_uids;
 #[test]
 fn retain_that_was_set_during_the_deletion_stays() {
     let retain = json!({"spec": {"persistentVolumeReclaimPolicy": "Retain"}});
-    let (mut history, api) = (bound("Delete"), MockApi::default());
+    let mut history = bound("Delete");
+    let api = MockApi::default();
     history.terminate(VOLUME);
     history.edit(VOLUME, &retain);
     history.delete(VOLUME);
@@ -19,7 +20,8 @@ fn retain_that_was_set_during_the_deletion_stays() {
     assert_eq!(api.get(VOLUME)["spec"]["persistentVolumeReclaimPolicy"], "Retain");
 
     // The same for a StatefulSet, whose deletion had begun before the moment.
-    let (set, policy) = ("apps/statefulsets/shop/db", "persistentVolumeClaimRetentionPolicy");
+    let set = "apps/statefulsets/shop/db";
+    let policy = "persistentVolumeClaimRetentionPolicy";
     let spec = |when| json!({"spec": {"persistentVolumeClaimRetentionPolicy": {"whenDeleted": when}}});
     history.put([object(set, "StatefulSet", spec("Delete"))]);
     history.terminate(set);
@@ -31,14 +33,16 @@ fn retain_that_was_set_during_the_deletion_stays() {
 
 #[test]
 fn plan_names_what_was_created_since_and_what_it_cannot_list() {
-    let (history, api) = (shop(), MockApi::default());
+    let history = shop();
+    let api = MockApi::default();
     [NAMESPACE, CRD].into_iter().for_each(|key| api.insert(key, history.get(key)));
     let in_shop = |key: &str| {
         let mut object = object(key, "Any", json!({}));
         object["metadata"]["namespace"] = "shop".into();
         object
     };
-    let (policy, later) = ("networking.k8s.io/networkpolicies/shop/deny-all", "example.com/databases/shop/later");
+    let policy = "networking.k8s.io/networkpolicies/shop/deny-all";
+    let later = "example.com/databases/shop/later";
     [policy, later, SETTINGS].into_iter().for_each(|key| api.insert(key, in_shop(key)));
     api.insert("core/pods/shop/new", owned(in_shop("core/pods/shop/new"), &history.get(DEPLOYMENT)));
     api.forbid("limitranges");
@@ -55,7 +59,8 @@ fn plan_names_what_was_created_since_and_what_it_cannot_list() {
 
 #[test]
 fn owner_that_was_added_since_is_named_and_an_overwrite_removes_it() {
-    let (history, api) = (shop(), MockApi::default());
+    let history = shop();
+    let api = MockApi::default();
     api.insert(SETTINGS, owned(history.get(SETTINGS), &history.get(DATABASE)));
     let plan = |overwrite| plan(&history, &api, SETTINGS, Some(history.revision()), overwrite);
     assert_eq!(notes(&plan(false), "settings"), "it has got the owner Database/orders since");
@@ -66,7 +71,8 @@ fn owner_that_was_added_since_is_named_and_an_overwrite_removes_it() {
 
 #[test]
 fn owner_that_was_removed_since_is_named() {
-    let (history, api) = (shop(), MockApi::default());
+    let history = shop();
+    let api = MockApi::default();
     api.insert(DATABASE, history.get(DATABASE));
     api.insert(PASSWORD, object(PASSWORD, "Secret", json!({})));
     let plan = plan(&history, &api, PASSWORD, Some(history.revision()), true);
@@ -76,7 +82,8 @@ fn owner_that_was_removed_since_is_named() {
 #[test]
 fn status_counts_unless_it_is_a_subresource() {
     for (subresources, is_overwritten) in [(json!({}), true), (json!({"status": {}}), false)] {
-        let (mut history, api) = (shop(), MockApi::default());
+        let mut history = shop();
+        let api = MockApi::default();
         let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
         let version =
             json!({"name": "v1", "served": true, "storage": true, "schema": schema, "subresources": subresources});
@@ -93,7 +100,8 @@ fn status_counts_unless_it_is_a_subresource() {
 
 #[test]
 fn fields_that_admission_changes_are_named_without_their_values() {
-    let (history, api) = (shop(), MockApi::default());
+    let history = shop();
+    let api = MockApi::default();
     api.insert(NAMESPACE, history.get(NAMESPACE));
     api.mutate(json!({"data": {"a": "secret"}, "metadata": {"labels": {"injected": "yes"}}}));
     for action in [Action::Create, Action::Overwrite] {

@@ -39,7 +39,8 @@ fn versions(history: &History, key: &str) -> Vec<Version> {
 #[test]
 fn only_the_chosen_version_must_be_readable() {
     for value in unreadable_values() {
-        let (mut history, api) = (shop(), MockApi::default());
+        let mut history = shop();
+        let api = MockApi::default();
         history.write(SETTINGS, Some(value.clone()));
         let unreadable = history.revision();
         history.put([object(SETTINGS, "ConfigMap", json!({"data": {"a": "2"}}))]);
@@ -60,7 +61,8 @@ fn only_the_chosen_version_must_be_readable() {
 
 #[test]
 fn later_version_that_is_unreadable_is_not_taken_for_a_deletion() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.delete(PASSWORD);
     history.write(PASSWORD, Some(RETIRED.into()));
     recover(&history, &api, PASSWORD);
@@ -80,7 +82,8 @@ fn unreadable_crd_hides_only_its_own_resource() {
 
 #[test]
 fn damaged_object_fails_alone_and_only_if_it_is_missing() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.write(PASSWORD, Some(DAMAGED.into()));
     history.write(&CRD.replace("databases", "queues"), Some(DAMAGED.into()));
     history.delete_all("/shop");
@@ -100,7 +103,8 @@ fn damaged_object_fails_alone_and_only_if_it_is_missing() {
 
 #[test]
 fn namespace_and_crd_under_a_retired_key_are_taken_from_their_next_version() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.write(NAMESPACE, Some(RETIRED.into()));
     history.write(CRD, Some(RETIRED.into()));
     history.delete(DATABASE);
@@ -116,7 +120,8 @@ fn namespace_and_crd_under_a_retired_key_are_taken_from_their_next_version() {
 
 #[test]
 fn object_that_was_reencrypted_while_terminating_is_recovered() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.ranges = vec![history.revision() + 1..=history.revision() + 3];
     history.write(SETTINGS, Some(RETIRED.into()));
     history.terminate(SETTINGS);
@@ -139,7 +144,8 @@ fn former_names_and_versions_of_a_crd_still_resolve() {
 
 #[test]
 fn most_deeply_nested_object_is_shown_and_recovered() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let spec = (1..CUSTOM_DEPTH_MAX).fold(Value::from("leaf"), |inner, _| json!({"a": inner}));
     history.put([object(DATABASE, "Database", json!({"spec": spec}))]);
     history.delete(DATABASE);

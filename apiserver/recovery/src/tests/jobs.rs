@@ -43,7 +43,8 @@ fn work_that_was_being_deleted_is_left_out() {
 #[test]
 fn started_job_returns_suspended_with_its_progress_even_if_the_deletion_made_it_fail() {
     let status = json!({"startTime": "then", "succeeded": 3, "completedIndexes": "0-2"});
-    let ((mut history, _), api) = (with(JOB, "Job", json!({"status": status})), MockApi::default());
+    let (mut history, _) = with(JOB, "Job", json!({"status": status}));
+    let api = MockApi::default();
     history.terminate(NAMESPACE);
     history.edit(JOB, &ended("Failed"));
     history.delete_all("/shop");
@@ -77,7 +78,8 @@ fn cron_job_that_was_suspended_since_stays_so() {
     let key = "batch/cronjobs/shop/nightly";
     let (mut history, revision) = with(key, "CronJob", json!({"spec": {"suspend": false}}));
     history.edit(key, &json!({"spec": {"suspend": true}}));
-    let (missing, existing) = (MockApi::default(), MockApi::default());
+    let missing = MockApi::default();
+    let existing = MockApi::default();
     existing.insert(key, history.get(key));
     for api in [missing, existing] {
         plan(&history, &api, NAMESPACE, revision, true).apply(&api);
@@ -91,7 +93,8 @@ fn pod_keeps_only_a_node_that_its_author_has_chosen() {
         ("f:nodeName", json!("a"), ""),
         ("f:containers", Value::Null, "it loses its spec.nodeName a, and is scheduled again"),
     ] {
-        let ((mut history, _), api) = (with(POD, "Pod", json!({"spec": {"nodeName": "a"}})), MockApi::default());
+        let (mut history, _) = with(POD, "Pod", json!({"spec": {"nodeName": "a"}}));
+        let api = MockApi::default();
         let mut managed = json!({"manager": "kubectl"});
         managed["fieldsV1"]["f:spec"][field] = json!({});
         history.edit(POD, &json!({"metadata": {"managedFields": [managed]}}));

@@ -29,7 +29,9 @@ pub fn object(key: &str, kind: &str, mut fields: Value) -> Value {
 }
 
 pub fn owned(mut object: Value, owner: &Value) -> Value {
-    let (api_version, kind, name) = (&owner["apiVersion"], &owner["kind"], object_meta(owner).name());
+    let api_version = &owner["apiVersion"];
+    let kind = &owner["kind"];
+    let name = object_meta(owner).name();
     let reference =
         json!({"apiVersion": api_version, "kind": kind, "name": name, "uid": uid(owner), "controller": true});
     object["metadata"]["ownerReferences"] = json!([reference]);

@@ -11,7 +11,8 @@ const VOLUME: &str = "core/persistentvolumes/disk";
 
 /// Returns a history in which `owner` owns the settings and both are deleted, and the revision before that.
 fn deleted_with_owner(key: &str, kind: &str, referenced_uid: &str) -> (History, Option<u64>) {
-    let (mut history, owner) = (shop(), object(key, kind, json!({})));
+    let mut history = shop();
+    let owner = object(key, kind, json!({}));
     let mut settings = owned(object(SETTINGS, "ConfigMap", json!({})), &owner);
     settings["metadata"]["ownerReferences"][0]["uid"] = referenced_uid.into();
     history.put([owner, settings]);
@@ -50,7 +51,8 @@ fn cluster_scoped_owner_is_created_only_on_request() {
 
 #[test]
 fn cluster_scoped_owner_that_exists_stays_the_owner() {
-    let ((history, revision), api) = (deleted_with_owner(VOLUME, "PersistentVolume", VOLUME), MockApi::default());
+    let (history, revision) = deleted_with_owner(VOLUME, "PersistentVolume", VOLUME);
+    let api = MockApi::default();
     api.insert(VOLUME, object(VOLUME, "PersistentVolume", json!({})));
     plan(&history, &api, SETTINGS, revision, false).apply(&api);
     assert_eq!(Vec::from_iter(owner_uids(&api.get(SETTINGS))), [VOLUME]);
@@ -71,7 +73,8 @@ fn permission_is_never_created_as_an_owner() {
 
 #[test]
 fn prerequisite_of_a_blocked_object_is_left_out() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let revision = history.revision();
     history.delete(CRD);
     history.delete(DATABASE);
@@ -92,7 +95,8 @@ fn object_in_another_namespace_is_no_dependent() {
 
 /// The database is deleted, and the garbage collector has not reached its password, which owns the settings.
 fn with_surviving_dependents() -> (History, MockApi) {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.put([owned(history.get(SETTINGS), &history.get(PASSWORD))]);
     history.delete(DATABASE);
     [CRD, NAMESPACE, PASSWORD, SETTINGS].into_iter().for_each(|key| api.insert(key, history.get(key)));
@@ -127,8 +131,10 @@ fn dependent_that_is_collected_after_the_plan_is_created() {
 
 #[test]
 fn surviving_replica_set_keeps_its_pods() {
-    let (mut history, api) = (shop(), MockApi::default());
-    let (deployment, set) = ("apps/deployments/shop/web", "apps/replicasets/shop/web-1");
+    let mut history = shop();
+    let api = MockApi::default();
+    let deployment = "apps/deployments/shop/web";
+    let set = "apps/replicasets/shop/web-1";
     history.delete(deployment);
     [NAMESPACE, set, "core/pods/shop/web-1-a"].into_iter().for_each(|key| api.insert(key, history.get(key)));
     recover(&history, &api, deployment);
@@ -147,7 +153,8 @@ fn orphaned_dependent_is_named_and_left_alone() {
 
 #[test]
 fn object_of_a_deleted_namespace_returns_with_dependents_that_went_before_it() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.terminate(NAMESPACE);
     history.delete_all("/shop/");
     history.delete(NAMESPACE);
@@ -157,9 +164,11 @@ fn object_of_a_deleted_namespace_returns_with_dependents_that_went_before_it() {
 
 #[test]
 fn naming_the_target_as_an_owner_brings_back_no_other_namespace() {
-    let (other, miner) = ("core/namespaces/other", "apps/deployments/other/miner");
+    let other = "core/namespaces/other";
+    let miner = "apps/deployments/other/miner";
     for deleted in [&[miner][..], &[other, miner], &[NAMESPACE, other, miner]] {
-        let (mut history, api) = (shop(), MockApi::default());
+        let mut history = shop();
+        let api = MockApi::default();
         let dependent = owned(object(miner, "Deployment", json!({})), &history.get(NAMESPACE));
         history.put([object(other, "Namespace", json!({})), dependent]);
         let revision = history.revision();

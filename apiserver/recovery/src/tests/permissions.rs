@@ -87,7 +87,8 @@ fn second_recovery_does_not_undo_a_revocation_after_the_first() {
 
 #[test]
 fn binding_that_was_revoked_after_the_end_of_the_history_stays_revoked() {
-    let ((history, revision), api) = (granted(), MockApi::default());
+    let (history, revision) = granted();
+    let api = MockApi::default();
     api.insert(NAMESPACE, history.get(NAMESPACE));
     assert!(!names(&plan(&history, &api, NAMESPACE, revision, false), Action::is_write).contains(&"on-call"));
 }
@@ -118,7 +119,8 @@ fn earlier_moment_grants_only_what_is_still_granted() {
     history.edit(NAMESPACE, &json!({"metadata": {"labels": level}}));
     history.edit(BINDING, &json!({"subjects": users(&["bob", "mallory"])}));
     history.edit(ROLE, &json!({"rules": [rule(&["get", "list"], "*")]}));
-    let (missing, existing) = (MockApi::default(), MockApi::default());
+    let missing = MockApi::default();
+    let existing = MockApi::default();
     [NAMESPACE, BINDING, ROLE].into_iter().for_each(|key| existing.insert(key, history.get(key)));
     for api in [missing, existing] {
         let plan = plan(&history, &api, NAMESPACE, revision, true);
@@ -132,7 +134,8 @@ fn earlier_moment_grants_only_what_is_still_granted() {
 
 #[test]
 fn named_role_is_rolled_back_with_a_note() {
-    let ((mut history, revision), api) = (granted(), MockApi::default());
+    let (mut history, revision) = granted();
+    let api = MockApi::default();
     let former = history.get(ROLE);
     history.edit(ROLE, &json!({"rules": []}));
     api.insert(ROLE, history.get(ROLE));
@@ -144,7 +147,8 @@ fn named_role_is_rolled_back_with_a_note() {
 
 #[test]
 fn replaced_token_does_not_return() {
-    let ((mut history, _), api) = (granted(), MockApi::default());
+    let (mut history, _) = granted();
+    let api = MockApi::default();
     history.edit(TOKEN, &json!({"data": {"token": "b2xk"}}));
     let revision = history.revision();
     history.edit(TOKEN, &json!({"data": {"token": "bmV3"}, "metadata": {"labels": {"rotated": "yes"}}}));
@@ -175,7 +179,8 @@ fn orphaned_binding_that_was_deleted_later_stays_revoked() {
 
 #[test]
 fn job_that_has_gone_is_no_uninstalled_application() {
-    let ((mut history, _), job) = (granted(), "batch/jobs/shop/report");
+    let (mut history, _) = granted();
+    let job = "batch/jobs/shop/report";
     history.put([object(job, "Job", json!({"spec": {"template": {"spec": {"serviceAccountName": "robot"}}}}))]);
     let revision = Some(history.revision());
     [job, TOKEN, ACCOUNT].into_iter().for_each(|key| history.delete(key));
@@ -184,7 +189,8 @@ fn job_that_has_gone_is_no_uninstalled_application() {
 
 #[test]
 fn plan_warns_of_permissions_from_a_history_that_ends_before_the_deletion() {
-    let ((mut history, revision), api) = (granted(), MockApi::default());
+    let (mut history, revision) = granted();
+    let api = MockApi::default();
     assert!(notes(&plan(&history, &api, NAMESPACE, revision, false), "on-call").contains("even if that was revoked"));
     history.terminate(NAMESPACE);
     assert_eq!(notes(&plan(&history, &api, NAMESPACE, revision, false), "on-call"), "");

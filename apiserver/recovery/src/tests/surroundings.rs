@@ -10,7 +10,9 @@ const SERVICE: &str = "core/services/shop/hook";
 
 #[test]
 fn history_of_another_cluster_is_an_error() {
-    let (mut history, api, system) = (shop(), MockApi::default(), "core/namespaces/kube-system");
+    let mut history = shop();
+    let api = MockApi::default();
+    let system = "core/namespaces/kube-system";
     history.put([object(system, "Namespace", json!({}))]);
     history.delete(SETTINGS);
     let selection = select(&history.reader(), &id(SETTINGS), None, false).unwrap();
@@ -22,7 +24,8 @@ fn history_of_another_cluster_is_an_error() {
 
 #[test]
 fn plan_names_the_cluster_scoped_objects_that_are_gone_too() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let binding = |name: &str| format!("rbac.authorization.k8s.io/clusterrolebindings/{name}");
     let keys = [binding("release"), binding("recreated"), "networking.k8s.io/ipaddresses/10.0.0.1".to_owned()];
     history.put(keys.iter().map(|key| object(key, "Any", json!({}))));
@@ -35,7 +38,8 @@ fn plan_names_the_cluster_scoped_objects_that_are_gone_too() {
 
 #[test]
 fn plan_foresees_taken_addresses_and_a_webhook_without_its_service() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let spec = json!({"clusterIPs": ["10.0.0.7"], "ports": [{"nodePort": 30007}], "healthCheckNodePort": 30008});
     history.put([object(SERVICE, "Service", json!({"spec": spec}))]);
     history.delete(SERVICE);

@@ -32,7 +32,8 @@ pub(super) fn bound(policy: &str) -> History {
 #[test]
 fn volume_is_reserved_for_its_claim_by_name_in_either_order() {
     for order in [[VOLUME, CLAIM], [CLAIM, VOLUME]] {
-        let (mut history, api) = (bound("Delete"), MockApi::default());
+        let mut history = bound("Delete");
+        let api = MockApi::default();
         history.delete(VOLUME);
         history.delete(CLAIM);
         order.into_iter().for_each(|target| drop(recover(&history, &api, target)));
@@ -59,7 +60,8 @@ fn volume_is_bound_to_a_claim_that_has_outlived_it_unless_that_is_being_deleted(
 
 #[test]
 fn overwritten_volume_keeps_its_claim_and_stays_retained() {
-    let (history, api) = (bound("Delete"), MockApi::default());
+    let history = bound("Delete");
+    let api = MockApi::default();
     let mut live = volume("Retain");
     live["spec"]["claimRef"]["uid"] = "new".into();
     live["metadata"]["labels"] = json!({"edited": "yes"});
@@ -71,14 +73,15 @@ fn overwritten_volume_keeps_its_claim_and_stays_retained() {
 
 #[test]
 fn snapshot_is_neither_deleted_nor_taken_again() {
-    let (mut history, api) = (shop(), MockApi::default());
-    let (snapshot, content) =
-        ("snapshot.storage.k8s.io/volumesnapshots/shop/monday", "snapshot.storage.k8s.io/volumesnapshotcontents/c");
+    let mut history = shop();
+    let api = MockApi::default();
+    let snapshot = "snapshot.storage.k8s.io/volumesnapshots/shop/monday";
+    let content = "snapshot.storage.k8s.io/volumesnapshotcontents/c";
     let spec = json!({"source": {"volumeHandle": "disk"}, "volumeSnapshotRef": {"name": "monday", "uid": snapshot}});
     let mut stored = object(content, "VolumeSnapshotContent", json!({"spec": spec, "status": {"snapshotHandle": "s"}}));
     stored["metadata"]["annotations"] = json!({"snapshot.storage.kubernetes.io/volumesnapshot-being-deleted": "yes"});
-    let (spec, status) =
-        (json!({"source": {"persistentVolumeClaimName": "data"}}), json!({"boundVolumeSnapshotContentName": "c"}));
+    let spec = json!({"source": {"persistentVolumeClaimName": "data"}});
+    let status = json!({"boundVolumeSnapshotContentName": "c"});
     history.put([stored, object(snapshot, "VolumeSnapshot", json!({"spec": spec, "status": status}))]);
     for target in [snapshot, content] {
         history.delete(target);
@@ -137,7 +140,8 @@ fn plan_warns_of_a_disk_that_the_provisioner_has_deleted() {
 
 #[test]
 fn earlier_moment_undoes_neither_retain_nor_a_binding() {
-    let (mut history, api) = (bound("Delete"), MockApi::default());
+    let mut history = bound("Delete");
+    let api = MockApi::default();
     history.edit(CLAIM, &json!({"spec": {"volumeName": null}}));
     let revision = history.revision();
     history.put([volume("Retain"), claim()]);
@@ -151,7 +155,8 @@ fn earlier_moment_undoes_neither_retain_nor_a_binding() {
 
 #[test]
 fn claim_precedes_the_pod_that_owns_it_and_outlives_a_finished_job() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let pod = object("core/pods/shop/bare-pod", "Pod", json!({}));
     let results = object("core/persistentvolumeclaims/shop/results", "PersistentVolumeClaim", json!({}));
     history.put([owned(claim(), &pod), owned(results, &history.get("batch/jobs/shop/migrate")), pod]);
@@ -166,7 +171,8 @@ fn claim_precedes_the_pod_that_owns_it_and_outlives_a_finished_job() {
 
 #[test]
 fn stateful_set_is_not_created_without_its_claims() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let claim = "core/persistentvolumeclaims/shop/data-db-0";
     let spec = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
     history.put([object("apps/statefulsets/shop/db", "StatefulSet", json!({"spec": spec}))]);
@@ -179,7 +185,8 @@ fn stateful_set_is_not_created_without_its_claims() {
 
 #[test]
 fn stateful_set_returns_with_its_deleted_claims() {
-    let (mut history, set) = (bound("Retain"), "apps/statefulsets/shop/db");
+    let mut history = bound("Retain");
+    let set = "apps/statefulsets/shop/db";
     let own = "core/persistentvolumeclaims/shop/data-db-0";
     let spec = json!({"volumeClaimTemplates": [{"metadata": {"name": "data"}}]});
     history.put([object(set, "StatefulSet", json!({"spec": spec})), object(own, "PersistentVolumeClaim", json!({}))]);
@@ -192,7 +199,8 @@ fn stateful_set_returns_with_its_deleted_claims() {
 
 #[test]
 fn volume_that_goes_after_the_plan_makes_the_result_partial() {
-    let (mut history, api) = (bound("Delete"), MockApi::default());
+    let mut history = bound("Delete");
+    let api = MockApi::default();
     history.delete(CLAIM);
     api.insert(VOLUME, volume("Delete"));
     let promising = plan(&history, &api, CLAIM, None, false);

@@ -31,7 +31,8 @@ fn with_revisions(history: &mut History, workload: Value, pods: &[u32]) {
 #[test]
 fn paused_or_stuck_deployment_returns_with_its_replica_sets() {
     for change in [json!({"paused": true}), json!({"template": {"metadata": {"labels": {"image": "bad"}}}})] {
-        let (mut history, api) = (shop(), MockApi::default());
+        let mut history = shop();
+        let api = MockApi::default();
         history.edit(REPLICA_SET, &json!({"spec": {"replicas": 3}}));
         history.edit(DEPLOYMENT, &json!({"spec": change}));
         history.delete_all("/shop");
@@ -47,7 +48,8 @@ fn paused_or_stuck_deployment_returns_with_its_replica_sets() {
 
 #[test]
 fn replica_set_does_not_return_to_a_deployment_that_has_moved_on() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     history.edit(DEPLOYMENT, &json!({"spec": {"paused": true}}));
     let revision = history.revision();
     history.delete(REPLICA_SET);
@@ -72,7 +74,8 @@ fn workload_in_a_rollout_is_not_created_as_an_owner_without_its_revisions() {
 
 #[test]
 fn stateful_set_returns_with_its_current_revision_and_its_pods() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let status = json!({"currentRevision": "db-1", "updateRevision": "db-2"});
     with_revisions(&mut history, object(SET, "StatefulSet", json!({"status": status})), &[1, 2]);
     history.delete_all("/shop");
@@ -86,7 +89,8 @@ fn stateful_set_returns_with_its_current_revision_and_its_pods() {
 
 #[test]
 fn pods_of_a_finished_rollout_are_left_to_the_controller() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     with_revisions(&mut history, object(SET, "StatefulSet", json!({})), &[2, 2]);
     history.delete(SET);
     assert_eq!(names(&plan(&history, &api, SET, None, false), Action::is_write), ["shop", "db-1", "db-2", "db"]);
@@ -94,7 +98,9 @@ fn pods_of_a_finished_rollout_are_left_to_the_controller() {
 
 #[test]
 fn unfinished_rollout_of_a_daemon_set_is_halted() {
-    let (mut history, api, key) = (shop(), MockApi::default(), "apps/daemonsets/shop/db");
+    let mut history = shop();
+    let api = MockApi::default();
+    let key = "apps/daemonsets/shop/db";
     let spec = json!({"updateStrategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1}}});
     with_revisions(&mut history, object(key, "DaemonSet", json!({"spec": spec})), &[1, 2]);
     history.delete_all("/shop");
@@ -108,7 +114,8 @@ fn unfinished_rollout_of_a_daemon_set_is_halted() {
 
 #[test]
 fn replica_set_with_an_edited_template_returns_with_its_pods() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let running = |image: &str| json!({"spec": {"containers": [{"image": image}]}});
     let set = object("apps/replicasets/shop/bare", "ReplicaSet", json!({"spec": {"template": running("app:2")}}));
     history.put([owned(object("core/pods/shop/bare-a", "Pod", running("app:1")), &set), set]);
@@ -120,7 +127,8 @@ fn replica_set_with_an_edited_template_returns_with_its_pods() {
 #[test]
 fn earlier_moment_does_not_scale_away_claims() {
     for (policy, replicas) in [("Delete", 3), ("Retain", 1)] {
-        let (mut history, api) = (shop(), MockApi::default());
+        let mut history = shop();
+        let api = MockApi::default();
         let spec = json!({"replicas": 1, "persistentVolumeClaimRetentionPolicy": {"whenScaled": policy}});
         history.put([object(SET, "StatefulSet", json!({"spec": spec}))]);
         let revision = history.revision();
@@ -135,7 +143,9 @@ fn earlier_moment_does_not_scale_away_claims() {
 
 #[test]
 fn quota_precedes_workloads_and_admits_what_it_had_admitted() {
-    let (mut history, api, key) = (shop(), MockApi::default(), "core/resourcequotas/shop/limits");
+    let mut history = shop();
+    let api = MockApi::default();
+    let key = "core/resourcequotas/shop/limits";
     let hard = json!({"pods": "3", "count/deployments.apps": "0"});
     let status = json!({"hard": hard, "used": {"pods": "3", "count/deployments.apps": "1"}});
     let quota = object(key, "ResourceQuota", json!({"spec": {"hard": hard}, "status": status}));
@@ -152,7 +162,8 @@ fn quota_precedes_workloads_and_admits_what_it_had_admitted() {
 
 #[test]
 fn workload_that_a_quota_had_held_back_returns_last() {
-    let (mut history, api) = (shop(), MockApi::default());
+    let mut history = shop();
+    let api = MockApi::default();
     let status = json!({"conditions": [{"type": "ReplicaFailure", "status": "True"}]});
     history.put([object("apps/deployments/shop/many", "Deployment", json!({"status": status}))]);
     with_revisions(&mut history, object(SET, "StatefulSet", json!({})), &[1]);

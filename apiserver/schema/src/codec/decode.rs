@@ -186,7 +186,8 @@ impl<'s, 't> Decoder<'s, 't> {
         self.enter_container()?;
         let lenient = std::mem::replace(&mut self.lenient, object.custom);
         let mut seen: SmallVec<[u64; 2]> = SmallVec::from_elem(0, object.fields.len().div_ceil(64));
-        let (mut members, mut empty) = (Members::for_fields(object.fields.len()), Members::default());
+        let mut members = Members::for_fields(object.fields.len());
+        let mut empty = Members::default();
         let mut pruned = Vec::new();
         let mut expected = 0;
         let mut first = true;
@@ -339,7 +340,8 @@ impl<'s, 't> Decoder<'s, 't> {
         self.enter_container()?;
         let mut bytes = Vec::new();
         while self.reader.next_element(b']', bytes.is_empty())? {
-            let (first, start) = (self.reader.peek(), self.reader.position());
+            let first = self.reader.peek();
+            let start = self.reader.position();
             self.reader.skip(self.depth)?;
             let text = self.reader.since(start);
             let byte = text.parse::<u8>().ok();

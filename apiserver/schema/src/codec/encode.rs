@@ -180,7 +180,8 @@ impl Encoder<'_> {
     fn encode_custom_metadata(&mut self, members: &Map) {
         let brace_offset = self.out.len();
         self.out.push(b'{');
-        let (mut needs_comma, mut has_version_offset) = (false, false);
+        let mut needs_comma = false;
+        let mut has_version_offset = false;
         for (key, value) in members {
             if needs_comma {
                 self.out.push(b',');

@@ -194,7 +194,8 @@ impl Indenter {
         if byte.is_ascii_whitespace() {
             return;
         }
-        let (opened, closes) = (self.position == Position::AfterOpening, matches!(byte, b'}' | b']'));
+        let opened = self.position == Position::AfterOpening;
+        let closes = matches!(byte, b'}' | b']');
         self.depth = self.depth.saturating_sub(closes.into());
         if opened != closes {
             new_line(self.depth, out);
@@ -230,7 +231,8 @@ mod tests {
     #[test]
     fn a_character_is_escaped_alike_within_a_long_string() {
         for character in (0..128).map(char::from).chain(['\u{2028}']) {
-            let (alone, padding) = (printed(&character.to_string().into()), "a".repeat(20));
+            let alone = printed(&character.to_string().into());
+            let padding = "a".repeat(20);
             let expected = format!("\"{padding}{}{padding}\"", &alone[1..alone.len() - 1]);
             assert_eq!(printed(&format!("{padding}{character}{padding}").into()), expected);
         }
@@ -265,11 +267,13 @@ mod tests {
 
     #[test]
     fn indentation_does_not_depend_on_the_pieces() {
-        let (json, mut whole) = (br#"{"a":{},"b":[[],[{}]],"c":["\\","\"]",1.5,null]}"#, Vec::new());
+        let json = br#"{"a":{},"b":[[],[{}]],"c":["\\","\"]",1.5,null]}"#;
+        let mut whole = Vec::new();
         pretty(json, &mut whole);
         assert_eq!(whole, format!("{:#}", crate::codec::parse(json).unwrap()).as_bytes());
         for len in 1..json.len() {
-            let (mut indenter, mut out) = (Indenter::default(), Vec::new());
+            let mut indenter = Indenter::default();
+            let mut out = Vec::new();
             json.chunks(len).for_each(|piece| indenter.write(piece, &mut out));
             assert_eq!(out, whole, "pieces of {len}");
         }

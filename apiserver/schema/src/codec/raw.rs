@@ -6,7 +6,8 @@ use crate::model::lazy::Source;
 
 /// Makes a list or map remember the JSON from which it was decoded, if printing it would give another text.
 pub(crate) fn keep_text(value: Value, sent: &[u8]) -> Value {
-    let (json, mut printed) = (compact(sent), Vec::with_capacity(sent.len()));
+    let json = compact(sent);
+    let mut printed = Vec::with_capacity(sent.len());
     print(&value, &mut printed);
     // Every reader of the stored text must see the value that was validated.
     let is_unambiguous = || document::parse_strictly(&json).is_some_and(|parsed| parsed.duplicates.is_empty());
@@ -25,7 +26,9 @@ pub fn size_as_sent(raw: &Value) -> usize {
 
 /// Removes the space between tokens and escapes HTML, as Go does with raw JSON.
 pub(crate) fn compact(json: &[u8]) -> Vec<u8> {
-    let (mut out, mut in_string, mut is_escaped) = (Vec::with_capacity(json.len()), false, false);
+    let mut out = Vec::with_capacity(json.len());
+    let mut in_string = false;
+    let mut is_escaped = false;
     for &byte in json {
         in_string ^= byte == b'"' && !is_escaped;
         is_escaped = byte == b'\\' && !is_escaped;
@@ -54,7 +57,8 @@ mod tests {
         let schema = catalog().kind("apps", "v1", "ControllerRevision").unwrap();
         for (sent, expected) in [(r#"{"z": 1.0, "a": 1}"#, r#"{"z":1.0,"a":1}"#), (r#"{"a":1,"a":2}"#, r#"{"a":2}"#)] {
             let revision = codec::decode_json(format!(r#"{{"data":{sent}}}"#).as_bytes(), &schema).unwrap().value;
-            let (mut message, mut json) = (Vec::new(), Vec::new());
+            let mut message = Vec::new();
+            let mut json = Vec::new();
             protobuf::encode(&revision, &schema, &mut message);
             codec::encode(&protobuf::decode(&message, &schema).unwrap(), &schema, &mut json);
             assert!(String::from_utf8(json).unwrap().contains(expected), "{sent}");

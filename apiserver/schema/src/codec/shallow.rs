@@ -39,7 +39,8 @@ pub(crate) fn value(json: &str, at: usize) -> Shallow {
 
 /// Returns the keys of the map at the offset `at`, each with the offset of its value.
 pub(crate) fn members(json: &str, at: usize) -> Vec<(Key, usize)> {
-    let (mut reader, mut members) = (reader_at(json, at), Vec::new());
+    let mut reader = reader_at(json, at);
+    let mut members = Vec::new();
     let _ = reader.expect(b'{');
     while reader.next_element(b'}', members.is_empty()).unwrap_or(false)
         && let Ok(key) = reader.key()
@@ -64,7 +65,8 @@ fn reader_at(json: &str, at: usize) -> Reader<'_> {
 }
 
 fn skip_value(reader: &mut Reader<'_>) -> Option<Range<usize>> {
-    let (first, start) = (reader.peek(), reader.position());
+    let first = reader.peek();
+    let start = reader.position();
     match first {
         b'{' | b'[' => reader.advance_by(skip::container_len(reader.rest().as_bytes())?),
         _ => reader.skip(0).ok()?,

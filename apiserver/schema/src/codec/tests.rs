@@ -395,7 +395,8 @@ fn deep_values_are_rejected_without_stack_overflow() {
 /// Every object in the recorded responses survives decoding and encoding.
 #[test]
 fn recorded_responses_round_trip() {
-    let (mut objects, mut partial) = (0, 0);
+    let mut objects = 0;
+    let mut partial = 0;
     let mut failures = Vec::new();
     for entry in std::fs::read_dir(recordings()).unwrap() {
         let path = entry.unwrap().path();
@@ -499,7 +500,8 @@ fn fill_placeholders(value: &Value, schema: &Schema) -> Value {
 #[test]
 fn upstream_samples_round_trip() {
     let Some(folder) = kuorum_test_support::tools::upstream_fixtures() else { return };
-    let (mut same, mut failures) = (0, Vec::new());
+    let mut same = 0;
+    let mut failures = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
         let file = path.file_name().unwrap().to_string_lossy().into_owned();
@@ -589,7 +591,8 @@ fn empty_fields_are_visible_only_as_sent() {
 #[test]
 fn fields_that_are_not_a_set_are_kept() {
     let schema = crate::catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ManagedFieldsEntry").unwrap();
-    let (json, mut out) = (br#"{"fieldsV1":{"a":1}}"#, Vec::new());
+    let json = br#"{"fieldsV1":{"a":1}}"#;
+    let mut out = Vec::new();
     encode(&decode_json(json, &schema).unwrap().value, &schema, &mut out);
     assert_eq!(out, json);
 }

@@ -124,7 +124,8 @@ fn items(value: &Value) -> &[Value] {
 
 /// Visits the union of the keys of two sorted maps, with the value from each side.
 fn zip<'a>(old: &'a Map, new: &'a Map, mut visit: impl FnMut(&'a Key, Option<&'a Value>, Option<&'a Value>)) {
-    let (mut a, mut b) = (old.iter().peekable(), new.iter().peekable());
+    let mut a = old.iter().peekable();
+    let mut b = new.iter().peekable();
     loop {
         let order = match (a.peek(), b.peek()) {
             (Some((x, _)), Some((y, _))) => x.cmp(y),
@@ -203,7 +204,8 @@ impl CompareWalker {
 
     fn compare_structs(&self, object: &Object, position: FieldPosition, old: &Value, new: &Value) -> Diff {
         let mut diff = Diff::default();
-        let (old, new) = (members(old), members(new));
+        let old = members(old);
+        let new = members(new);
         // A field that is absent in both is the same in both.
         zip(old, new, |name, before, after| {
             if !position.is_tracked(name) {

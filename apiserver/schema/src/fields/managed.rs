@@ -286,7 +286,8 @@ impl Conflicts {
     /// Builds the list from each manager and its conflicting fields.
     pub(super) fn new(mut owners: Vec<(ManagedFieldsEntry, FieldSet)>) -> Conflicts {
         owners.sort_by_cached_key(|(entry, _)| entry.sort_key());
-        let (mut conflicts, mut bytes) = (Conflicts { listed: Vec::new(), total: 0 }, 0);
+        let mut conflicts = Conflicts { listed: Vec::new(), total: 0 };
+        let mut bytes = 0;
         for (entry, set) in &owners {
             let manager = entry.describe();
             set.for_each_member(&mut |path| {

@@ -72,8 +72,10 @@ fn positions_by_key<'k>(items: &'k [(String, &Value)]) -> HashMap<&'k str, Optio
 /// order.
 fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
     let typed = if let Relation::Keyed(list) = relation { TypeUse::new(list.items()) } else { deduced() };
-    let (left, right) = (keyed_items(relation, live), keyed_items(relation, config));
-    let (in_left, in_right) = (positions_by_key(&left), positions_by_key(&right));
+    let left = keyed_items(relation, live);
+    let right = keyed_items(relation, config);
+    let in_left = positions_by_key(&left);
+    let in_right = positions_by_key(&right);
     if in_left.len() == left.len() && left.iter().map(|(key, _)| key).eq(right.iter().map(|(key, _)| key)) {
         return left.iter().zip(&right).map(|((_, live), (_, config))| merge_values(typed, live, config)).collect();
     }
@@ -85,13 +87,15 @@ fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
         Some(at) => merge_values(typed, left[at].1, config),
         None => config.clone(),
     };
-    let (mut l, mut r) = (0, 0);
+    let mut l = 0;
+    let mut r = 0;
     while l < left.len() || r < right.len() {
         if let (Some((left_key, _)), Some((right_key, value))) = (left.get(l), right.get(r)) {
             if left_key == right_key {
                 done.insert(right_key);
                 out.push(join(right_key, value));
-                (l, r) = (l + 1, r + 1);
+                l += 1;
+                r += 1;
                 next_shared = shared.next();
                 continue;
             }

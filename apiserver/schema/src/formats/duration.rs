@@ -34,7 +34,8 @@ pub fn parse_duration(text: &str) -> Option<i64> {
     parse_go_duration(text).or_else(|| {
         let mut sum: Option<i64> = None;
         for term in TERM.captures_iter(text) {
-            let (count, unit) = (term[1].parse::<i64>().ok()?, term[2].to_ascii_lowercase());
+            let count = term[1].parse::<i64>().ok()?;
+            let unit = term[2].to_ascii_lowercase();
             let known = UNITS.iter().find(|(short, long, _)| short.contains(&unit.as_str()) || unit.starts_with(long));
             if let Some((.., nanos)) = known {
                 sum = Some(sum.unwrap_or(0).wrapping_add(count.wrapping_mul(*nanos)));

@@ -65,7 +65,8 @@ fn quoted_string(text: &str) -> Option<&str> {
 
 /// Spaces and comments in parentheses, which may be nested.
 fn comments(text: &str) -> Option<&str> {
-    let (mut chars, mut depth) = (text.chars(), 0_usize);
+    let mut chars = text.chars();
+    let mut depth = 0_usize;
     while depth > 0 || chars.as_str().starts_with([' ', '\t', '(']) {
         match chars.next()? {
             '(' => depth += 1,

@@ -82,7 +82,8 @@ fn parts_without_a_dropped_field_stay_unparsed_parts_of_the_stored_object() {
 fn a_field_is_unknown_to_a_release_that_lacks_it_unless_it_is_stored() {
     let mount = json!({"name": "v", "bindMountOptions": ["noexec"]});
     let pod = |mount: Value| json!({"spec": {"containers": [{"name": "a"}, {"volumeMounts": [mount]}], "schedulingGroup": {}}});
-    let (given, schema) = (pod(mount), pod_schema());
+    let given = pod(mount);
+    let schema = pod_schema();
     let error = r#"unknown field "spec.containers[1].volumeMounts[0].bindMountOptions""#;
     for (release, old, errors, expected) in [
         (V1_36, &Value::Null, &[error][..], &pod(json!({"name": "v"}))),

@@ -95,7 +95,8 @@ fn find_member(json: &str, name: &str, container_len: impl Fn(usize, &[u8]) -> O
     let mut first = true;
     while reader.next_element(b'}', std::mem::take(&mut first)).ok()? {
         let key = reader.key().ok()?;
-        let (next, start) = (reader.peek(), reader.position());
+        let next = reader.peek();
+        let start = reader.position();
         match next {
             b'{' | b'[' => reader.advance_by(container_len(start, reader.rest().as_bytes())?),
             _ => reader.skip(0).ok()?,

@@ -129,7 +129,8 @@ impl<'t> Reader<'t> {
     fn escaped_string(&mut self, start: usize, first_escape: usize) -> Result<Cow<'t, str>, NotJson> {
         let bytes = self.text.as_bytes();
         let mut out = String::with_capacity(first_escape - start + 32);
-        let (mut copied, mut at) = (start, first_escape);
+        let mut copied = start;
+        let mut at = first_escape;
         loop {
             match bytes.get(at) {
                 Some(b'"') => {

@@ -20,7 +20,8 @@ pub(crate) fn container_len(json: &[u8]) -> Option<usize> {
 
 /// Returns how deeply the lists and maps of `json` are nested.
 pub(crate) fn depth(json: &[u8]) -> usize {
-    let (mut depth, mut deepest) = (0_usize, 0);
+    let mut depth = 0_usize;
+    let mut deepest = 0;
     find_bracket(json, |_, opens| {
         depth = if opens { depth + 1 } else { depth.saturating_sub(1) };
         deepest = deepest.max(depth);
@@ -31,7 +32,9 @@ pub(crate) fn depth(json: &[u8]) -> usize {
 
 /// Returns the lists and maps of at least `len_min` bytes down to a depth of `depth_max`, ordered by their start.
 pub(super) fn large_containers(json: &[u8], len_min: usize, depth_max: usize) -> Vec<Range<u32>> {
-    let (mut found, mut starts, mut depth) = (Vec::new(), vec![0; depth_max + 1], 0_usize);
+    let mut found = Vec::new();
+    let mut starts = vec![0; depth_max + 1];
+    let mut depth = 0_usize;
     find_bracket(json, |at, opens| {
         if opens {
             starts.get_mut(depth).into_iter().for_each(|start| *start = at);
@@ -55,7 +58,8 @@ fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Opti
     let mut last = [b' '; 8];
     last[..rest.len()].copy_from_slice(rest);
     // Each is 1 if the previous word ended within a string, or with a backslash that escapes the next byte.
-    let (mut in_string, mut escaping) = (0, 0);
+    let mut in_string = 0;
+    let mut escaping = 0;
     let mut index = 0;
     while index <= words.len() {
         if index % SKIP_INTERVAL == SKIP_INTERVAL - 1 && (in_string, escaping) == (1, 0) {
@@ -69,7 +73,8 @@ fn find_bracket(json: &[u8], mut found: impl FnMut(usize, bool) -> bool) -> Opti
         let quotes = bytes_equal(word, b'"') & !(backslashes << 8 | escaping);
         // The multiplication gives each byte the number of quotes up to it.
         let strings = (quotes ^ in_string).wrapping_mul(ONES) & ONES;
-        (in_string, escaping) = (strings >> 56, backslashes >> 56);
+        in_string = strings >> 56;
+        escaping = backslashes >> 56;
         // The bit 0x20 is all that distinguishes brackets from braces.
         let braces = word | (ONES * 0x20);
         let opens = bytes_equal(braces, b'{');

@@ -400,7 +400,8 @@ mod tests {
     fn unset_fields_are_encoded_as_in_the_release() {
         let [old, new] = [34, 35].map(|minor| {
             let schema = |group, kind| catalog().kind_in(Release::new(minor), group, "v1", kind).unwrap();
-            let (mut json, mut message) = (Vec::new(), Vec::new());
+            let mut json = Vec::new();
+            let mut message = Vec::new();
             crate::codec::encode(&crate::json!({}), &schema("resource.k8s.io", "ResourceSlice"), &mut json);
             let crd = crate::json!({"status": {"conditions": [{"type": "Established"}]}});
             crate::protobuf::encode(&crd, &schema("apiextensions.k8s.io", "CustomResourceDefinition"), &mut message);

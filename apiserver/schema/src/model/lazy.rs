@@ -221,7 +221,8 @@ impl<'d> Parser<'d> {
         depth: usize,
         mut read: impl FnMut(&mut Self, usize) -> Result<(), NotJson>,
     ) -> Result<(), NotJson> {
-        let (mut first, mut next) = (true, 0);
+        let mut first = true;
+        let mut next = 0;
         while self.reader.next_element(b'}', std::mem::take(&mut first))? {
             match object.position_from(next, &self.reader.key()?) {
                 Some(position) => {

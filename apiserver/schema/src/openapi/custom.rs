@@ -128,7 +128,8 @@ fn unfold_int_or_string(schema: &JsonMap) -> JsonMap {
 fn to_v2(schema: &JsonMap) -> JsonMap {
     let is = |schema: &Value, key: &str| schema.get(key) == Some(&Value::Bool(true));
     let is_set = |key: &str| schema.get(key) == Some(&Value::Bool(true));
-    let (nullable, preserves) = (is_set("nullable"), is_set(PRESERVES));
+    let nullable = is_set("nullable");
+    let preserves = is_set(PRESERVES);
     let mut out = schema.clone();
     out.retain(|key, _| match key.as_str() {
         "allOf" | "anyOf" | "oneOf" | "not" | "nullable" | "default" => false,

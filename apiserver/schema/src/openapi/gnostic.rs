@@ -37,7 +37,8 @@ enum FieldEncoding {
 /// Appends the members that are present and have the expected type.
 fn write_message(json: &Value, fields: Fields, out: &mut Vec<u8>) {
     for (name, number, encoding) in fields {
-        let (number, value) = (*number, &json[*name]);
+        let number = *number;
+        let value = &json[*name];
         match (encoding, value) {
             (FieldEncoding::Extensions, _) => {
                 for (name, value) in members(json).filter(|(member, _)| member.starts_with(name)) {

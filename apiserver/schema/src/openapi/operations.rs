@@ -415,7 +415,8 @@ impl Builder<'_> {
     }
 
     fn subresource_verb(&self, verb: Verb, subresource: &Subresource, title: &str) -> Option<Operation> {
-        let (kind, name) = (&self.resource.kind, &subresource.name);
+        let kind = &self.resource.kind;
+        let name = &subresource.name;
         let definition = super::definition_of(&subresource.group, &subresource.version, &subresource.kind)
             .unwrap_or_else(|| self.resource.definition());
         let text = |action| format!("{action} {name} of the specified {kind}");

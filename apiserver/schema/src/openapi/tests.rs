@@ -186,7 +186,8 @@ fn v3_of_a_custom_resource_matches_upstream() {
     remove_descriptions(&mut expected);
     remove_descriptions(&mut actual);
     for part in ["info", "openapi", "paths", "components"] {
-        let (expected, actual) = (&expected[part], &actual[part]);
+        let expected = &expected[part];
+        let actual = &actual[part];
         assert_eq!(actual, expected, "{part}");
     }
 }

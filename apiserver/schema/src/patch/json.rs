@@ -90,7 +90,8 @@ impl JsonPatch {
                 )));
             }
         };
-        let (mut strict_errors, mut duplicates) = (Vec::new(), document.duplicates.iter().peekable());
+        let mut strict_errors = Vec::new();
+        let mut duplicates = document.duplicates.iter().peekable();
         let mut operations = Vec::with_capacity(items.len());
         for (index, item) in items.into_iter().enumerate() {
             // Errors are reported in the order of the operations.
@@ -231,7 +232,9 @@ impl Operation {
                 Err(format!("json: cannot unmarshal {kind} into Go struct field jsonPatchOp.{name} of type string"))
             }
         };
-        let (kind, path, from) = (text("op")?, text("path")?, text("from")?);
+        let kind = text("op")?;
+        let path = text("path")?;
+        let from = text("from")?;
         let kind = match kind.as_deref() {
             Some("add") => Kind::Add,
             Some("remove") => Kind::Remove,
@@ -262,14 +265,16 @@ impl Operation {
                 Ok(())
             }
             Kind::Move => {
-                let (from, path) = (self.from()?, self.path()?);
+                let from = self.from()?;
+                let path = self.path()?;
                 let value = remove(doc, from, budget)?;
                 add(doc, path, value, budget)?;
                 budget.track_depth(doc, path, budget.depth.saturating_sub(levels(from)));
                 Ok(())
             }
             Kind::Copy => {
-                let (from, path) = (self.from()?, self.path()?);
+                let from = self.from()?;
+                let path = self.path()?;
                 let value = get(doc, from)?;
                 budget.record_copy(value)?;
                 let (value, value_depth) = (value.clone(), depth(value));

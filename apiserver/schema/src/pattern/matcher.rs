@@ -50,7 +50,9 @@ impl Program {
     pub fn find_all<'t>(&self, text: &'t str, limit: usize) -> Vec<&'t str> {
         let reached = vec![0; self.instructions.len()];
         let mut search = Search { program: self, text, reached, step: 0, stack: Vec::new() };
-        let (mut matches, mut from, mut last_end) = (Vec::new(), 0, None);
+        let mut matches = Vec::new();
+        let mut from = 0;
+        let mut last_end = None;
         while matches.len() < limit
             && from <= text.len()
             && let Some(found) = search.find(from)
@@ -132,7 +134,8 @@ impl Compiler {
     fn repetition(&mut self, repetition: &Repetition, next: Address) -> Compiled {
         let Repetition { min, max, greedy, sub } = repetition;
         let optional = |body| if *greedy { Instruction::Split(body, next) } else { Instruction::Split(next, body) };
-        let (mut start, mut copies) = (next, *min);
+        let mut start = next;
+        let mut copies = *min;
         if let Some(max) = max {
             for _ in *min..*max {
                 let body = self.compile(sub, start)?;
@@ -151,7 +154,8 @@ impl Compiler {
 
 /// Evaluates an assertion at a byte offset. Returns `None` for those that Go lacks.
 fn holds(look: Look, text: &[u8], at: usize) -> Option<bool> {
-    let (before, after) = (text[..at].last(), text.get(at));
+    let before = text[..at].last();
+    let after = text.get(at);
     let is_word = |byte: Option<&u8>| byte.is_some_and(|byte| byte.is_ascii_alphanumeric() || *byte == b'_');
     Some(match look {
         Look::Start => before.is_none(),
@@ -185,7 +189,9 @@ impl Search<'_> {
     /// Returns the leftmost match at or after the byte offset `at`.
     fn find(&mut self, mut at: usize) -> Option<Range<usize>> {
         let program = self.program;
-        let (mut threads, mut survivors, mut found) = (Vec::new(), Vec::new(), None);
+        let mut threads = Vec::new();
+        let mut survivors = Vec::new();
+        let mut found = None;
         self.next_step();
         loop {
             if found.is_none() && (at == 0 || !program.is_anchored) {

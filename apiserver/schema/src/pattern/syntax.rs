@@ -20,7 +20,8 @@ type Rest<'p> = Result<&'p str, SyntaxError<'p>>;
 /// The first mistake, in Go's words.
 pub fn check_syntax(pattern: &str) -> Result<(), SyntaxError<'_>> {
     // The highest product of counts in each open group, and that of the operand which a repetition would apply to.
-    let (mut groups, mut operand) = (Vec::<u32>::new(), None);
+    let mut groups = Vec::<u32>::new();
+    let mut operand = None;
     let mut text = pattern;
     while let Some(first) = text.chars().next() {
         (text, operand) = match (first, repetition(text)?) {

@@ -60,7 +60,8 @@ fn decodes_numbers_ports_and_quantities() {
 #[test]
 fn upstream_samples_round_trip() {
     let Some(samples) = kuorum_test_support::tools::upstream_fixtures() else { return };
-    let (mut differing, mut rewritten) = (Vec::new(), Vec::new());
+    let mut differing = Vec::new();
+    let mut rewritten = Vec::new();
     let mut count = 0;
     for entry in std::fs::read_dir(samples).unwrap() {
         let path = entry.unwrap().path();

@@ -163,7 +163,8 @@ impl<'t> Parser<'t> {
                     return Err(parser_error(mark.line, "found incompatible YAML document"));
                 }
                 TokenKind::TagDirective { handle, prefix } => {
-                    let (handle, prefix) = (handle.clone(), prefix.clone());
+                    let handle = handle.clone();
+                    let prefix = prefix.clone();
                     if self.tag_prefixes.insert(handle, prefix).is_some() {
                         return Err(parser_error(mark.line, "found duplicate %TAG directive"));
                     }
@@ -263,7 +264,8 @@ impl<'t> Parser<'t> {
                 TokenKind::Tag { handle, suffix } if !tagged => {
                     tagged = true;
                     let prefix = if handle.is_empty() { Some("") } else { None };
-                    let (handle, suffix) = (handle.clone(), suffix.clone());
+                    let handle = handle.clone();
+                    let suffix = suffix.clone();
                     let prefix = prefix.or_else(|| self.tag_prefixes.get(&handle).map(|prefix| &**prefix));
                     let prefix = prefix.ok_or_else(|| parser_error(mark.line, "found undefined tag handle"))?;
                     properties.tag = Some(format!("{prefix}{suffix}"));

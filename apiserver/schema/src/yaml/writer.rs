@@ -9,7 +9,8 @@ use crate::value::Key;
 
 /// Returns `value` as a YAML document with a final newline.
 pub fn write(value: &Value) -> String {
-    let (mut writer, mut out) = (Writer::new(value.to_string().into()), String::new());
+    let mut writer = Writer::new(value.to_string().into());
+    let mut out = String::new();
     while writer.write_next(&mut out) {}
     out
 }

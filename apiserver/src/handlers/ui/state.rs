@@ -124,7 +124,8 @@ fn backups(members: &[MemberState]) -> Value {
     let mut lags = BTreeMap::new();
     for backup in members.iter().flat_map(|member| &member.status).flat_map(|status| &status.backups) {
         let (lag_ms, connected) = lags.entry(backup.name.as_str()).or_insert((backup.lag_ms, false));
-        (*lag_ms, *connected) = (backup.lag_ms.min(*lag_ms), *connected || backup.connected);
+        *lag_ms = backup.lag_ms.min(*lag_ms);
+        *connected = *connected || backup.connected;
     }
     let entry = |(name, (lag_ms, connected)): (&str, (u64, bool))| {
         let is_behind = lag_ms > BACKUP_LAG_MAX_MS;

@@ -64,7 +64,8 @@ fn reads_store(options: &ListOptions) -> bool {
 
 /// Returns the cache of the requested resource, once it is loaded.
 pub fn resource(request: &Request) -> Option<Resource> {
-    let (app, info) = (&request.app, request.info());
+    let app = &request.app;
+    let info = request.info();
     let kinds = app.kinds.load();
     let kind = kinds.registry.resource(info.group, info.version, info.resource)?;
     app.store.resource(&kind.storage_prefix).filter(Resource::is_loaded)

@@ -66,7 +66,8 @@ impl Kubelet {
 
 /// Returns the requested container, or the pod's only one. Otherwise fails with 400. Upstream: `validateContainer`.
 pub fn resolve_container<'a>(pod: &'a Value, requested: &'a str) -> Result<&'a str, ApiError> {
-    let (name, spec) = (object_meta(pod).name(), Pod::of(pod).spec());
+    let name = object_meta(pod).name();
+    let spec = Pod::of(pod).spec();
     let names: Vec<&str> = all_containers(spec).map(|(_, _, container)| container.name()).collect();
 
     if !requested.is_empty() {

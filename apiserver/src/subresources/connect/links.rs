@@ -63,9 +63,10 @@ impl LinkRewriter {
     pub async fn rewrite(self, mut response: Response) -> Result<Response, ApiError> {
         let headers = response.headers();
         let header = |name| headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default();
-        let (is_html, encoding) =
-            (header(CONTENT_TYPE).split(';').next().map(str::trim) == Some("text/html"), header(CONTENT_ENCODING));
-        let (gzipped, readable) = (encoding == "gzip", matches!(encoding, "" | "gzip"));
+        let is_html = header(CONTENT_TYPE).split(';').next().map(str::trim) == Some("text/html");
+        let encoding = header(CONTENT_ENCODING);
+        let gzipped = encoding == "gzip";
+        let readable = matches!(encoding, "" | "gzip");
         if let Some(location) = self.rewrite_url(header(LOCATION)) {
             proxy::set_header(response.headers_mut(), LOCATION, &location);
         }
@@ -114,12 +115,14 @@ impl LinkRewriter {
     /// Rewrites a tag that can have links. Returns `None` for anything else.
     fn rewrite_tag(&self, captures: &Captures<'_>) -> Option<Vec<u8>> {
         let mut groups = captures.iter().skip(1).flatten().map(|group| group.as_bytes());
-        let (name, attributes, content) =
-            (str::from_utf8(groups.next()?).ok()?.to_lowercase(), groups.next()?, groups.next()?);
+        let name = str::from_utf8(groups.next()?).ok()?.to_lowercase();
+        let attributes = groups.next()?;
+        let content = groups.next()?;
         let links: Vec<&str> =
             LINKS.iter().filter(|(_, tags)| tags.contains(&name.as_str())).map(|(link, _)| *link).collect();
         links.first()?;
-        let (mut tag, mut end) = (format!("<{name}"), 0);
+        let mut tag = format!("<{name}");
+        let mut end = 0;
         for attribute in ATTRIBUTE.captures_iter(attributes) {
             let key = str::from_utf8(&attribute[1]).ok()?.to_lowercase();
             let value =
@@ -134,7 +137,8 @@ impl LinkRewriter {
 
     /// Rewrites a URL. Returns `None` if it is relative or points to another host.
     fn rewrite_url(&self, url: &str) -> Option<String> {
-        let (mut origin, mut local) = ("", url);
+        let mut origin = "";
+        let mut local = url;
         if let Some(rest) = ["http://", "https://", "//"].iter().find_map(|scheme| url.strip_prefix(scheme)) {
             let host;
             (host, local) = rest.split_at(rest.find('/')?);

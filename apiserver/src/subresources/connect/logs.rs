@@ -24,7 +24,8 @@ const ALL_STREAMS: &str = "All";
 const STREAMS: [&str; 3] = [ALL_STREAMS, "Stderr", "Stdout"];
 
 pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
-    let (base, query) = (request.base, request.query);
+    let base = request.base;
+    let query = request.query;
     // Logs are text and errors are objects, so the client must accept both.
     let offer = Offer { views: Views::All, cbor: request.app.features().enabled(Gate::CBORServingAndStorage) };
     Accept::check_routable(request.headers, offer.media_types().chain(["text/plain"]))?;

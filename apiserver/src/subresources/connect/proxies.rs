@@ -37,7 +37,8 @@ struct ProxyTarget<'a> {
 }
 
 pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: Payload) -> Result<Response, ApiError> {
-    let (base, parts) = (request.base, request.base.parts());
+    let base = request.base;
+    let parts = request.base.parts();
     let ProxyTarget { client, scheme, address } = resolve_target(request)?;
     let query = parts.uri.query().map(|query| format!("?{query}")).unwrap_or_default();
     let prefix = encode_path(
@@ -83,21 +84,24 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
 }
 
 fn resolve_target<'a>(request: &ResourceRequest<'a>) -> Result<ProxyTarget<'a>, ApiError> {
-    let (clients, descriptor) = (&request.app.node_clients, &request.kind.descriptor);
+    let clients = &request.app.node_clients;
+    let descriptor = &request.kind.descriptor;
     let invalid =
         || ApiError::bad_request(format!("invalid {} request {:?}", descriptor.singular, request.info.name()));
     let named = SchemeNamePort::parse(request.info.name()).ok_or_else(invalid)?;
     let port = || {
         (!named.port.is_empty()).then(|| named.port.parse::<u16>().map(i64::from)).transpose().map_err(|_| invalid())
     };
-    let (mut client, mut scheme) = (&clients.workload, named.scheme.unwrap_or("http"));
+    let mut client = &clients.workload;
+    let mut scheme = named.scheme.unwrap_or("http");
     let (host, port) = match descriptor.plural {
         "services" => pick_endpoint(request, &named).and_then(|(host, port)| Ok((check_allowed(&host)?, port)))?,
         "nodes" => {
             let kubelet = Kubelet::for_node(request.app, &get_cached(request, named.name)?)?;
             let port = port()?.unwrap_or(kubelet.port);
             if port == kubelet.port {
-                (client, scheme) = (&clients.proxied_kubelet, "https");
+                client = &clients.proxied_kubelet;
+                scheme = "https";
             }
             (check_allowed(&kubelet.host)?, Some(port))
         }
@@ -134,7 +138,8 @@ fn pick_endpoint(
     SchemeNamePort { name, port, .. }: &SchemeNamePort<'_>,
 ) -> Result<(String, Option<i64>), ApiError> {
     let no_endpoints = |name: &str| unavailable(format!("no endpoints available for service {name:?}"));
-    let (namespace, mut port) = (request.info.namespace, (*port).to_owned());
+    let namespace = request.info.namespace;
+    let mut port = (*port).to_owned();
     if let Ok(number) = parse_int(&port) {
         let service = get_cached(request, name)?;
         let service_port = Service::of(&service).spec().ports().iter().find(|port| port.port() == number);
@@ -143,8 +148,8 @@ fn pick_endpoint(
             .name()
             .to_owned();
     }
-    let ((_, endpoints), (_, pods)) =
-        (request.app.resource_named("", "v1", "endpoints")?, request.app.resource_named("", "v1", "pods")?);
+    let (_, endpoints) = request.app.resource_named("", "v1", "endpoints")?;
+    let (_, pods) = request.app.resource_named("", "v1", "pods")?;
     // Without Endpoints, kube-apiserver reports the Service as not found.
     let endpoints = endpoints.get(namespace, name).ok_or_else(|| ApiError::not_found("", "services", name))?.value();
     // Only accept real pod IPs. Otherwise anyone who may write Endpoints could reach any address through the front-end.
@@ -153,7 +158,8 @@ fn pick_endpoint(
         address.target_ref().namespace() == namespace
             && Pod::of(&pod).status().pod_ips().iter().any(|entry| entry.ip() == address.ip())
     };
-    let (subsets, mut candidates) = (Endpoints::of(&endpoints).subsets(), Vec::new());
+    let subsets = Endpoints::of(&endpoints).subsets();
+    let mut candidates = Vec::new();
     for subset in subsets {
         if let Some(port) = subset.ports().iter().find(|entry| entry.name() == port) {
             candidates.extend(

@@ -37,7 +37,8 @@ pub enum Frame {
 }
 
 pub async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame> {
-    let (head, flags_and_length) = (from.read_u32().await?, from.read_u32().await?);
+    let head = from.read_u32().await?;
+    let flags_and_length = from.read_u32().await?;
     let mut bytes = vec![0; flags_and_length as usize & DATA_BYTES_MAX];
     from.read_exact(&mut bytes).await?;
     if head & CONTROL == 0 {

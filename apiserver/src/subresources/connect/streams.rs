@@ -18,7 +18,8 @@ use super::{get_cached, translate, tunnel};
 pub const MESSAGE_BYTES_MAX: usize = 32 << 20;
 
 pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Response, ApiError> {
-    let (base, pod) = (request.base, get_cached(request, request.info.name())?);
+    let base = request.base;
+    let pod = get_cached(request, request.info.name())?;
     let forwards = request.info.subresource() == "portforward";
     let container =
         if forwards { None } else { Some(resolve_container(&pod, PodExecOptions::of(options).container())?) };

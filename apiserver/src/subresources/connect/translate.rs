@@ -46,7 +46,8 @@ const STATUS_BYTES_MAX: usize = 1 << 20;
 
 /// Responds with 101 before dialing the kubelet. Later failures are sent as a `Status` on the error channel.
 pub fn open(request: &Request, url: String, options: &Value) -> Result<Response, ApiError> {
-    let (client_connection, parts) = (proxy::client_upgrade(request)?, request.parts());
+    let client_connection = proxy::client_upgrade(request)?;
+    let parts = request.parts();
     if parts.method != Method::GET {
         return Ok(websocket::reject_handshake(StatusCode::METHOD_NOT_ALLOWED).map(|_| Body::full("bad method")));
     }
@@ -55,7 +56,10 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
             .map(|_| Body::full("missing or bad WebSocket Version")));
     };
     let options = PodExecOptions::of(options);
-    let (stdin, stdout, stderr, tty) = (options.stdin(), options.stdout(), options.stderr(), options.tty());
+    let stdin = options.stdin();
+    let stdout = options.stdout();
+    let stderr = options.stderr();
+    let tty = options.tty();
     let requested = [(ERROR, true), (STDIN, stdin), (STDOUT, stdout), (STDERR, stderr && !tty), (RESIZE, tty)];
     let channels = requested.into_iter().filter_map(|(channel, requested)| requested.then_some(channel)).collect();
     let first_channel = if stdout {
@@ -121,8 +125,8 @@ impl TranslatedSession {
         let kubelet = tokio::time::timeout_at(self.request.deadline, Box::pin(self.connect()))
             .await
             .map_err(|_| "timed out connecting to the kubelet")??;
-        let ((from_kubelet, to_kubelet), (control_sender, control_frames)) =
-            (tokio::io::split(kubelet), mpsc::channel(2 * STREAM_TYPES.len()));
+        let (from_kubelet, to_kubelet) = tokio::io::split(kubelet);
+        let (control_sender, control_frames) = mpsc::channel(2 * STREAM_TYPES.len());
         tokio::select! {
             raw_status = self.forward_to_client(from_kubelet, to_client, control_sender) => raw_status,
             _ = self.forward_to_kubelet(from_client, to_kubelet, control_frames) => Err("the client disconnected".to_owned()),
@@ -165,7 +169,8 @@ impl TranslatedSession {
         mut to_kubelet: impl AsyncWrite + Unpin,
         mut control_frames: mpsc::Receiver<Frame>,
     ) -> Option<()> {
-        let (mut throttle, mut unaccepted) = (Throttle::new(&self.request.app), self.channels.len());
+        let mut throttle = Throttle::new(&self.request.app);
+        let mut unaccepted = self.channels.len();
         let mut pings = tokio::time::interval_at(tokio::time::Instant::now() + PING_INTERVAL, PING_INTERVAL);
         pings.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut reply_due = None;
@@ -224,7 +229,8 @@ impl TranslatedSession {
     ) -> Result<Vec<u8>, String> {
         let mut open: HashMap<u32, u8> =
             self.streams().filter(|(_, channel)| matches!(*channel, STDOUT | STDERR | ERROR)).collect();
-        let (mut status, mut throttle) = (Vec::new(), Throttle::new(&self.request.app));
+        let mut status = Vec::new();
+        let mut throttle = Throttle::new(&self.request.app);
         while !open.is_empty() {
             match spdy::read_frame(&mut from_kubelet).await {
                 Ok(Frame::Data { stream, bytes, last }) => {

@@ -43,7 +43,8 @@ pub async fn open(request: &Request, mut outgoing: OutgoingRequest) -> Result<Re
     let chosen =
         response.headers().get(spdy::PROTOCOL_HEADER).and_then(|chosen| chosen.to_str().ok()).unwrap_or_default();
     proxy::set_header(switching.headers_mut(), SEC_WEBSOCKET_PROTOCOL, &format!("{PREFIX}{chosen}"));
-    let (kubelet_connection, app) = (proxy::upgraded(&mut response).await?, request.app.clone());
+    let kubelet_connection = proxy::upgraded(&mut response).await?;
+    let app = request.app.clone();
     Ok(switching.map(|_| {
         Body::session(async move {
             if let Ok(client_connection) = client_connection.await {
@@ -54,8 +55,8 @@ pub async fn open(request: &Request, mut outgoing: OutgoingRequest) -> Result<Re
 }
 
 async fn relay(app: &App, client: Socket, kubelet: impl AsyncRead + AsyncWrite) {
-    let ((mut to_client, mut from_client), (mut from_kubelet, mut to_kubelet)) =
-        (client.split(), tokio::io::split(kubelet));
+    let (mut to_client, mut from_client) = client.split();
+    let (mut from_kubelet, mut to_kubelet) = tokio::io::split(kubelet);
     let upload = async {
         let mut throttle = Throttle::new(app);
         while let Some(message) = from_client.next().await {

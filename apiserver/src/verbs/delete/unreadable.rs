@@ -17,7 +17,8 @@ use super::options::IGNORE_READ_ERRORS;
 const VERB: &str = "unsafe-delete-ignore-read-errors";
 
 pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Response, ApiError> {
-    let (descriptor, name) = (&request.kind.descriptor, request.info.name());
+    let descriptor = &request.kind.descriptor;
+    let name = request.info.name();
     request.annotations.add("apiserver.k8s.io/unsafe-delete-ignore-read-error", "");
     let forbidden = |denial| {
         let reason = format!("not permitted to do {VERB:?}, reason: {denial}");
@@ -45,7 +46,8 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
 
 /// Returns the error for an object that is readable or does not exist.
 fn not_corrupt(request: &ResourceRequest<'_>, objects: &ObjectStorage<'_>, exists: bool) -> ApiError {
-    let (descriptor, name) = (&request.kind.descriptor, request.info.name());
+    let descriptor = &request.kind.descriptor;
+    let name = request.info.name();
     if !request.app.features().has(Change::UNSAFE_DELETION_DRY_RUN) {
         let detail = "is exclusively used to delete corrupt object(s), try again by removing this option";
         let error = FieldError::invalid(IGNORE_READ_ERRORS.as_str(), &true.into(), detail);

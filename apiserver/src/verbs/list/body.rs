@@ -49,7 +49,8 @@ impl ListEncoder {
             _ => items,
         };
         let verbatim = renderer.verbatim_items();
-        let (now_unix, state) = (clock::unix_now(), EncoderState::Begin);
+        let now_unix = clock::unix_now();
+        let state = EncoderState::Begin;
         ListEncoder { renderer, verbatim, items, meta, now_unix, state, expects_pages: false, copied_bytes: 0 }
     }
 
@@ -64,7 +65,8 @@ impl ListEncoder {
 
     /// Returns about how much memory a body holds while it converts the list to another format.
     pub fn held_bytes(&self) -> usize {
-        let (mut items, mut largest) = (self.items.clone(), 0);
+        let mut items = self.items.clone();
+        let mut largest = 0;
         while items.visit_next(|object| largest = largest.max(object.json_len())) {}
         largest + self.items.unshared_bytes() + reencode::PART_BYTES
     }
@@ -80,7 +82,8 @@ impl ListEncoder {
         self.write_header(&mut envelope);
         self.write_trailer(true, &mut envelope);
         let ListEncoder { renderer, items, now_unix, .. } = self;
-        let (items_key, len) = (if renderer.view() == View::Table { "rows" } else { "items" }, items.total(|_| 1));
+        let items_key = if renderer.view() == View::Table { "rows" } else { "items" };
+        let len = items.total(|_| 1);
         let items = items.map(move |object| {
             let mut json = Vec::new();
             renderer.write_item(&object, now_unix, &mut json);
@@ -102,7 +105,8 @@ impl ListEncoder {
         if self.state == EncoderState::Done {
             return Body::full(first.map_or_else(Bytes::new, BodyPart::into_bytes));
         }
-        let (mut first, verbatim) = (first, self.verbatim.as_ref().is_some_and(|items| items.is_for_all));
+        let mut first = first;
+        let verbatim = self.verbatim.as_ref().is_some_and(|items| items.is_for_all);
         parts::into_body(move || first.take().or_else(|| self.next_part(CHUNK_BYTES)), verbatim)
     }
 
@@ -146,7 +150,9 @@ impl ListEncoder {
         }
         while self.state != EncoderState::Done && out.bytes() < limit {
             let first = self.state == EncoderState::First;
-            let (renderer, verbatim, now_unix) = (&self.renderer, &self.verbatim, self.now_unix);
+            let renderer = &self.renderer;
+            let verbatim = &self.verbatim;
+            let now_unix = self.now_unix;
             let opens_array = first && self.is_null_if_empty();
             let has_item = self.items.visit_next(|object| {
                 if let Some(VerbatimItems { stored_prefix, head, is_for_all }) = verbatim

@@ -85,7 +85,8 @@ impl Scan<'_> {
 
     /// Whether the cache omits an object that may be selected, which would suggest that it does not exist.
     fn has_unreadable(&self) -> bool {
-        let (resource, scope) = (self.resource, &self.selection.scope);
+        let resource = self.resource;
+        let scope = &self.selection.scope;
         let namespace = scope.namespace.as_deref().unwrap_or("");
         match &scope.name {
             Some(name) if !namespace.is_empty() || !resource.spec().namespaced => {

@@ -50,7 +50,8 @@ impl ConvertingWatch {
             self.phase = match &mut self.phase {
                 Phase::WaitingForEvents => {
                     let objects = ready!(watcher.poll_stage(cx)).map_err(final_error)?;
-                    let (request, kind) = (self.request.clone(), self.kind.clone());
+                    let request = self.request.clone();
+                    let kind = self.kind.clone();
                     let deadline = Instant::now() + request.app.config.request_timeout;
                     Phase::WaitingForWebhook(Box::pin(async move {
                         conversion::convert_all(&request, &kind, &objects, deadline).await

@@ -107,7 +107,8 @@ mod tests {
 
     #[test]
     fn every_part_decodes_at_once_and_ends_with_an_empty_block() {
-        let (mut encoder, mut decoder) = (Encoder::new(), GzDecoder::new(Vec::new()));
+        let mut encoder = Encoder::new();
+        let mut decoder = GzDecoder::new(Vec::new());
         for (bytes, compress, shrinks) in [(200_000, true, true), (100, true, false), (200_000, false, false)] {
             let batch = "0123456789".repeat(bytes / 10).into_bytes();
             let part = encoder.encode(&batch, compress);

@@ -164,7 +164,8 @@ mod tests {
     #[test]
     fn a_selector_with_a_usable_requirement_is_partially_ignored() {
         let requirements = json!([{"key": "a", "operator": "In", "values": ["b"]}, {"key": "c", "operator": "Exists"}]);
-        let (resource, mut errors) = (json!({"fieldSelector": {"requirements": requirements}}), Vec::new());
+        let resource = json!({"fieldSelector": {"requirements": requirements}});
+        let mut errors = Vec::new();
         assert_eq!(parse_selector(&resource, ResourceAttributes::FIELD_SELECTOR, &mut errors).len(), 1);
         assert_eq!(errors, ["spec.resourceAttributes.fieldSelector partially ignored due to parse error"]);
     }

@@ -19,7 +19,8 @@ static LABELED_SIGNERS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// Counts a committed update if it issues the certificate of a request that names a duration.
 pub fn record(old: &Value, new: &Value) {
-    let (old, issued) = (CertificateSigningRequest::of(old), CertificateSigningRequest::of(new).status().certificate());
+    let old = CertificateSigningRequest::of(old);
+    let issued = CertificateSigningRequest::of(new).status().certificate();
     let is_issued = old.status().certificate().is_empty() && !issued.is_empty();
     let Some(requested) = old.spec().expiration_seconds().filter(|_| is_issued) else { return };
     let signer = signer_label(old.spec().signer_name(), &mut LABELED_SIGNERS.lock());

@@ -22,8 +22,9 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
     if !request.app.features().enabled(Gate::DRAResourceClaimGranularStatusAuthorization) {
         return Ok(());
     }
-    let (attributes, status, old) =
-        (request.info.attributes(request.user), ResourceClaim::of(claim).status(), ResourceClaim::of(old).status());
+    let attributes = request.info.attributes(request.user);
+    let status = ResourceClaim::of(claim).status();
+    let old = ResourceClaim::of(old).status();
     let mut errors = Vec::new();
     if [ResourceClaimStatus::ALLOCATION, ResourceClaimStatus::RESERVED_FOR]
         .iter()
@@ -31,7 +32,8 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
     {
         let binding = Attributes { subresource: "binding", namespace: "", name: "", ..attributes };
         if let Some(message) = forbidden_message(request, &binding).await? {
-            let (verb, changed) = (attributes.verb, "status.allocation or status.reservedFor");
+            let verb = attributes.verb;
+            let changed = "status.allocation or status.reservedFor";
             let detail = format!(
                 r#"changing {changed} requires resource="resourceclaims/binding", verb="{verb}" permission: {message}"#
             );
@@ -64,7 +66,8 @@ async fn check_driver(
         let Some(message) = forbidden_message(request, &attributes).await? else { return Ok(None) };
         first_error.get_or_insert(message);
     }
-    let (verbs, message) = (verbs.join(" "), first_error.unwrap_or_default());
+    let verbs = verbs.join(" ");
+    let message = first_error.unwrap_or_default();
     let detail = format!(
         r#"changing status.devices requires resource="resourceclaims/driver", verb="[{verbs}]" permission: {message}"#
     );

@@ -50,7 +50,8 @@ pub async fn check_binding(
         return Ok(());
     }
     let reference = RoleBinding::of(binding).role_ref();
-    let (kind, name) = (reference.kind(), reference.name());
+    let kind = reference.kind();
+    let name = reference.name();
     let namespace = request.info.namespace;
     let resource = match kind {
         "ClusterRole" => "clusterroles",

@@ -26,14 +26,16 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
         if may_read(request, Verb::Get, kind, "*", "*").await? {
             return Ok(());
         }
-        let (name, version) = (kind.kind(), kind.api_version());
+        let name = kind.kind();
+        let version = kind.api_version();
         let detail = format!(
             "user {user} must have \"get\" permission on all objects of the referenced paramKind (kind={name}, apiVersion={version})"
         );
         FieldError::forbidden("spec.paramKind", &detail)
     } else if let Some(reference) = ValidatingAdmissionPolicyBindingSpec::of(spec).param_ref().present() {
         let kind = param_kind_of_policy(request, ValidatingAdmissionPolicyBindingSpec::of(spec).policy_name()).await?;
-        let (namespace, name) = (reference.namespace(), reference.name());
+        let namespace = reference.namespace();
+        let name = reference.name();
         // A selector reveals objects whose names the user does not know.
         let verb = if name.is_empty() { Verb::List } else { Verb::Get };
         if may_read(request, verb, ParamKind::of(&kind), namespace, name).await? {

@@ -104,7 +104,8 @@ async fn a_leftover_api_service_does_not_block_orphaning() {
     let leftover = json!({"metadata": {"name": "v1.gone.example.com"}, "spec": spec});
     server.post("/apis/apiregistration.k8s.io/v1/apiservices", &leftover).await.is(201);
     server.post(CONFIG_MAPS, &config_map("owner")).await.is(201);
-    let (controllers, owner) = (server.run_controllers(COLLECTOR), format!("{CONFIG_MAPS}/owner"));
+    let controllers = server.run_controllers(COLLECTOR);
+    let owner = format!("{CONFIG_MAPS}/owner");
     server.delete(&format!("{owner}?propagationPolicy=Orphan")).await.is(200);
     server.wait_until_gone(&owner).await;
     controllers.stop().await;

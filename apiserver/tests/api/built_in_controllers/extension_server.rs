@@ -38,7 +38,8 @@ struct State {
 impl ExtensionServer {
     /// Starts the server, and waits until `front` has discovered its widgets.
     pub async fn start(front: &Server) -> Self {
-        let (backend, mut crd) = (Server::start().await, widget_crd(json!({"type": "object"})));
+        let backend = Server::start().await;
+        let mut crd = widget_crd(json!({"type": "object"}));
         crd["metadata"]["name"] = json!("widgets.extension.example.com");
         crd["spec"]["group"] = json!("extension.example.com");
         create_crd(&backend, &crd).await;

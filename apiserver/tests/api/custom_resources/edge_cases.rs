@@ -32,8 +32,8 @@ async fn every_unknown_and_duplicate_field_is_named_in_order() {
         {"op": "add", "path": "/spec/a", "value": 1, "note": "x"},
         {"op": "add", "path": "/spec/b", "path": "/spec/c", "value": 1}
     ]"#;
-    let (path, headers) =
-        (format!("{WIDGETS}/a?fieldValidation=Strict"), [("content-type", "application/json-patch+json")]);
+    let path = format!("{WIDGETS}/a?fieldValidation=Strict");
+    let headers = [("content-type", "application/json-patch+json")];
     let expected = [
         r#"json patch unknown field "[0].note""#,
         r#"json patch duplicate field "[1].path""#,

@@ -14,7 +14,8 @@ fn crd_without_pruning() -> Value {
 
 #[tokio::test]
 async fn a_field_named_like_the_version_neither_skips_nor_needs_the_conversion_webhook() {
-    let (server, mut crd) = (Server::start().await, crd_without_pruning());
+    let server = Server::start().await;
+    let mut crd = crd_without_pruning();
     let v1 = crd["spec"]["versions"][0].clone();
     crd["spec"]["versions"] = json!([v1, {"name": "v2", "served": true, "storage": false, "schema": v1["schema"]}]);
     let missing = json!({"service": {"namespace": "default", "name": "missing"}});
@@ -48,7 +49,8 @@ async fn only_the_exact_keys_name_the_type_of_a_body() {
         (r#""apiVersion":"example.com/v1","kind":"Widget","Kind":7"#, 400),
     ] {
         for media_type in ["application/json", "application/yaml"] {
-            let (path, body) = (format!("{WIDGETS}?dryRun=All"), format!(r#"{{{members},"metadata":{{"name":"w"}}}}"#));
+            let path = format!("{WIDGETS}?dryRun=All");
+            let body = format!(r#"{{{members},"metadata":{{"name":"w"}}}}"#);
             server.call_with("POST", &path, &[("content-type", media_type)], Some(body)).await.is(code);
         }
     }
@@ -77,7 +79,8 @@ async fn no_verb_stores_type_or_object_metadata_of_the_wrong_type() {
     ] {
         let mut object = stored.clone();
         object["spec"][0][field] = value.clone();
-        let (other, patch) = (widget("other", object["spec"].clone()), json!({"spec": object["spec"]}));
+        let other = widget("other", object["spec"].clone());
+        let patch = json!({"spec": object["spec"]});
         for response in [
             server.post(WIDGETS, &other).await.is(400),
             server.put(&path, &object).await.is(400),

@@ -43,7 +43,8 @@ fn resolved(path: &str) -> String {
 
 #[tokio::test]
 async fn extension_server_receives_the_authorized_request() {
-    let (server, extension) = (Server::start().await, TestServer::start(MockResponses::default()).await);
+    let server = Server::start().await;
+    let extension = TestServer::start(MockResponses::default()).await;
     register(&server, &extension).await;
     let names = |subresource| PathParams { base: BASE, resource: "things", namespaced: true, name: "a", subresource };
     let mut forwarded = 0;
@@ -53,7 +54,8 @@ async fn extension_server_receives_the_authorized_request() {
         forwarded += 1;
         let authorized = probe.authorized_as(&server).await;
         let context = format!("{probe:?} is authorized as {authorized:?}, and forwarded as {}", received.path);
-        let (verb, subresource) = (authorized.verb.as_str(), authorized.subresource.as_str());
+        let verb = authorized.verb.as_str();
+        let subresource = authorized.subresource.as_str();
         assert!(subresource.is_empty() || (!authorized.name.is_empty() && verb != "watch"), "{context}");
         assert!(verb != "watch" || matches!(probe.method, Method::GET | Method::HEAD), "{context}");
         let path = resolved(&received.path.replace("/namespaces//", "/"));

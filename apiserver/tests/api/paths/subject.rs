@@ -84,7 +84,8 @@ impl Subject {
     }
 
     pub fn probes(&self, subresource: &str, methods: &[Method]) -> Vec<Probe> {
-        let (base, resource) = (&self.base(), self.kind.descriptor.plural);
+        let base = &self.base();
+        let resource = self.kind.descriptor.plural;
         PathParams { base, resource, namespaced: self.is_namespaced(), name: self.name(), subresource }.probes(methods)
     }
 

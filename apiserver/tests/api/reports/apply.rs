@@ -131,7 +131,8 @@ async fn two_managers_apply_the_same_manifest() {
             Some("readinessProbe.initialDelaySeconds"),
         ),
     ] {
-        let (path, file) = (format!("{DEPLOYMENTS}/{name}"), deployment(name, more));
+        let path = format!("{DEPLOYMENTS}/{name}");
+        let file = deployment(name, more);
         server.apply(&path, "one", &file).await.is(201);
         let second = server.apply(&path, "two", &file).await;
         match field {

@@ -34,7 +34,8 @@ async fn pages_with_a_selector() {
         ("limit=3&fieldSelector=metadata.name!%3De", "[a b c][d f g]"),
         ("limit=1&labelSelector=pick%3Dmaybe", "[]"),
     ] {
-        let (mut token, mut rendered) = (String::new(), String::new());
+        let mut token = String::new();
+        let mut rendered = String::new();
         loop {
             let list = server.get(&format!("{CONFIG_MAPS}?{query}&continue={token}")).await.is(200).json();
             let remaining = list["metadata"]["remainingItemCount"].as_i64().map(|remaining| format!(" +{remaining}"));

@@ -7,7 +7,8 @@ use crate::harness::{CONFIG_MAPS, MERGE, config_map};
 
 #[tokio::test]
 async fn only_a_post_wipes_the_grace_period() {
-    let (server, mut object) = (start().await, config_map("a"));
+    let server = start().await;
+    let mut object = config_map("a");
     object["metadata"] = json!({"name": "a", "deletionGracePeriodSeconds": 5, "resourceVersion": "1"});
     let posted = server.post(&format!("{CONFIG_MAPS}?dryRun=All"), &object).await.is(201).json();
     assert!(posted["metadata"]["deletionGracePeriodSeconds"].is_null());
@@ -21,7 +22,8 @@ async fn only_a_post_wipes_the_grace_period() {
 
 #[tokio::test]
 async fn a_patch_may_remove_the_kind_but_not_the_version() {
-    let (server, path) = (start().await, format!("{CONFIG_MAPS}/a"));
+    let server = start().await;
+    let path = format!("{CONFIG_MAPS}/a");
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     server.patch(&path, MERGE, &json!({"kind": null})).await.is(200);
     server.patch(&path, MERGE, &json!({"apiVersion": null})).await.is(400);
@@ -29,7 +31,8 @@ async fn a_patch_may_remove_the_kind_but_not_the_version() {
 
 #[tokio::test]
 async fn the_metadata_of_a_scale_is_validated() {
-    let (server, path) = (start().await, format!("{DEPLOYMENTS}/a/scale"));
+    let server = start().await;
+    let path = format!("{DEPLOYMENTS}/a/scale");
     server.post(DEPLOYMENTS, &deployment("a", json!({}))).await.is(201);
     server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a b": ""}}})).await.is(422);
     server.patch(&path, MERGE, &json!({"metadata": {"uid": "other"}})).await.is(409);
@@ -38,7 +41,8 @@ async fn the_metadata_of_a_scale_is_validated() {
 #[tokio::test]
 async fn the_scale_of_a_custom_resource_needs_replicas_but_ignores_a_patched_uid() {
     const PARTS: &str = "/apis/example.org/v1/namespaces/default/parts";
-    let (server, path) = (start().await, format!("{PARTS}/a/scale"));
+    let server = start().await;
+    let path = format!("{PARTS}/a/scale");
     let schema = json!({"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": true}});
     let scale = json!({"specReplicasPath": ".spec.count", "statusReplicasPath": ".status.count"});
     let version =
@@ -55,7 +59,8 @@ async fn the_scale_of_a_custom_resource_needs_replicas_but_ignores_a_patched_uid
 #[tokio::test]
 async fn the_first_update_of_a_claim_is_always_written() {
     const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
-    let (server, path) = (start().await, format!("{CLAIMS}/a"));
+    let server = start().await;
+    let path = format!("{CLAIMS}/a");
     let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
     let created = server.post(CLAIMS, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(201).json();
     let updated = server.put(&path, &created).await.is(200).json();
@@ -65,7 +70,8 @@ async fn the_first_update_of_a_claim_is_always_written() {
 
 #[tokio::test]
 async fn a_dry_run_skips_what_the_storage_layer_does() {
-    let (server, path) = (start().await, format!("{CONFIG_MAPS}/a"));
+    let server = start().await;
+    let path = format!("{CONFIG_MAPS}/a");
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     for (query, link, key) in [("?dryRun=All", json!("x"), "Key: /configmaps/"), ("", json!(null), "Key: /registry/")] {
         let path = format!("{path}{query}");

@@ -89,7 +89,8 @@ impl State {
         self: Arc<Self>,
         request: http::Request<Incoming>,
     ) -> Result<http::Response<Full<Bytes>>, Infallible> {
-        let (uri, body) = (request.uri().clone(), request.into_body().collect().await.unwrap_or_default().to_bytes());
+        let uri = request.uri().clone();
+        let body = request.into_body().collect().await.unwrap_or_default().to_bytes();
         let delay = *self.delay.lock();
         if !delay.is_zero() {
             *self.delayed_calls.lock() += 1;
@@ -100,7 +101,8 @@ impl State {
     }
 
     fn respond(&self, uri: &http::Uri, review: &Value) -> Value {
-        let (request, url) = (&review["request"], format!("https://{}", uri.authority().unwrap()));
+        let request = &review["request"];
+        let url = format!("https://{}", uri.authority().unwrap());
         let with_response = |mut response: Value| {
             response["uid"] = request["uid"].clone();
             json!({"apiVersion": review["apiVersion"], "kind": review["kind"], "response": response})

@@ -193,7 +193,8 @@ async fn grant_usual_verbs(server: &Server) {
 async fn define_widgets(server: &Server, backend: &Backend) {
     let mut crd = widget_crd(json!({"type": "object"}));
     let mut second = crd["spec"]["versions"][0].clone();
-    (second["name"], second["storage"]) = ("v2".into(), false.into());
+    second["name"] = "v2".into();
+    second["storage"] = false.into();
     crd["spec"]["versions"].as_array_mut().unwrap().push(second);
     let webhook = json!({"conversionReviewVersions": ["v1"], "clientConfig": backend.client_config("convert")});
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});

@@ -94,7 +94,8 @@ pub fn named(name: &str) -> Request {
 }
 
 pub fn all() -> Vec<Request> {
-    let (none, generated) = (|| Value::Null, || json!({"generateName": "a-"}));
+    let none = || Value::Null;
+    let generated = || json!({"generateName": "a-"});
     let label = || json!({"metadata": {"labels": {"a": "b"}}});
     let only = |name: &str| format!("{CONFIG_MAPS}?fieldSelector=metadata.name={name}");
     let mounted = json!({"verb": "get", "resource": "configmaps", "namespace": "default", "name": "read"});

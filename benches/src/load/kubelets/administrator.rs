@@ -27,7 +27,8 @@ pub async fn run(mut rest: Rest, namespace: String, operation: Operation) {
         let _ = create(&rest, &collection, &name).await;
         sleep(PAUSE).await;
         rest = rest.new_process();
-        let (began, statistics) = (Instant::now(), &rest.transport.statistics);
+        let began = Instant::now();
+        let statistics = &rest.transport.statistics;
         let result = timeout(DEADLINE, get_and_delete(&rest, &collection, &name)).await.context("timeout").flatten();
         statistics.record(operation, began, result.as_ref().map(|()| 0));
         if result.is_err() && operation == Operation::Administer {

@@ -34,7 +34,8 @@ pub struct Cluster {
 
 impl Cluster {
     pub fn new(run: &Run) -> Result<Self> {
-        let (nodes, prefix) = (u64::from(run.args.nodes), format!("{}-{}", run.args.namespace, run.tag));
+        let nodes = u64::from(run.args.nodes);
+        let prefix = format!("{}-{}", run.args.namespace, run.tag);
         let spec = PodSpec {
             containers: CONTAINERS,
             image_tag: "1.0.0",
@@ -132,7 +133,8 @@ impl Cluster {
 
     /// Returns a Pod in protobuf.
     pub fn manifest(&self, pod: u64) -> Bytes {
-        let (node, turn) = (pod % self.nodes, pod / self.nodes);
+        let node = pod % self.nodes;
+        let turn = pod / self.nodes;
         let mut body = self.template.to_vec();
         let numbers =
             [("<number>", pod), ("<nodeid>", node), ("<config>", turn % CONFIG_MAPS), ("<secret>", turn % SECRETS)];

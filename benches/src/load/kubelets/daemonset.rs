@@ -43,7 +43,8 @@ async fn list(rest: &Rest, way: Operation) -> Result<u64> {
 
 async fn stream_list(rest: &Rest) -> Result<u64> {
     let path = watch_path(ALL_PODS, INITIAL_EVENTS, rand::random_range(300..600));
-    let (mut events, mut bytes) = (rest.watch(&path).await?, 0);
+    let mut events = rest.watch(&path).await?;
+    let mut bytes = 0;
     loop {
         let event = events.next().await.inspect_err(|error| rest.count_status(error))?;
         let event = event.context("the watch ended during its initial events")?;

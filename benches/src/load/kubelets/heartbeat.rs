@@ -47,7 +47,8 @@ impl Heartbeat {
     }
 
     async fn update(&mut self) -> Result<()> {
-        let (began, lease) = (Instant::now(), &mut self.lease);
+        let began = Instant::now();
+        let lease = &mut self.lease;
         let response = self.rest.call(Operation::RenewLease, Method::PUT, &lease.path, lease.renewed()?).await?;
         lease.set(&response);
         self.rest.transport.statistics.lease_renewed(self.node, began);

@@ -46,7 +46,8 @@ pub struct Kubelet {
 impl Kubelet {
     /// Registers the node, and returns when each of its watches and those of its kube-proxy has its initial objects.
     pub async fn start(cluster: Arc<Cluster>, node: u64, rest: Rest, proxy: Option<Rest>) -> Result<(Self, Heartbeat)> {
-        let (name, client) = (cluster.node_name(node), &mut rest.transport.connection().await?);
+        let name = cluster.node_name(node);
+        let client = &mut rest.transport.connection().await?;
         let object = json!({
             "apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
             "status": {"capacity": {"cpu": "16", "memory": "64Gi", "pods": "110"}},
@@ -101,9 +102,11 @@ impl Kubelet {
 
     /// Upstream: the status manager's `syncPod`.
     async fn patch_pod_status(&self, pod: u64) -> Result<()> {
-        let (_turn, path) = (self.status_manager.lock().await, self.cluster.pod(pod));
+        let _turn = self.status_manager.lock().await;
+        let path = self.cluster.pod(pod);
         self.rest.get(Operation::GetOwnPod, &path).await?;
-        let (path, patch) = (format!("{path}/status"), pod_status(CONTAINERS, rand::random()));
+        let path = format!("{path}/status");
+        let patch = pod_status(CONTAINERS, rand::random());
         let write = self.rest.call(Operation::PatchPodStatus, Method::PATCH, &path, patch);
         self.rest.transport.statistics.expect_event(self.node, pod_name(pod), write).await
     }
@@ -119,7 +122,9 @@ impl Kubelet {
     }
 
     async fn create_event(&self, n: u64) -> Result<Bytes> {
-        let (pod, namespace, time) = (pod_name(self.node), self.cluster.namespace(self.node), now().to_rfc3339());
+        let pod = pod_name(self.node);
+        let namespace = self.cluster.namespace(self.node);
+        let time = now().to_rfc3339();
         let event = protobuf::encode(&json!({
             "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{pod}.{n:016x}")},
             "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": namespace, "name": pod, "uid": self.pod_uid},

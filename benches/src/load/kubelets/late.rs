@@ -23,7 +23,8 @@ pub async fn resume(rest: Rest, version: u64) {
 }
 
 async fn catch_up(rest: &Rest, pods: Reflector, operation: Operation) {
-    let (began, statistics) = (Instant::now(), &rest.transport.statistics);
+    let began = Instant::now();
+    let statistics = &rest.transport.statistics;
     let result = read_until(pods, statistics.pod_version()).await;
     statistics.record(operation, began, result.as_ref().map(|()| 0));
 }

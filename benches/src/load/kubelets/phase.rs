@@ -150,7 +150,8 @@ impl Phase {
     pub fn lines(&self) -> impl Iterator<Item = String> {
         self.rows.iter().map(|(operation, counters)| {
             let (title, _) = operation.describe();
-            let (p50, p99) = (seconds(counters, 50.0) * 1e3, seconds(counters, 99.0) * 1e3);
+            let p50 = seconds(counters, 50.0) * 1e3;
+            let p99 = seconds(counters, 99.0) * 1e3;
             format!("{title}: {}, {} failed, p50 {p50:.1} ms, p99 {p99:.1} ms", counters.done, counters.failed)
         })
     }

@@ -132,8 +132,10 @@ impl Reflector {
         let mut watch = self.open(format!("{INITIAL_EVENTS}&resourceVersion={}", self.version)).await?;
         while let Some(event) = watch.next(&self.rest).await? {
             if event.is_bookmark {
-                (self.version, self.needs_list) = (event.metadata.resource_version, false);
-                (self.watch, self.outage) = (Some(Watch { empty_since: Some(Instant::now()), ..watch }), None);
+                self.version = event.metadata.resource_version;
+                self.needs_list = false;
+                self.watch = Some(Watch { empty_since: Some(Instant::now()), ..watch });
+                self.outage = None;
                 break;
             }
         }
@@ -141,7 +143,8 @@ impl Reflector {
     }
 
     async fn list(&mut self) -> Result<()> {
-        let (rest, collection) = (&self.rest, &self.collection);
+        let rest = &self.rest;
+        let collection = &self.collection;
         let mut list = match self.version.as_str() {
             "" => rest.list_in_pages(collection, "0").await,
             version => rest.list(collection, version).await,
@@ -149,7 +152,8 @@ impl Reflector {
         if list.as_ref().is_err_and(|error| Failure::of(error).is_version_unavailable()) {
             list = rest.list_in_pages(collection, "").await;
         }
-        (self.version, self.needs_list) = (list?.metadata.resource_version, false);
+        self.version = list?.metadata.resource_version;
+        self.needs_list = false;
         Ok(())
     }
 

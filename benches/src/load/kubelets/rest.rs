@@ -86,7 +86,8 @@ impl Rest {
 
     async fn page(&self, path: &str) -> Result<List> {
         let mut body = self.send(&Method::GET, path, Bytes::new(), |failure| failure == Failure::Disconnected).await?;
-        let (mut head, mut bytes) = (Vec::new(), 0);
+        let mut head = Vec::new();
+        let mut bytes = 0;
         while let Some(frame) = body.frame().await {
             let data = frame?.into_data().unwrap_or_default();
             head.extend_from_slice(&data[..data.len().min(LIST_HEAD_BYTES - head.len())]);

@@ -79,7 +79,8 @@ impl Schedule {
     }
 
     async fn create_pod(self: Arc<Self>, n: u64) {
-        let (cluster, pod) = (&self.cluster, self.cluster.pods + n);
+        let cluster = &self.cluster;
+        let pod = self.cluster.pods + n;
         let path = cluster.pods_beside(pod);
         let write = self.user.call(Operation::CreatePod, Method::POST, &path, cluster.manifest(pod));
         let _ = self.user.transport.statistics.expect_event(pod % cluster.nodes, pod_name(pod), write).await;
@@ -91,7 +92,8 @@ impl Schedule {
     }
 
     async fn list(&self, operation: Operation, collection: &str) {
-        let (began, result) = (Instant::now(), self.user.list(collection, "").await);
+        let began = Instant::now();
+        let result = self.user.list(collection, "").await;
         self.user.transport.statistics.record(operation, began, result.as_ref().map(|list| list.bytes));
     }
 }

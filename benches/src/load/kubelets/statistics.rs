@@ -33,7 +33,9 @@ struct Node {
 
 impl Statistics {
     pub fn new(nodes: u64, pod_version: u64) -> Self {
-        let (phase, now, nodes) = (Phase::default(), Instant::now(), vec![Node::default(); nodes as usize]);
+        let phase = Phase::default();
+        let now = Instant::now();
+        let nodes = vec![Node::default(); nodes as usize];
         Statistics(Mutex::new(State { phase, phase_began: now, load_began: now, nodes, watches_down: 0, pod_version }))
     }
 

@@ -40,7 +40,8 @@ pub struct Fixtures {
 impl Fixtures {
     pub fn new(args: &Args) -> Self {
         let namespace = args.namespace.clone();
-        let (overflow, informer) = (format!("{namespace}-overflow"), format!("{namespace}-informer"));
+        let overflow = format!("{namespace}-overflow");
+        let informer = format!("{namespace}-informer");
         let releases = Releases { secrets: format!("/api/v1/namespaces/{namespace}/secrets"), size: args.size };
         Fixtures { namespace, overflow, informer, is_production: args.production, releases }
     }
@@ -142,14 +143,16 @@ impl Fixtures {
     }
 
     pub async fn apply_custom(&self, client: &mut Client, n: u64, tag: &str) -> Result<u64> {
-        let (name, namespace) = (format!("pool-{n}"), self.namespace_of(n, CUSTOM_RESOURCES));
+        let name = format!("pool-{n}");
+        let namespace = self.namespace_of(n, CUSTOM_RESOURCES);
         let path = format!("/apis/{CUSTOM_GROUP}/v1/namespaces/{namespace}/pools/{name}");
         apply(client, &path, &workloads::custom_resource(&name, &format!("{tag}.test"))).await
     }
 
     /// Nodes are named after the namespace, so that a node has the Pods of one namespace only.
     fn new_pod(&self, namespace: &str, n: u64, containers: usize) -> Value {
-        let (app, node) = (format!("app-{}", n % APPS), format!("{namespace}-{}", n % NODES));
+        let app = format!("app-{}", n % APPS);
+        let node = format!("{namespace}-{}", n % NODES);
         let mut pod = spec(containers, FIRST_TAG).pod(&format!("pod-{n}"), &app, &node);
         if self.is_production {
             workloads::make_replica(&mut pod, n % TEMPLATES);
@@ -163,7 +166,8 @@ impl Fixtures {
         let mut requests = vec![request; NODES as usize];
         for (n, request) in (0..).zip(&mut requests).filter(|_| self.is_production) {
             let pod = find(std::slice::from_ref(client), &self.pod(n)).await?.context("a Pod is missing")?;
-            let (name, uid) = (&pod["metadata"]["name"], &pod["metadata"]["uid"]);
+            let name = &pod["metadata"]["name"];
+            let uid = &pod["metadata"]["uid"];
             request["spec"]["boundObjectRef"] = json!({"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid});
         }
         Ok(requests)
@@ -171,7 +175,8 @@ impl Fixtures {
 
     /// Returns an Event about the n-th Pod.
     pub fn event(&self, n: u64, tag: &str) -> Value {
-        let (pod, now) = (format!("pod-{n}"), workloads::now().to_rfc3339());
+        let pod = format!("pod-{n}");
+        let now = workloads::now().to_rfc3339();
         json!({
             "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{pod}.{tag}")},
             "involvedObject": {"apiVersion": "v1", "kind": "Pod", "namespace": self.namespace, "name": pod},
@@ -233,6 +238,7 @@ pub async fn post(client: &mut Client, path: &str, object: &Value) -> Result<u64
 }
 
 async fn apply(client: &mut Client, path: &str, object: &Value) -> Result<u64> {
-    let (path, body) = (format!("{path}?fieldManager=gitops"), object.to_string());
+    let path = format!("{path}?fieldManager=gitops");
+    let body = object.to_string();
     Ok(client.fetch(Method::PATCH, &path, "application/apply-patch+yaml", body.into()).await?.len() as u64)
 }

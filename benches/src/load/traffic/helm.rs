@@ -38,7 +38,8 @@ impl Releases {
 
     /// Reads a release's history, and replaces its oldest revision. Returns the size of the responses in bytes.
     pub async fn upgrade(&self, client: &mut Client, n: u64) -> Result<u64> {
-        let (release, revision) = (n % RELEASES, n / RELEASES % REVISIONS);
+        let release = n % RELEASES;
+        let revision = n / RELEASES % REVISIONS;
         let path = |revision| format!("{}/{}", self.secrets, name(release, revision));
         let previous = (revision + REVISIONS - 1) % REVISIONS;
         let history = format!("{}?labelSelector=name%3Dapp-{release}%2Cowner%3Dhelm", self.secrets);

@@ -71,13 +71,16 @@ pub async fn finish(watchers: JoinSet<Result<()>>) -> Result<()> {
 
 /// Starts an informer and ends it once it has its `expected` objects. Returns their size in bytes.
 pub async fn sync(client: &mut Client, collection: &str, expected: u64) -> Result<u64> {
-    let (mut watch, mut objects, mut total) = (open(client, collection, INITIAL_EVENTS).await?, 0, 0);
+    let mut watch = open(client, collection, INITIAL_EVENTS).await?;
+    let mut objects = 0;
+    let mut total = 0;
     loop {
         let event = watch.next().await?.context("a watch ended during its initial events")?;
         if event.is_bookmark {
             break;
         }
-        (objects, total) = (objects + 1, total + event.bytes);
+        objects += 1;
+        total += event.bytes;
     }
     ensure!(objects == expected, "{collection} has {objects} objects, not {expected}");
     Ok(total)

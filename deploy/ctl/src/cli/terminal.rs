@@ -46,7 +46,8 @@ mod tests {
     fn no_format_passes_a_control_character_or_changes_the_value() {
         for c in ['\u{1b}', '\u{7f}', '\u{85}', '\u{9b}', '\u{200f}', '\u{2028}', '\u{202e}', '\u{2066}'] {
             let object = json!({"name": format!("é{c}\\")});
-            let (as_json, as_yaml) = (printable_json(&object.to_string()), printable_yaml(&object));
+            let as_json = printable_json(&object.to_string());
+            let as_yaml = printable_yaml(&object);
             for text in [&printable(&format!("é{c}")), &as_json, &as_yaml] {
                 assert!(!text.contains(c) && text.contains('é'), "{text:?}");
             }

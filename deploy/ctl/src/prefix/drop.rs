@@ -28,7 +28,8 @@ pub struct DropArgs {
 }
 
 pub async fn run(args: DropArgs, client: &Client, out: Output) -> Result<()> {
-    let (mut overview, prefix) = (Overview::fetch(client).await?, &args.prefix);
+    let mut overview = Overview::fetch(client).await?;
+    let prefix = &args.prefix;
     let cluster = overview.find(prefix);
     if cluster.is_none() {
         check_other_keys(&overview, &args)?;
@@ -77,7 +78,8 @@ fn check_other_keys(overview: &Overview, DropArgs { prefix, recursive, .. }: &Dr
 }
 
 async fn remove(leader: &mut PrefixService, prefix: &Prefix, recursive: bool, keys: u64) -> Result<PrefixProgress> {
-    let (bar, request) = (progress_bar(keys)?, PrefixRequest { prefix: prefix.to_string() });
+    let bar = progress_bar(keys)?;
+    let request = PrefixRequest { prefix: prefix.to_string() };
     let PrefixService { client, timeout, .. } = &mut *leader;
     let dropping = async {
         let started = async { if recursive { client.remove_all(request).await } else { client.remove(request).await } };

@@ -100,7 +100,8 @@ impl Source {
 
     /// Warns of the keys that belong to no cluster, such as those that an import has kept. Returns their number.
     fn report_left_out(&self) -> Result<u64> {
-        let (mut count, mut first) = (0, None);
+        let mut count = 0;
+        let mut first = None;
         for record in self.contents.records(b"") {
             let key = record?.key;
             if Prefix::owner(&self.clusters, &key).is_none() {
@@ -150,7 +151,8 @@ impl Source {
             sent.map(|sent| sent.is_ok()).map_err(|status| anyhow!("{}", status.message()))
         };
         let bar = progress_bar(keys)?;
-        let (mut chunk, mut bytes) = (RecordChunk::default(), 0);
+        let mut chunk = RecordChunk::default();
+        let mut bytes = 0;
         send(Step::Begin(begin)).await?;
         for record in self.records() {
             let record = record?;
@@ -178,7 +180,8 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
     let saved = args.moment.snapshot_of(&args.file).await?;
     let source =
         Source::open(&args, saved.as_deref().unwrap_or(&args.file)).with_context(|| args.file.display().to_string())?;
-    let (overview, to) = (Overview::fetch(client).await?, &source.to);
+    let overview = Overview::fetch(client).await?;
+    let to = &source.to;
     let (keys, bytes) = source.measure(&overview)?;
     let existing = overview.find(to);
     let complete = existing.filter(|cluster| !cluster.incomplete);
@@ -199,7 +202,8 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
 
     let source_revision = source.contents.info().revision;
     let begin = Begin { prefix: to.to_string(), source_revision, overwrite: complete.is_some() };
-    let (mut leader, (steps, receiver)) = (overview.leader, mpsc::channel(2));
+    let mut leader = overview.leader;
+    let (steps, receiver) = mpsc::channel(2);
     let restored = {
         let timeout = leader.timeout;
         let mut call = std::pin::pin!(leader.client.restore(ReceiverStream::new(receiver)));
@@ -213,7 +217,8 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
     };
     let PrefixProgress { keys, revision } =
         restored.map_err(|status| unfinished("restore", &leader, status))?.into_inner();
-    let (from, to) = (source.from.to_string(), to.to_string());
+    let from = source.from.to_string();
+    let to = to.to_string();
     match out {
         Output::Table => {
             println!("Restored the cluster {to} ({keys} keys, {}) at revision {revision}", format_bytes(bytes))

@@ -33,7 +33,8 @@ impl StoredResource {
 
 /// Returns each resource once. Those with the same storage version hash are one, such as Events in their two groups.
 pub fn stored_resources(api: &ApiClient) -> Result<Vec<StoredResource>> {
-    let (mut resources, mut hashes) = (Vec::new(), HashSet::new());
+    let mut resources = Vec::new();
+    let mut hashes = HashSet::new();
     for (group, base_path) in local_group_versions(api)? {
         let list = call(api, Method::GET, &base_path, None)?;
         for resource in APIResourceList::of(&list).resources() {
@@ -53,7 +54,8 @@ fn local_group_versions(api: &ApiClient) -> Result<Vec<(String, String)>> {
     let specs = Items::<&APIService>::of(&services[ITEMS]).iter().map(APIService::spec);
     let remote: HashSet<(&str, &str)> =
         specs.filter(|spec| spec.service().is_object()).map(|spec| (spec.group(), spec.version())).collect();
-    let (groups, mut local) = (call(api, Method::GET, "/apis", None)?, vec![(String::new(), "/api/v1".to_owned())]);
+    let groups = call(api, Method::GET, "/apis", None)?;
+    let mut local = vec![(String::new(), "/api/v1".to_owned())];
     for group in APIGroupList::of(&groups).groups() {
         let versions = group.versions().iter().filter(|version| !remote.contains(&(group.name(), version.version())));
         local.extend(versions.map(|version| (group.name().to_owned(), format!("/apis/{}", version.group_version()))));

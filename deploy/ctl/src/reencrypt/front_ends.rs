@@ -51,7 +51,8 @@ fn problems(list: &Value, keys: &WriteKeys, targets: &[Target]) -> Vec<String> {
     }
     let describe = |lease: &Lease| {
         let problem = difference(annotation(lease, WRITE_KEYS_ANNOTATION), keys, targets)?;
-        let (address, name) = (annotation(lease, ADDRESS_ANNOTATION), lease.metadata().name());
+        let address = annotation(lease, ADDRESS_ANNOTATION);
+        let name = lease.metadata().name();
         let renewed = lease.spec().renew_time().unwrap_or_default();
         Some(format!("the front-end {address} (Lease {name}, renewed at {renewed}) {problem}"))
     };
@@ -68,7 +69,9 @@ fn difference(published: &str, keys: &WriteKeys, targets: &[Target]) -> Option<S
         return Some("does not publish its keys: upgrade it, or see --skip-front-end-check".to_owned());
     };
     targets.iter().find_map(|Target { resource, .. }| {
-        let (name, used, wanted) = (resource.name(), published.get(&resource.prefix()), keys.get(&resource.prefix()));
+        let name = resource.name();
+        let used = published.get(&resource.prefix());
+        let wanted = keys.get(&resource.prefix());
         (used != wanted).then(|| match used.provider == wanted.provider {
             true => format!("stores {name} with {used}, but the file has another key of that name"),
             false => format!("stores {name} with {used}, but the file says {wanted}"),

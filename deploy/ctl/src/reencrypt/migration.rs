@@ -43,7 +43,8 @@ impl<'a> Migrator<'a> {
         start_timeout: Duration,
         progress_timeout: Duration,
     ) -> Result<Self> {
-        let (group, plural) = (STORAGE_VERSION_MIGRATION.group, STORAGE_VERSION_MIGRATION.plural);
+        let group = STORAGE_VERSION_MIGRATION.group;
+        let plural = STORAGE_VERSION_MIGRATION.plural;
         let served = resources.iter().find(|resource| resource.group == group && resource.plural == plural);
         let collection = format!("{}/{plural}", served.context(NOT_SERVED)?.base_path);
         Ok(Migrator { api, collection, start_timeout, progress_timeout })
@@ -64,7 +65,8 @@ impl<'a> Migrator<'a> {
 
     fn wait(&self, path: &str, view: &mut ProgressView) -> Result<Outcome> {
         let created = Instant::now();
-        let (mut remaining, mut progressed) = (None, created);
+        let mut remaining = None;
+        let mut progressed = created;
         loop {
             let migration = call(self.api, Method::GET, path, None)?;
             let message = |state| condition(Migration::of(&migration), state).map(|found| found.message().to_owned());
@@ -76,7 +78,8 @@ impl<'a> Migrator<'a> {
                     view.show(&message);
                     let now_remaining = Some(Running::parse(&message).map(|running| running.remaining));
                     if now_remaining != remaining {
-                        (remaining, progressed) = (now_remaining, Instant::now());
+                        remaining = now_remaining;
+                        progressed = Instant::now();
                     } else if progressed.elapsed() >= self.progress_timeout {
                         return Ok(Err(format!("no progress within --progress-timeout: {message}")));
                     }
@@ -104,7 +107,8 @@ impl ProgressView {
 
     fn show(&mut self, message: &str) {
         let Some(Running { remaining, total, error }) = Running::parse(message) else { return };
-        let (resource, done) = (self.bar.message(), total.saturating_sub(remaining));
+        let resource = self.bar.message();
+        let done = total.saturating_sub(remaining);
         self.bar.set_length(total as u64);
         self.bar.set_position(done as u64);
         if let Some(error) = error.filter(|error| *error != self.printed_error) {

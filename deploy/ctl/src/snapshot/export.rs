@@ -38,7 +38,8 @@ pub async fn run(args: ExportArgs, out: Output) -> Result<()> {
 }
 
 fn export(args: &ExportArgs, file: &Path, interrupted: CancellationToken, out: Output) -> Result<()> {
-    let (options, name) = (args.conversion.options()?, args.file.display().to_string());
+    let options = args.conversion.options()?;
+    let name = args.file.display().to_string();
     ensure!(!is_etcd_file(file).with_context(|| name.clone())?, "{name} is a file of etcd's already");
     let files = output_files(args)?;
     let scratch_beside = args.out.clone().unwrap_or_else(|| std::env::temp_dir().join("export"));

@@ -68,7 +68,8 @@ impl Job {
     }
 
     fn convert(&self, connection: &ConnectionArgs, interrupted: &CancellationToken, out: Output) -> Result<()> {
-        let (mut options, overrides) = (self.conversion.options()?, self.conversion.overrides()?);
+        let mut options = self.conversion.options()?;
+        let overrides = self.conversion.overrides()?;
         let locations: Vec<&str> =
             [self.source.as_str()].into_iter().chain(overrides.iter().map(|other| other.0)).collect();
         if self.for_several_members {

@@ -33,7 +33,8 @@ pub struct Survey {
 impl ClusterData {
     /// Creates the data directory of a single member, and returns which state it has.
     pub async fn restore(&self, moment: &MomentArgs, data_dir: &Path) -> Result<String> {
-        let (name, member) = (self.source.display().to_string(), "default".to_owned());
+        let name = self.source.display().to_string();
+        let member = "default".to_owned();
         let options = RestoreOptions {
             data_dir: data_dir.to_owned(),
             initial_cluster: [(member.clone(), vec![DEFAULT_PEER_URL.to_owned()])].into(),
@@ -52,7 +53,8 @@ impl ClusterData {
         if is_etcd_file(&self.source).with_context(|| name.clone())? {
             let report = self.import(Some(options)).await?.report;
             if let Some(first) = report.unreadable.first() {
-                let (count, example) = (report.unreadable.len(), format!("{}: {}", first.key, first.cause));
+                let count = report.unreadable.len();
+                let example = format!("{}: {}", first.key, first.cause);
                 eprintln!("Warning: {count} objects cannot be read, such as {}", printable(&example));
             }
             return Ok(format!("a snapshot of etcd, at revision {}", report.revision));

@@ -32,7 +32,8 @@ pub struct MomentArgs {
 impl MomentArgs {
     /// Returns whether `source` is a continuous backup, which it must be if a moment is named.
     pub fn is_for_backup(&self, source: &Path) -> Result<bool> {
-        let (is_named, name) = (self.when() != When::Latest || self.chain.chain.is_some(), source.display());
+        let is_named = self.when() != When::Latest || self.chain.chain.is_some();
+        let name = source.display();
         ensure!(
             !is_named || !source.is_file(),
             "--chain, --at and --revision need a continuous backup, and {name} is a single file"
@@ -105,7 +106,8 @@ pub async fn restore_quietly((backup, point): &(Backup, Point), options: &Restor
 
 pub async fn restore(location: &str, moment: &MomentArgs, options: &RestoreOptions, out: Output) -> Result<()> {
     let opened = moment.open(location).await?;
-    let (info, (backup, point)) = (restore_quietly(&opened, options).await?, &opened);
+    let info = restore_quietly(&opened, options).await?;
+    let (backup, point) = &opened;
     if out == Output::Json {
         let mut json = json!(info);
         json["time"] = format_time(point.moment.time_ms).into();

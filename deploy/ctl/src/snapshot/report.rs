@@ -64,7 +64,8 @@ fn resources_table(report: &Report) -> Table {
     let mut brief = Table::new(["RESOURCE", "OBJECTS", "ENCRYPTED"]);
     let mut full = Table::new(["RESOURCE", "OBJECTS", "ENCRYPTED", "STORED AS"]);
     for (name, counts) in &report.resources {
-        let (objects, encrypted) = (counts.objects.to_string(), counts.encrypted.to_string());
+        let objects = counts.objects.to_string();
+        let encrypted = counts.encrypted.to_string();
         brief.row([name.clone(), objects.clone(), encrypted.clone()]);
         full.row([name.clone(), objects, encrypted, list(&counts.versions, counts.versions.len() > 1)]);
     }

@@ -67,7 +67,8 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
     }
     if is_url(&source) || args.file.is_dir() || is_etcd_file(&args.file).with_context(|| source.clone())? {
         options.as_ref().map(RestoreOptions::check).transpose()?;
-        let (target, expect_hash) = (options.map(Target::Member), !args.skip_hash_check);
+        let target = options.map(Target::Member);
+        let expect_hash = !args.skip_hash_check;
         let job = Job { source, target, for_several_members, expect_hash, conversion: args.conversion };
         return job.run(connection, out).await;
     }

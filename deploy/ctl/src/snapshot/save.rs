@@ -141,7 +141,8 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
     let response =
         member.timeout.limit(member.client.save(PrefixRequest { prefix: prefix.to_string() })).await.flatten();
     let mut chunks = response.map_err(|status| member.error(status))?.into_inner();
-    let (mut builder, mut revision) = (Builder::beside(file)?, 0);
+    let mut builder = Builder::beside(file)?;
+    let mut revision = 0;
     while let Some(chunk) = member.timeout.next(&mut chunks).await.map_err(|status| member.error(status))? {
         revision = chunk.revision;
         chunk.records.iter().try_for_each(|record| builder.put(record))?;
@@ -152,7 +153,8 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
 }
 
 fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Result<Saved> {
-    let (temporary, skip_log) = (parent_of(file.path()), args.skip_log);
+    let temporary = parent_of(file.path());
+    let skip_log = args.skip_log;
     let read = match args.skip_damaged {
         true => LocalSnapshot::salvage(data_dir, &temporary, skip_log),
         false => LocalSnapshot::of_directory(data_dir, &temporary, skip_log).map(|snapshot| (snapshot, None)),
@@ -240,8 +242,8 @@ struct Download {
 
 impl Download {
     async fn start(client: &Client, endpoint: &str, local: bool) -> Result<Self, Status> {
-        let (connection, timeout) =
-            (client.stream_channel(endpoint).await.map(ClusterClient::new), client.stream_timeout);
+        let connection = client.stream_channel(endpoint).await.map(ClusterClient::new);
+        let timeout = client.stream_timeout;
         let mut connection = connection.map_err(|error| Status::unavailable(format!("{error:#}")))?;
         let mut rest = connection.snapshot(SnapshotRequest { local }).await?.into_inner();
         let first = timeout.next(&mut rest).await?.ok_or_else(|| Status::internal("the snapshot is empty"))?;
@@ -270,7 +272,8 @@ impl Download {
         let Self { endpoint, first: mut chunk, mut rest, timeout } = self;
         let revision = Some(chunk.revision).filter(|revision| *revision != 0);
         let local_log = chunk.local_log;
-        let (mut digest, mut size) = (digest::Context::new(&SHA256), 0_u64);
+        let mut digest = digest::Context::new(&SHA256);
+        let mut size = 0_u64;
         loop {
             ensure!(chunk.offset == size, "{endpoint}: a snapshot chunk is missing at byte {size}");
             ensure!(

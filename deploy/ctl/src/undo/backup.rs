@@ -67,7 +67,8 @@ impl Source for BackupSource {
     }
 
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()> {
-        let (after, up_to) = (*range.start(), *range.end());
+        let after = *range.start();
+        let up_to = *range.end();
         let mut changes = self.backup.changes(self.range_of(up_to)?, after, up_to, self.filter(keys));
         while let Some(batch) = self.wait(changes.next())? {
             for change in batch {

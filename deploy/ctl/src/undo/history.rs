@@ -86,8 +86,10 @@ pub async fn run(args: HistoryArgs, connection: &ConnectionArgs, out: Output) ->
 /// Prints the revisions. Diffs are printed as they are read, so that a long history takes no memory. Fails afterwards
 /// if no version can be read, as when the keys were not given.
 fn list(reader: &Reader, id: &ObjectId, diff: Option<View>, spinner: &ProgressBar, out: Output) -> Result<()> {
-    let (mut entries, mut previous) = (Vec::new(), None::<Version>);
-    let (mut has_readable, mut last_cause) = (false, None);
+    let mut entries = Vec::new();
+    let mut previous = None::<Version>;
+    let mut has_readable = false;
+    let mut last_cause = None;
     reader.versions(id, &mut |version| {
         let old = previous.as_ref().filter(|_| !version.is_create).and_then(Version::readable);
         let entry = Entry {

@@ -116,7 +116,8 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
     }
     if args.wait {
         // Not one of the runtime's threads, for which the process would wait after a signal.
-        let ((sender, receiver), selection) = (tokio::sync::oneshot::channel(), selection.clone());
+        let (sender, receiver) = tokio::sync::oneshot::channel();
+        let selection = selection.clone();
         std::thread::spawn(move || drop(sender.send((wait(plan, &selection, &mut api), api))));
         (plan, api) = receiver.await?;
     }

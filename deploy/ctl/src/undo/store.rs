@@ -114,7 +114,8 @@ impl StoreSource {
     ) -> Result<()> {
         let mut visited: usize = 0;
         loop {
-            let (mut messages, mut received) = (self.runtime.block_on(self.call(&send))?, 0);
+            let mut messages = self.runtime.block_on(self.call(&send))?;
+            let mut received = 0;
             let failure = loop {
                 let batch = match self.runtime.block_on(self.client.stream_timeout.next(&mut messages)) {
                     Ok(Some(message)) => items(message),
@@ -156,7 +157,8 @@ impl Source for StoreSource {
     }
 
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()> {
-        let (after_revision, up_to_revision) = (*range.start(), *range.end());
+        let after_revision = *range.start();
+        let up_to_revision = *range.end();
         let request =
             HistoryRequest { prefix: keys.common_prefix(), after_revision, up_to_revision, ..Default::default() };
         self.for_each(

@@ -26,7 +26,8 @@ pub fn check(survey: &Survey, config: &Config, release: Release, report: &mut Re
     let mut unreadable: Vec<_> = import.unreadable.iter().collect();
     unreadable.sort_by_key(|value| &value.cause);
     for alike in unreadable.chunk_by(|a, b| a.cause == b.cause) {
-        let (count, first) = (alike.len(), &alike[0]);
+        let count = alike.len();
+        let first = &alike[0];
         report.add(
             Blocker,
             SOURCE,

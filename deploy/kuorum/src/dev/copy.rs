@@ -22,7 +22,8 @@ pub struct StoreCopy {
 impl StoreCopy {
     /// Creates `store` in `dir`, in place of an earlier copy.
     pub async fn restore(dir: &Path, store: &Path, data: &ClusterData, moment: &MomentArgs) -> Result<Self> {
-        let (mark, name) = (dir.join(MARK), dir.display());
+        let mark = dir.join(MARK);
+        let name = dir.display();
         // The credentials of a cluster in this directory would log in.
         let is_unused = !store.exists() && !dir.join("pki").exists();
         ensure!(mark.exists() || is_unused, "{name} has a cluster of its own: choose another --data-dir");

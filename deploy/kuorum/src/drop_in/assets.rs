@@ -58,7 +58,8 @@ pub fn run(args: AssetsArgs) -> Result<()> {
 fn write_launcher(kuorum: &Path, dir: &Path, release: Release) -> Result<PathBuf> {
     let dir = dir.join(".kuorum");
     fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
-    let (apiserver, launcher) = (dir.join(Program::KubeApiserver.name()), dir.join("launcher"));
+    let apiserver = dir.join(Program::KubeApiserver.name());
+    let launcher = dir.join("launcher");
     link(kuorum, &apiserver)?;
     let quoted = apiserver.to_str().context("the directory's path is not UTF-8")?.replace('\'', r"'\''");
     let script = format!("#!/bin/sh\nexport {RELEASE_VARIABLE}={release}\nexec '{quoted}' \"$@\"\n");

@@ -32,7 +32,8 @@ pub fn config_file_argument() -> Arg {
 /// Returns the flags that `ETCD_…` variables set. A warning names the other variables, but not their values, which
 /// may be passwords.
 pub fn variables<'a>(server: &'a Command, env: &Environment, warnings: &mut Vec<String>) -> Result<Vec<Flag<'a>>> {
-    let (mut flags, mut unknown) = (Vec::new(), Vec::new());
+    let mut flags = Vec::new();
+    let mut unknown = Vec::new();
     for (variable, value) in env.iter().filter(|(_, value)| !value.is_empty()) {
         let Some(name) = variable.strip_prefix("ETCD_") else { continue };
         if let Some(arg) = find(server, &name.to_ascii_lowercase()) {

@@ -39,7 +39,8 @@ impl Queued {
         loop {
             let mut state = self.state.lock();
             self.changed.wait_while(&mut state, |state| state.lines.is_empty());
-            let (lines, last) = (std::mem::take(&mut state.lines), state.queued);
+            let lines = std::mem::take(&mut state.lines);
+            let last = state.queued;
             drop(state);
             // A log that cannot be written has no place to say so.
             let _ = output.write_all(&lines);

@@ -50,7 +50,8 @@ pub struct Bundle(Vec<Entry>);
 
 impl Bundle {
     pub fn parse(text: &str) -> Self {
-        let (mut entries, mut block) = (Vec::new(), String::new());
+        let mut entries = Vec::new();
+        let mut block = String::new();
         // `cat` joins two blocks in one line if the first file lacks its last newline.
         for line in text.replace("----------BEGIN ", "-----\n-----BEGIN ").lines() {
             block.extend([line, "\n"]);

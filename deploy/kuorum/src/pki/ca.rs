@@ -121,7 +121,8 @@ impl CertificateAuthority {
     /// Loads a CA from PEM. In a bundle, the signer is the certificate that matches the key.
     pub fn load(cert_pem: &str, key_pem: &str) -> Result<Self> {
         let key = KeyPair::from_pem(key_pem).context("read the CA key")?;
-        let (bundle, public_key) = (Bundle::parse(cert_pem), PublicKey::of_private(key_pem)?);
+        let bundle = Bundle::parse(cert_pem);
+        let public_key = PublicKey::of_private(key_pem)?;
         ensure!(bundle.contains(&public_key), "no CA certificate matches the key");
         let own = bundle.only(&public_key).to_string();
         let issuer = Issuer::from_ca_cert_pem(&own, key).context("read the CA certificate")?;

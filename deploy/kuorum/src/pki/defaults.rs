@@ -104,13 +104,15 @@ fn default_list(list: &mut Option<PathBuf>, ca_file: Option<&Path>) {
 /// Leaves half a pair as it is, for the server to reject.
 fn set_pair(cert: &mut Option<PathBuf>, key: &mut Option<PathBuf>, default: CertKeyPaths) {
     if cert.is_none() && key.is_none() {
-        (*cert, *key) = (Some(default.cert), Some(default.key));
+        *cert = Some(default.cert);
+        *key = Some(default.key);
     }
 }
 
 /// Sets the certificate and the headers for extension API servers, unless flags configure the front proxy.
 fn front_proxy(layout: &Layout, config: &mut Config) {
-    let (backends, proxy) = (&mut config.backends, &mut config.authentication);
+    let backends = &mut config.backends;
+    let proxy = &mut config.authentication;
     if backends.proxy_client_cert_file.is_some() || proxy.requestheader_client_ca_file.is_some() {
         return;
     }

@@ -34,7 +34,8 @@ pub struct User {
 /// Returns the users of a kubeconfig that embed a key.
 pub fn users(config: &Value) -> Vec<User> {
     let user = |entry: &Value| {
-        let (cert_pem, key_pem) = (decode(&entry["user"][CERT]).unwrap_or_default(), decode(&entry["user"][KEY])?);
+        let cert_pem = decode(&entry["user"][CERT]).unwrap_or_default();
+        let key_pem = decode(&entry["user"][KEY])?;
         Some(User { name: entry["name"].as_str()?.to_owned(), credentials: IssuedCertificate { cert_pem, key_pem } })
     };
     config["users"].as_array().into_iter().flatten().filter_map(user).collect()

@@ -16,7 +16,8 @@ use super::signer::Signer;
 pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
     let mut table = Table::new(["CERTIFICATE", "SUBJECT", "EXPIRES", "DAYS LEFT", "AUTHORITY"]);
     for path in [certificates_in(layout.dir())?, certificates_in(&layout.store_dir())?].concat() {
-        let (name, text) = (path.strip_prefix(layout.dir()).unwrap_or(&path).display().to_string(), read(&path)?);
+        let name = path.strip_prefix(layout.dir()).unwrap_or(&path).display().to_string();
+        let text = read(&path)?;
         table.row(row(&name, &text)?);
         // During a replacement, a CA's file has two certificates.
         for der in pem::certificates(text.as_bytes()).into_iter().skip(1).filter(|_| is_ca(&text)) {

@@ -76,7 +76,8 @@ pub fn rotate(
     for leaf in leaves(layout)?.into_iter().filter(|leaf| is_due(&leaf.info)) {
         // An unattended renewal must not replace a certificate with one that its clients do not trust.
         if leaf.is_foreign && expiring_within.is_some() {
-            let (path, issuer) = (leaf.pair.cert.display(), &leaf.info.issuer);
+            let path = leaf.pair.cert.display();
+            let issuer = &leaf.info.issuer;
             eprintln!("Warning: {path} is due, but is not renewed, because another CA ({issuer:?}) has issued it.");
             continue;
         }

@@ -125,7 +125,8 @@ impl<'a> Replacement<'a> {
     }
 
     fn reissue(&mut self, days: u32) -> Result<()> {
-        let (ca, old) = (load_ca(&self.current)?, self.old()?);
+        let ca = load_ca(&self.current)?;
+        let old = self.old()?;
         for leaf in self.leaves_of(&old)? {
             write_leaf(&leaf.pair, &ca.issue(&leaf.info.leaf, days)?, &ca, &mut self.written)?;
         }
@@ -139,7 +140,8 @@ impl<'a> Replacement<'a> {
     }
 
     fn retire(&mut self) -> Result<()> {
-        let (signer, old) = (self.signer, self.old()?);
+        let signer = self.signer;
+        let old = self.old()?;
         let has_next = self.next.key.exists();
         ensure!(has_next || old != Bundle::default(), "{signer} is not being replaced: begin with --phase trust");
         let is_next_signing = !has_next || PublicKey::of_private(&read(&self.next.key)?)? == self.key;

@@ -60,7 +60,8 @@ fn rotate_keeps_names_and_cas_and_changes_keys() {
     let dir = tempfile::tempdir().unwrap();
     let layout = Layout::new(dir.path());
     init(&layout, &spec(), false).unwrap();
-    let (ca, key) = (read(&layout.ca().cert).unwrap(), read(&layout.apiserver().key).unwrap());
+    let ca = read(&layout.ca().cert).unwrap();
+    let key = read(&layout.apiserver().key).unwrap();
     let before = hosts(&layout.apiserver().cert);
 
     assert!(rotate(&layout, &[], Some(7), 365).unwrap().is_empty(), "nothing expires within a week");

@@ -90,7 +90,8 @@ impl Key {
             Hash::Sha512 => &digest::SHA512,
         };
         // ECDSA reads a digest as a number, and drops the end of one that is too long.
-        let (hash, length) = (digest::digest(algorithm, message), self.usual.output_len());
+        let hash = digest::digest(algorithm, message);
+        let length = self.usual.output_len();
         let padded = [&vec![0; length.saturating_sub(algorithm.output_len())][..], hash.as_ref()].concat();
         let digest = Digest::import_less_safe(&padded[..length], self.usual).unwrap();
         self.pair.sign_digest(&digest).unwrap().as_ref().to_vec()

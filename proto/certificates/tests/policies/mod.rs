@@ -36,7 +36,8 @@ pub fn inhibit_any(skip: u8) -> Vec<u8> {
 /// Verifies a chain whose certificates have these extensions, from the first intermediate down to the leaf.
 fn is_valid(levels: &[&[Vec<u8>]]) -> bool {
     const NAMES: [&str; 4] = ["root", "first", "second", "third"];
-    let (mut chain, mut signer) = (Vec::new(), root_key());
+    let mut chain = Vec::new();
+    let mut signer = root_key();
     for (depth, extensions) in levels.iter().enumerate() {
         let key = Key::p256(10 + depth as u8, Hash::Sha256);
         chain.insert(

@@ -47,7 +47,8 @@ fn count_listeners(address: SocketAddr) -> usize {
 pub fn prefer_second_listener(socket: impl AsFd) -> io::Result<()> {
     let mut return_one = libc::sock_filter { code: (libc::BPF_RET | libc::BPF_K) as u16, jt: 0, jf: 0, k: 1 };
     let program = libc::sock_fprog { len: 1, filter: &raw mut return_one };
-    let (value, length) = ((&raw const program).cast(), size_of_val(&program) as libc::socklen_t);
+    let value = (&raw const program).cast();
+    let length = size_of_val(&program) as libc::socklen_t;
     let socket = socket.as_fd().as_raw_fd();
     // SAFETY: The option takes a `sock_fprog`. The kernel copies it and its instruction, which both outlive the call.
     let result = unsafe { libc::setsockopt(socket, libc::SOL_SOCKET, libc::SO_ATTACH_REUSEPORT_CBPF, value, length) };

@@ -149,7 +149,9 @@ fn committed_base(metrics: &RaftMetrics<TypeConfig>) -> Option<Result<Base, Admi
     if stored.get_node(&metrics.id).is_none() {
         return Some(Err(AdminError::NotLeader(None)));
     }
-    let (leader, committed, membership_log_id) = (metrics.vote.leader_id, metrics.cluster_committed?, *stored.log_id());
+    let leader = metrics.vote.leader_id;
+    let committed = metrics.cluster_committed?;
+    let membership_log_id = *stored.log_id();
     // Several leaders can share a term, so the whole leader id must match.
     let is_ready = committed.leader_id == leader && membership_log_id <= Some(committed);
     is_ready.then(|| Ok(Base { membership: stored.membership().clone().into(), membership_log_id }))

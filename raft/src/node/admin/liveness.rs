@@ -59,7 +59,8 @@ impl Node {
         let voters: BTreeSet<NodeId> = current.voters.iter().chain(&target.voters).flatten().copied().collect();
         let check = |id: NodeId| async move { (id, self.check_voter(id, current, target).await) };
         let mut checks: FuturesUnordered<_> = voters.into_iter().map(check).collect();
-        let (mut live, mut unavailable) = (BTreeSet::new(), Vec::new());
+        let mut live = BTreeSet::new();
+        let mut unavailable = Vec::new();
         while let Some(objection) = objection(current, target, &live) {
             match checks.next().await {
                 Some((id, Ok(()))) => live.extend([id]),

@@ -36,7 +36,8 @@ pub struct Bucket {
 
 impl Bucket {
     pub fn new(clients: Clients, prefix: &str, url: &str) -> Self {
-        let (prefix, url) = (prefix.trim_matches('/').into(), url.into());
+        let prefix = prefix.trim_matches('/').into();
+        let url = url.into();
         Self { clients, prefix, url, rejects_checksums: false.into(), rejects_bulk_deletes: false.into() }
     }
 

@@ -22,7 +22,8 @@ pub(crate) struct BaseReader<'a> {
 
 impl<'a> BaseReader<'a> {
     pub async fn open(backup: &'a Backup, range: &Range, base: Moment) -> Result<Self> {
-        let (expected, read) = (BaseManifest::default(), BaseManifest::default());
+        let expected = BaseManifest::default();
+        let read = BaseManifest::default();
         let reader = Self { backup, chain: range.chain, base, expected, read, last_key: Bytes::new() };
         match manifest::read(&backup.location, reader.name(Content::Base(base))).await {
             Ok(expected) => Ok(Self { expected, ..reader }),

@@ -60,8 +60,10 @@ pub(super) fn require_one_history(when: When, found: &[&Range]) -> Result<()> {
 
 fn ambiguous(when: When, candidates: &[&Range]) -> Error {
     let line = |Range { chain, identity, first, last, .. }: &&Range| {
-        let (cluster, history) = (identity.cluster, identity.history);
-        let (from, to) = (format_time(first.time_ms), format_time(last.time_ms));
+        let cluster = identity.cluster;
+        let history = identity.history;
+        let from = format_time(first.time_ms);
+        let to = format_time(last.time_ms);
         format!("\n  --chain {chain}: cluster {cluster}, history {history}, from {from} to {to}")
     };
     Error::Ambiguous { when, choices: candidates.iter().map(line).collect() }

@@ -91,7 +91,8 @@ impl Backup {
     }
 
     async fn first_versions(&self, range: &Range) -> Result<Versions> {
-        let (mut reader, mut versions) = (BaseReader::open(self, range, range.first).await?, Versions::default());
+        let mut reader = BaseReader::open(self, range, range.first).await?;
+        let mut versions = Versions::default();
         while let Some(keys) = reader.next().await? {
             versions.extend(&keys);
         }

@@ -55,7 +55,8 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
     }
 
     pub fn progress(&self) -> Progress {
-        let (frames, base) = (self.frames.progress(), self.base.progress());
+        let frames = self.frames.progress();
+        let base = self.base.progress();
         Progress { done: frames.done + base.done, total: frames.total + base.total }
     }
 
@@ -73,7 +74,8 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
             }
             return Ok(Some(Vec::new()));
         }
-        let (mut records, mut bytes) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut bytes = 0;
         while bytes < frame::FULL_BYTES {
             let Some(change) = self.next_key().await? else { return Ok(Some(records).filter(|_| bytes > 0)) };
             bytes += change.key.len() + change.value.len();
@@ -122,7 +124,8 @@ impl Changed {
         let slot = self.slots.entry(change.key).or_default();
         slot.length = encoded.len() as u32;
         if slot.length > slot.capacity {
-            (slot.offset, slot.capacity) = (self.file_bytes, slot.length + slot.length / 8);
+            slot.offset = self.file_bytes;
+            slot.capacity = slot.length + slot.length / 8;
             self.file_bytes += u64::from(slot.capacity);
         }
         self.file.write_all_at(&encoded, slot.offset)

@@ -15,7 +15,8 @@ impl Backup {
             false => Vec::new(),
         };
         for index in 0..self.ranges.len() {
-            let (range, next) = (&self.ranges[index], self.ranges.get(index + 1));
+            let range = &self.ranges[index];
+            let next = self.ranges.get(index + 1);
             self.ranges[index].unreachable = match next {
                 Some(next) if next.chain == range.chain => Some(next.first),
                 _ if range.is_cut_short() && !is_continued(range, &listed_again) => {

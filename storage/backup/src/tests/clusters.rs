@@ -44,7 +44,8 @@ fn chains_in(resolved: Result<Point>) -> Vec<u32> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn another_cluster_is_refused_whether_it_is_new_or_restored() {
-    let (own, other) = (backed_up("own").await, backed_up("other").await);
+    let own = backed_up("own").await;
+    let other = backed_up("other").await;
     let before = own.files().await;
     let restored = copy_of(&other).await;
     for foreign in [other, restored, Fixture::start().await] {
@@ -57,8 +58,8 @@ async fn another_cluster_is_refused_whether_it_is_new_or_restored() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_cluster_that_takes_over_deletes_nothing_and_must_be_named() {
     let first = backed_up("first").await;
-    let (before, second) =
-        (first.files().await, Fixture { location: first.location.clone(), ..cluster("second").await });
+    let before = first.files().await;
+    let second = Fixture { location: first.location.clone(), ..cluster("second").await };
     let period = Duration::from_secs(1);
     let expires = second.event(|event| matches!(event, Event::Expired { .. }));
     second.with_writer(Options { retention: period, base_interval: period, ..taking_over() }, expires).await;
@@ -86,7 +87,8 @@ async fn a_restored_cluster_succeeds_its_original_unless_that_returns() {
     assert_eq!(backup.lineage(new).len(), 2);
 
     // The copy was a drill. The original continues its own chain, without a gap.
-    let (during_the_drill, revision) = (new.first.time_ms, original.put("/later").await);
+    let during_the_drill = new.first.time_ms;
+    let revision = original.put("/later").await;
     let is_current = |backup: &Backup| {
         let Range { last, .. } = backup.ranges()[0];
         last.revision == revision && last.time_ms > during_the_drill
@@ -107,7 +109,8 @@ async fn a_copy_does_not_get_the_location_when_the_writer_of_its_original_pauses
     let begun = until(async || copy.status().await.history.filter(|history| history.id != 0)).await;
     let has_outlived = |backup: &Backup| backup.ranges()[0].last.time_ms > begun.first_revision / 1000 + 6000;
     original.with_writer(options(), until(async || Some(original.open().await).filter(has_outlived))).await;
-    let (before, error) = (original.files().await, copy.refusal(options()).await);
+    let before = original.files().await;
+    let error = copy.refusal(options()).await;
     assert!(matches!(error, Error::Copy { .. }), "{error}");
     assert_eq!(original.files().await, before);
 
@@ -180,7 +183,9 @@ async fn clusters_that_release_0_2_0_has_mixed_are_told_apart() {
     assert_eq!(chains_in(backup.resolve(When::Latest).await), [1, 2, 3, 4]);
 
     let foreign = async || Vec::from_iter(fixture.files().await.into_iter().filter(|name| name.chain > 2));
-    let (before, revision, period) = (foreign().await, fixture.put("/new").await, Duration::from_secs(1));
+    let before = foreign().await;
+    let revision = fixture.put("/new").await;
+    let period = Duration::from_secs(1);
     let bases = async {
         for _ in 0..3 {
             fixture.base().await;

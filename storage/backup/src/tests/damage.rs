@@ -31,7 +31,9 @@ async fn two_bases() -> (Fixture, Vec<Name>) {
 async fn damage_to_any_file_is_found_and_the_named_moment_restores() {
     let (fixture, names) = two_bases().await;
     let range = fixture.open().await.ranges()[0].clone();
-    let (mut directories, mut failed, mut avoided) = ((0..).map(|number| format!("restored-{number}")), 0, 0);
+    let mut directories = (0..).map(|number| format!("restored-{number}"));
+    let mut failed = 0;
+    let mut avoided = 0;
     for name in names {
         let intact = fixture.location.get(name).await.unwrap().unwrap();
         let mut flipped = intact.to_vec();
@@ -70,7 +72,8 @@ async fn verify_finds_a_lost_change_and_a_lost_segment() {
     let name = names.into_iter().find(|name| has_it(name.content)).unwrap();
 
     // The checksums are right, as after a bug in the writer.
-    let (mut intact, mut rewritten) = (fixture.location.get(name).await.unwrap().unwrap(), Vec::new());
+    let mut intact = fixture.location.get(name).await.unwrap().unwrap();
+    let mut rewritten = Vec::new();
     while !intact.is_empty() {
         let mut batch = frame::decode(&mut intact).unwrap();
         batch.changes.retain(|change| change.revision != first_change);
@@ -106,7 +109,8 @@ async fn the_last_range_names_the_changes_that_it_does_not_reach() {
     let (fixture, _) = two_bases().await;
     let range = fixture.open().await.ranges()[0].clone();
     range.check_complete().unwrap();
-    let (lost, end) = (range.last.revision - 1, Moment { time_ms: range.last.time_ms + 1, ..range.last });
+    let lost = range.last.revision - 1;
+    let end = Moment { time_ms: range.last.time_ms + 1, ..range.last };
     // The lost segment may have been merged with all later ones.
     let heartbeat = range.name(Content::Segment(Segment { start: range.last, end }));
     fixture.location.put(heartbeat, "".into()).await.unwrap();
@@ -118,7 +122,8 @@ async fn the_last_range_names_the_changes_that_it_does_not_reach() {
 
     // A new chain whose base is missing.
     let (fixture, _) = two_bases().await;
-    let (_, revision) = (fixture.put("/missed").await, fixture.put("/d").await);
+    let _ = fixture.put("/missed").await;
+    let revision = fixture.put("/d").await;
     ClusterClient::new(fixture.store.channel()).compact(CompactRequest { revision }).await.unwrap();
     let base = fixture.with_writer(options(), fixture.caught_up()).await.ranges()[1].first;
     fixture.location.delete(&[Name { chain: 2, content: Content::Base(base) }]).await.unwrap();

@@ -18,7 +18,8 @@ async fn changes_keep_the_time_at_which_they_were_made_and_keys_their_expiry() {
     let mut made = Vec::new();
     for key in ["/a", "/b", "/c"] {
         let before = now_ms();
-        let (revision, after) = (expiring(key).await, now_ms());
+        let revision = expiring(key).await;
+        let after = now_ms();
         made.push((revision, before..=after));
         until(async || (now_ms() > after + 1).then_some(())).await;
     }

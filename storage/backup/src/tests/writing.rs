@@ -48,7 +48,8 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
     let [range] = backup.ranges() else { panic!("{:?}", backup.ranges()) };
     assert_eq!((range.bases.len(), &range.gap), (3, &None));
     assert_eq!(problems(&backup).await, [""; 0]);
-    let (after_revision, up_to_revision) = (range.first.revision + 1, range.last.revision - 1);
+    let after_revision = range.first.revision + 1;
+    let up_to_revision = range.last.revision - 1;
     for revision in range.first.revision..=range.last.revision {
         fixture.assert_state(&backup, revision).await;
     }
@@ -105,7 +106,8 @@ async fn large_bases_have_parts_and_a_reader_follows_merged_segments() {
     let body = async {
         fixture.base().await;
         let in_unmerged_segment = async || {
-            let (revision, backup) = (fixture.put("/small").await, fixture.caught_up().await);
+            let revision = fixture.put("/small").await;
+            let backup = fixture.caught_up().await;
             let segment = *backup.ranges()[0].segments.iter().find(|segment| segment.end.revision == revision)?;
             let name = backup.ranges()[0].name(Content::Segment(segment));
             let mut rest = fixture.location.get(name).await.unwrap()?;
@@ -143,7 +145,8 @@ async fn compaction_and_a_restore_start_new_ranges() {
             fixture.put_durably("/a").await
         })
         .await;
-    let (missed, revision) = (fixture.put("/b").await, fixture.put("/c").await);
+    let missed = fixture.put("/b").await;
+    let revision = fixture.put("/c").await;
     ClusterClient::new(fixture.store.channel()).compact(CompactRequest { revision }).await.unwrap();
     assert_eq!(gap(&fixture).await, "the backup fell behind compaction");
     let backup = fixture.open().await;

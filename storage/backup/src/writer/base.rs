@@ -23,8 +23,10 @@ impl Session<'_> {
         let mut client = self.client.clone();
         let mut stream = within(READ_TIMEOUT, client.base(BaseRequest {})).await?.into_inner();
         let mut part = within(READ_TIMEOUT, stream.message()).await?.ok_or_else(ended)?;
-        let (moment, mut written) = (Moment::end_of(&part), BaseManifest::default());
-        let (mut bytes, mut reported) = (part.encoded_len(), Instant::now());
+        let moment = Moment::end_of(&part);
+        let mut written = BaseManifest::default();
+        let mut bytes = part.encoded_len();
+        let mut reported = Instant::now();
         let mut is_complete = part.changes.is_empty();
         while !is_complete {
             let mut batch = within(READ_TIMEOUT, stream.message()).await?.ok_or_else(ended)?;

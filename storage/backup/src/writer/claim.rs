@@ -77,13 +77,17 @@ impl Writer<'_> {
     /// Counts the listings that have new files, until none has had any for `quiet`. It counts polls instead of reading
     /// a clock, so that a pause of the whole machine does not pass for silence.
     async fn count_sightings(&self, listing: &Listing, quiet: Duration) -> Result<usize> {
-        let (mut sightings, mut seen, mut waited) = (0, None, Duration::ZERO);
+        let mut sightings = 0;
+        let mut seen = None;
+        let mut waited = Duration::ZERO;
         while waited < quiet && sightings < SIGHTINGS_MAX {
             sleep(POLL_INTERVAL).await;
             waited += POLL_INTERVAL;
             let current = Listing::load(&self.location).await?;
             if current.has_more_than(seen.as_ref().unwrap_or(listing)) {
-                (sightings, seen, waited) = (sightings + 1, Some(current), Duration::ZERO);
+                sightings += 1;
+                seen = Some(current);
+                waited = Duration::ZERO;
             }
         }
         Ok(sightings)

@@ -123,7 +123,8 @@ impl Session<'_> {
         for Chain { bases, files, .. } in &mut chains {
             bases.retain(|base| files.binary_search(&Content::Part(*base, 0)).is_ok());
         }
-        let (writer, claims) = (self.writer, &listing.claims);
+        let writer = self.writer;
+        let claims = &listing.claims;
         let bases_min = retention::bases_min(writer.options.retention, writer.options.base_interval);
         let expired = retention::expired(&chains, time_ms.map_or(0, |time_ms| self.cutoff_ms(time_ms)), bases_min);
         let (bases, rest): (Vec<_>, Vec<_>) =
@@ -143,7 +144,8 @@ impl Session<'_> {
     }
 
     fn cutoff_ms(&self, leader_ms: u64) -> u64 {
-        let (writer, wall_ms) = (self.writer, leader_ms.min(crate::now_ms()));
+        let writer = self.writer;
+        let wall_ms = leader_ms.min(crate::now_ms());
         let (cutoff_ms, leap) = writer.clock.borrow_mut().cutoff_ms(wall_ms, Instant::now(), writer.options.retention);
         if let Some(leap) = leap {
             (writer.report)(Event::ClockLeap { seconds: leap.as_secs() });

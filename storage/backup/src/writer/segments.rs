@@ -29,7 +29,8 @@ impl Session<'_> {
     /// Receives, writes and merges at the same time. What was received is written even if the stream has failed, since
     /// the cluster may be gone for good.
     pub(super) async fn write_segments(&self, stream: Streaming<ChangeBatch>, stop: &CancellationToken) -> Result<()> {
-        let ((frames, received), (to_merge, unmerged)) = (mpsc::channel(1), mpsc::channel(1));
+        let (frames, received) = mpsc::channel(1);
+        let (to_merge, unmerged) = mpsc::channel(1);
         let receiving = receive(stream, self.writer.options.segment_interval, frames, stop);
         let (ended, written, ()) = tokio::join!(receiving, self.write(received, to_merge), self.merge(unmerged));
         written.and(ended)
@@ -85,7 +86,9 @@ async fn receive(
     frames: mpsc::Sender<ChangeBatch>,
     stop: &CancellationToken,
 ) -> Result<()> {
-    let (mut pending, mut bytes, mut due) = (None::<ChangeBatch>, 0, Instant::now());
+    let mut pending = None::<ChangeBatch>;
+    let mut bytes = 0;
+    let mut due = Instant::now();
     let outcome = loop {
         let is_full = bytes >= frame::FULL_BYTES;
         let turn = async {

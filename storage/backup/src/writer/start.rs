@@ -92,7 +92,8 @@ impl Session<'_> {
     /// Refuses a restored store whose original was still being backed up after this store had begun, and had last been
     /// backed up itself. A drill's copy would otherwise get the location as soon as the original's writer pauses.
     pub(super) fn refuse_copy(&self, listing: &Listing, backup: &Backup, start: &ChangeBatch) -> Result<()> {
-        let (writer, own) = (self.writer, Identity::of(start));
+        let writer = self.writer;
+        let own = Identity::of(start);
         if !own.restored || writer.may_take_over.get() || writer.is_last_claimant(listing) {
             return Ok(());
         }

@@ -173,7 +173,9 @@ fn take_membership(row: &mut &[u8]) -> Option<Membership> {
     let mut members = BTreeMap::new();
     for _ in 0..row.try_get_u32_le().ok()? {
         let id = take_u64(row)?;
-        let (name, peer_urls, client_urls) = (take_text(row)?, take_texts(row)?, take_texts(row)?);
+        let name = take_text(row)?;
+        let peer_urls = take_texts(row)?;
+        let client_urls = take_texts(row)?;
         members.insert(id, Member { name, peer_urls, client_urls, ..Member::default() });
     }
     if !row.is_empty() {
@@ -222,7 +224,8 @@ mod tests {
         let first_version = &mut &row[..row.len() - 2 * 9];
         let mut expected = membership();
         for member in expected.members.values_mut() {
-            (member.directory_id, member.promote) = (0, false);
+            member.directory_id = 0;
+            member.promote = false;
         }
         assert_eq!(take_membership(first_version), Some(expected));
     }

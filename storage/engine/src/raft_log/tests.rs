@@ -325,7 +325,9 @@ fn random_crashes_preserve_synced_writes() {
         let directory = tempfile::tempdir().unwrap();
         let (mut log, mut state) = open_with(directory.path(), tuning).unwrap();
         // As of the last fsync, and what was written since.
-        let (mut before, mut synced, mut since) = (files(directory.path()), contents(&log, &state), Vec::new());
+        let mut before = files(directory.path());
+        let mut synced = contents(&log, &state);
+        let mut since = Vec::new();
         for _ in 0..60 {
             let op = random_op(&mut random, &state);
             let sync = op.needs_sync() || random.random();
@@ -345,7 +347,8 @@ fn random_crashes_preserve_synced_writes() {
             cut_power(&mut random, &before, crashed.path());
             let (mut reopened, recovered) = open_with(crashed.path(), tuning).unwrap();
             let recovered = contents(&reopened, &recovered);
-            let (mut possible, mut all) = (synced.clone(), Vec::new());
+            let mut possible = synced.clone();
+            let mut all = Vec::new();
             for op in since.drain(..) {
                 all.push(possible.clone());
                 apply(&op, &mut possible.0, &mut possible.1);
@@ -359,7 +362,8 @@ fn random_crashes_preserve_synced_writes() {
             drop(reopened);
             let (reopened, recovered) = open_with(crashed.path(), tuning).unwrap();
             assert_eq!(contents(&reopened, &recovered), written, "written after a power cut");
-            (before, synced) = (files(directory.path()), contents(&log, &state));
+            before = files(directory.path());
+            synced = contents(&log, &state);
         }
     }
 }

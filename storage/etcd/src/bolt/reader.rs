@@ -151,7 +151,8 @@ fn read_meta(file: &File, offset: u64) -> Result<Option<Meta>> {
 
 fn decode_bucket(entry: &Entry) -> Option<Bucket> {
     let mut fields = Fields(entry.value);
-    let (root, _sequence) = (fields.u64()?, fields.u64()?);
+    let root = fields.u64()?;
+    let _sequence = fields.u64()?;
     entry.is_bucket.then(|| match root {
         0 => Bucket::Inline { page: fields.0.to_vec(), offset: entry.offset + BUCKET_HEADER_BYTES as u64 },
         _ => Bucket::Root(root),
@@ -218,14 +219,18 @@ struct Body<'a> {
 impl<'a> Body<'a> {
     fn child(&mut self) -> Option<(&'a [u8], u64)> {
         let expected_offset = self.next_offset();
-        let (offset, key_length, child) = (self.elements.u32()?, self.elements.u32()?, self.elements.u64()?);
+        let offset = self.elements.u32()?;
+        let key_length = self.elements.u32()?;
+        let child = self.elements.u64()?;
         (offset as usize == expected_offset).then_some((self.take(key_length)?, child))
     }
 
     fn entry(&mut self, page_end: u64) -> Option<Entry<'a>> {
         let expected_offset = self.next_offset();
-        let (flags, offset) = (self.elements.u32()?, self.elements.u32()?);
-        let (key_length, value_length) = (self.elements.u32()?, self.elements.u32()?);
+        let flags = self.elements.u32()?;
+        let offset = self.elements.u32()?;
+        let key_length = self.elements.u32()?;
+        let value_length = self.elements.u32()?;
         let key = self.take(key_length).filter(|_| offset as usize == expected_offset)?;
         let offset = page_end - self.data.0.len() as u64;
         Some(Entry { key, value: self.take(value_length)?, offset, is_bucket: flags & BUCKET_ELEMENT != 0 })

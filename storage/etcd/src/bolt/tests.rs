@@ -129,7 +129,9 @@ fn a_page_count_beyond_the_file_is_refused() {
 
 #[test]
 fn damaged_pages_are_refused() {
-    let (leaf, branch, root) = (3 * PAGE, 5 * PAGE, 6 * PAGE);
+    let leaf = 3 * PAGE;
+    let branch = 5 * PAGE;
+    let root = 6 * PAGE;
     let first_child = branch + PAGE_HEADER_BYTES + 8;
     let cases: [(usize, &[u8], &str); 13] = [
         (leaf, &[9], "is not page 3"),

@@ -106,7 +106,8 @@ impl<W: Write + Seek> Writer<W> {
 
     fn write_page(&mut self, flags: u16, body: Body) -> io::Result<u64> {
         let bytes = PAGE_HEADER_BYTES + body.elements.len() + body.data.len();
-        let (id, span) = (self.page_count, bytes.div_ceil(self.page_size));
+        let id = self.page_count;
+        let span = bytes.div_ceil(self.page_size);
         let header = page_header(id, flags, narrow(body.count)?, narrow(span - 1)?);
         for part in [header, body.elements, body.data, vec![0; span * self.page_size - bytes]] {
             self.output.write_all(&part)?;

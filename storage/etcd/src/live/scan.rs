@@ -60,7 +60,8 @@ impl<'a> Scan<'a> {
             // Every version of kine understands this continuation, because kube-apiserver uses it.
             self.remaining = Some(KeyRange { start: [&last.key[..], b"\0"].concat().into(), end: range.end });
         }
-        let (received, counted) = (self.received, *self.expected.end());
+        let received = self.received;
+        let counted = *self.expected.end();
         if received > counted || (!more && received < *self.expected.start()) {
             return Err(Error::Inconsistent(format!("it counted {counted} keys, and sent {received}")));
         }

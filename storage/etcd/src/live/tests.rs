@@ -47,7 +47,8 @@ struct Mock {
 
 impl Mock {
     fn select(&self, request: &RangeRequest) -> Vec<KeyValue> {
-        let (start, end) = (&request.key[..], &request.range_end[..]);
+        let start = &request.key[..];
+        let end = &request.range_end[..];
         let mut keys = self.keys.clone();
         if matches!(self.dialect, Dialect::Etcd | Dialect::KineV0_17) {
             let is_open = self.dialect == Dialect::Etcd && end == b"\0";
@@ -81,7 +82,8 @@ impl Kv for Mock {
         let mut kvs = self.select(&request);
         // Writes continue after the first request.
         let revision = if request.revision == 0 { REVISION } else { REVISION + 1 };
-        let (header, count) = (Some(ResponseHeader { revision, ..ResponseHeader::default() }), kvs.len() as i64);
+        let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+        let count = kvs.len() as i64;
         if request.count_only {
             return Ok(Response::new(RangeResponse { header, count, ..RangeResponse::default() }));
         }
@@ -182,7 +184,8 @@ fn only_the_keys_of_kine_itself_are_left_out() {
 fn a_lease_of_kine_is_its_ttl() {
     for dialect in KINES {
         let records = Fixture::new(dialect, vec![stored("/a", 7, 3660)]).records("").unwrap();
-        let (key, value) = ("/a".into(), "/a".into());
+        let key = "/a".into();
+        let value = "/a".into();
         assert_eq!(
             records,
             [Record { key, value, create_revision: 2, mod_revision: 7, version: 1, ttl_seconds: 3660 }]
@@ -212,7 +215,8 @@ fn pages_shrink_to_the_limit_of_the_server() {
 #[test]
 fn pages_shrink_to_the_limit_of_the_client() {
     // The first page is small, so the second asks for all of the large values.
-    let (mut keys, value) = (pods(), Bytes::from(vec![7; 3 << 19]));
+    let mut keys = pods();
+    let value = Bytes::from(vec![7; 3 << 19]);
     keys.truncate(32 + 43);
     keys[32..].iter_mut().for_each(|stored| stored.value = value.clone());
     let records = Fixture::new(Dialect::Etcd, keys).records("").unwrap();
@@ -221,7 +225,8 @@ fn pages_shrink_to_the_limit_of_the_client() {
 
 #[test]
 fn a_page_is_retried_during_an_election() {
-    let (fixture, mut failure) = (Fixture::new(Dialect::Etcd, pods()), Some("etcdserver: leader changed"));
+    let fixture = Fixture::new(Dialect::Etcd, pods());
+    let mut failure = Some("etcdserver: leader changed");
     fixture.inject(move |page| failure.take().map_or(Ok(page), |message| Err(Status::unavailable(message))));
     assert_eq!(fixture.records("").unwrap().len(), 300);
 }

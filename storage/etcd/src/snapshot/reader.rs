@@ -65,7 +65,8 @@ impl Reader {
             replay.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })?;
         // An etcd without any writes is at revision 1.
-        let (rows, revision) = (rows.into_values().collect(), revision.max(1));
+        let rows = rows.into_values().collect();
+        let revision = revision.max(1);
         Ok(Self { file, rows, ttl_by_lease, revision, is_hash_verified: has_hash, has_auth })
     }
 
@@ -94,7 +95,8 @@ impl Reader {
 
     /// Returns the rows from the first key that is not less than `key`.
     fn rows_from(&self, key: &[u8]) -> Result<&[Row]> {
-        let (mut low, mut high) = (0, self.rows.len());
+        let mut low = 0;
+        let mut high = self.rows.len();
         while low < high {
             let middle = low.midpoint(high);
             if self.read(self.rows[middle])?.key < key {
@@ -155,7 +157,8 @@ impl Replay {
         for (name, bucket) in &buckets {
             database.for_each(bucket, |entry| {
                 replay.apply(name, &entry).ok_or_else(|| {
-                    let (name, offset) = (name.escape_ascii(), entry.offset);
+                    let name = name.escape_ascii();
+                    let offset = entry.offset;
                     Error::Damaged(format!("the entry of bucket `{name}` at byte {offset} is not valid"))
                 })
             })?;

@@ -230,7 +230,8 @@ fn keys_with_similar_ttls_share_leases() {
 
     let file = file(&bytes);
     let mut database = bolt::Reader::open(file.as_file(), (bytes.len() - HASH_BYTES) as u64).unwrap();
-    let (buckets, mut leases) = (database.buckets().unwrap(), Vec::new());
+    let buckets = database.buckets().unwrap();
+    let mut leases = Vec::new();
     let collect = |entry: bolt::Entry| {
         leases.push(StoredLease::decode(entry.value).unwrap().ttl);
         Ok(())
@@ -251,7 +252,8 @@ fn records_that_etcd_cannot_store_are_rejected() {
 fn a_snapshot_is_private_and_replaces_nothing() {
     let directory = TempDir::new().unwrap();
     let path = directory.path().join("snapshot.db");
-    let (first, second) = (Writer::create(&path).unwrap(), Writer::create(&path).unwrap());
+    let first = Writer::create(&path).unwrap();
+    let second = Writer::create(&path).unwrap();
     assert!(!path.exists());
     first.finish(5).unwrap();
     assert!(matches!(second.finish(6), Err(Error::Exists)));

@@ -63,7 +63,8 @@ impl Account {
         if used + needed > allowed {
             return Err(Exceeded::Objects { prefix: prefix(), used, allowed, needed });
         }
-        let (used, allowed) = (used + self.change_log_bytes, limit.saturating_mul(2));
+        let used = used + self.change_log_bytes;
+        let allowed = limit.saturating_mul(2);
         if used + needed > allowed {
             return Err(Exceeded::History { prefix: prefix(), used, allowed });
         }

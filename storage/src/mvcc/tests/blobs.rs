@@ -18,7 +18,8 @@ fn inline_values_and_blobs_are_read_and_counted_alike() {
     let fixture = upgraded();
     assert_eq!(fixture.blob_count(), 2);
     assert_eq!(fixture.change_log(1, false).unwrap(), fixture.events);
-    let (view, mut bytes) = (fixture.engine.view(), 0);
+    let view = fixture.engine.view();
+    let mut bytes = 0;
     assert_eq!(stat(view.as_ref(), b"a").unwrap().unwrap().1, BLOB_BYTES_MIN);
     let mut cursor = ObjectCursor::new(view.as_ref(), &Bounds::everything()).unwrap();
     assert_eq!(cursor.current().unwrap().unwrap().2, large(3).as_bytes());

@@ -42,11 +42,13 @@ pub(super) async fn serve(
     let mut position = open.position.unwrap_or(Position { revision: progress.revision, ..Position::default() });
     position.history = Some(history);
     if position.revision < progress.compact_revision {
-        let (wanted, compacted) = (position.revision, progress.compact_revision);
+        let wanted = position.revision;
+        let compacted = progress.compact_revision;
         return Err(Status::out_of_range(format!("it needs revision {wanted}, and the oldest is {compacted}")));
     }
     if position.fingerprints.is_empty() {
-        let (store, revision) = (service.store.clone(), position.revision);
+        let store = service.store.clone();
+        let revision = position.revision;
         position.fingerprints =
             spawn_blocking(move || super::fingerprint_at(&store, revision)).await.map_err(from_join)?;
     }

@@ -28,7 +28,8 @@ impl EtcdService {
             )),
             _ => status,
         })?;
-        let (header, mut hash) = (self.header(), Context::new(&SHA256));
+        let header = self.header();
+        let mut hash = Context::new(&SHA256);
         let responses = chunks.into_inner().map_ok(move |chunk| {
             let (blob, remaining_bytes) = frame(chunk, &mut hash);
             SnapshotResponse { header, remaining_bytes, blob, version: ETCD_API_VERSION.into() }

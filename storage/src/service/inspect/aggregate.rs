@@ -49,7 +49,9 @@ impl UsageAggregator {
         self.namespaces.add(namespace, footprint);
         for ranking in [&mut self.largest, &mut self.most_written] {
             if ranking.admits(&row) {
-                let (resource, namespace, name) = (resource_name(directory), namespace.to_owned(), name.to_owned());
+                let resource = resource_name(directory);
+                let namespace = namespace.to_owned();
+                let name = name.to_owned();
                 ranking.insert(UsageRow { resource, namespace, name, ..row.clone() });
             }
         }

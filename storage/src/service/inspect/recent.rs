@@ -22,7 +22,8 @@ pub struct RecentRevisions(Arc<Mutex<VecDeque<(u64, Instant)>>>);
 impl RecentRevisions {
     /// Takes samples until `stop`.
     pub fn start(store: &Store, stop: &CancellationToken) -> Self {
-        let (recent, progress) = (Self::default(), store.hub().progress());
+        let recent = Self::default();
+        let progress = store.hub().progress();
         let samples = recent.clone();
         tokio::spawn(stop.clone().run_until_cancelled_owned(async move {
             let mut ticks = ticks(INTERVAL);

@@ -35,7 +35,8 @@ pub(super) struct Rewrite {
 impl Rewrite {
     pub fn new(service: StoreService, info: PrefixInfo) -> Self {
         let client_id = Bytes::copy_from_slice(&rand::random::<[u8; CLIENT_ID_BYTES]>());
-        let (mark_key, info) = (info.prefix.key(INCOMPLETE_KEY), Arc::new(info));
+        let mark_key = info.prefix.key(INCOMPLETE_KEY);
+        let info = Arc::new(info);
         Self { service, mark_key, info, client_id, seq: 0, marked_at: None }
     }
 
@@ -62,7 +63,8 @@ impl Rewrite {
     /// Writes the records in one transaction.
     pub async fn put(&mut self, records: Vec<Record>) -> Result<(), Status> {
         if let Some(stray) = records.iter().find(|record| !self.info.owns(&record.key) || record.key == self.mark_key) {
-            let (key, prefix) = (stray.key.escape_ascii(), &self.info.prefix);
+            let key = stray.key.escape_ascii();
+            let prefix = &self.info.prefix;
             return Err(Status::invalid_argument(format!("the key {key} does not belong to the cluster {prefix}")));
         }
         let ops = records.into_iter().map(|record| put(record.key, record.value, record.ttl_seconds));
@@ -85,7 +87,8 @@ impl Rewrite {
     /// Deletes all keys except those that identify the cluster, so that a second run finds it. Returns how many were
     /// deleted, and the remaining ones without the mark.
     async fn delete_most(&mut self, report: impl Fn(PrefixProgress)) -> Result<(u64, Vec<Bytes>), Status> {
-        let (mut deleted, mut last) = (0, Vec::new());
+        let mut deleted = 0;
+        let mut last = Vec::new();
         let mut start = self.info.prefix.as_bytes().to_vec();
         loop {
             let info = self.info.clone();
@@ -133,7 +136,8 @@ pub(super) fn store_is_full() -> Status {
 
 /// Returns as many of the cluster's keys from `start` on as one transaction may delete.
 fn next_keys(store: &Store, info: &PrefixInfo, start: &[u8]) -> mvcc::Result<Vec<Bytes>> {
-    let (mut keys, mut bytes) = (Vec::new(), 0);
+    let mut keys = Vec::new();
+    let mut bytes = 0;
     store.scan_keys(&Bounds::new(start, &info.prefix.end()), |key, value_bytes| {
         if info.owns(key) {
             keys.push(Bytes::copy_from_slice(key));

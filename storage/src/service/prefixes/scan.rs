@@ -46,7 +46,8 @@ impl PrefixInfo {
         let mut nested = clusters(store, &bounds)?;
         nested.retain(|cluster, _| prefix.contains(cluster.as_bytes()));
         let own = nested.remove(&prefix);
-        let (nested, owns_nested) = (nested.into_keys().collect(), own.as_ref().is_some_and(|own| own.owns_nested));
+        let nested = nested.into_keys().collect();
+        let owns_nested = own.as_ref().is_some_and(|own| own.owns_nested);
         let mut info = Self { prefix, content: Content::Nothing, nested, owns_nested, is_recursive: false };
         match own {
             Some(usage) => info.content = if usage.incomplete { Content::Incomplete } else { Content::Cluster },
@@ -107,12 +108,14 @@ pub(super) fn usage(store: &Store) -> mvcc::Result<Vec<PrefixUsage>> {
 
 fn omit_excess_nested(clusters: &mut BTreeMap<Prefix, PrefixUsage>) {
     // In key order, the nested prefixes directly follow the one that contains them.
-    let (mut owner, mut listed) = (None::<Prefix>, 0);
+    let mut owner = None::<Prefix>;
+    let mut listed = 0;
     clusters.retain(|prefix, usage| {
         if owner.as_ref().is_some_and(|owner| owner.contains(prefix.as_bytes())) {
             listed += 1;
         } else {
-            (owner, listed) = (usage.owns_nested.then(|| prefix.clone()), 0);
+            owner = usage.owns_nested.then(|| prefix.clone());
+            listed = 0;
         }
         listed <= OWNED_LISTED_MAX
     });

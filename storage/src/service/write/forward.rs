@@ -169,7 +169,8 @@ impl Forwarding for StoreService {
         let restriction = self.check_access(&request, &[Role::Peer])?;
         let follower = sender(self, &request)
             .ok_or_else(|| Status::permission_denied("the sender is not a member of this cluster"))?;
-        let (arrivals, caller) = (Arrivals::of(&request), restriction.clone());
+        let arrivals = Arrivals::of(&request);
+        let caller = restriction.clone();
         let requests = request.into_inner().map(move |forwarded| {
             let forwarded = forwarded?;
             caller.reserve_request(forwarded.request.len())?;
@@ -183,6 +184,7 @@ impl Forwarding for StoreService {
 fn sender<T>(service: &StoreService, request: &Request<T>) -> Option<NodeId> {
     let id = metadata_number(request, header::FROM).filter(|_| is_raft_message(request, service.peering.cluster_id))?;
     let stored = service.node.status().borrow().membership.clone();
-    let (member, identity) = (stored.membership.members.get(&id)?, request.extensions().get::<Identity>()?);
+    let member = stored.membership.members.get(&id)?;
+    let identity = request.extensions().get::<Identity>()?;
     (identity.role != Some(Role::Peer) || identity.name == member.name).then_some(id)
 }

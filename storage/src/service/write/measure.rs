@@ -67,11 +67,13 @@ pub(super) fn measure_some(
     txns: &mut impl Iterator<Item = Txn>,
 ) -> mvcc::Result<Vec<Measured>> {
     store.read(|view| {
-        let (mut measured, mut spent) = (Vec::new(), 0);
+        let mut measured = Vec::new();
+        let mut spent = 0;
         while spent < TURN_COST
             && let Some(mut txn) = txns.next()
         {
-            let (seq, checked) = (txn.seq, validate(&mut txn, restriction));
+            let seq = txn.seq;
+            let checked = validate(&mut txn, restriction);
             let own = cost(&txn) + if measured.is_empty() { CLIENT_ROW_COST } else { 0 };
             let cost = if checked.is_ok() { add_stored_bytes(view, &txn, own)? } else { own };
             let txn = checked.and_then(|()| detach(&txn, cost));

@@ -83,8 +83,10 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_stream_that_is_slow_gets_reports() {
-        let (arrivals, deciding) = (Arrivals::default(), Arc::new(AtomicBool::new(false)));
-        let ((_sender, receiver), is_deciding) = (mpsc::channel(1), deciding.clone());
+        let arrivals = Arrivals::default();
+        let deciding = Arc::new(AtomicBool::new(false));
+        let (_sender, receiver) = mpsc::channel(1);
+        let is_deciding = deciding.clone();
         let mut responses = arrivals.clone().report_in(receiver, move || is_deciding.load(Ordering::Relaxed));
         let mut seconds_until_report = async || {
             let start = Instant::now();

@@ -69,7 +69,8 @@ impl<'a> Submitter<'a> {
         let client_id = tenant.client_id(&request.client_id, Instant::now());
         let mut txns = request.txns.into_iter();
         while !txns.as_slice().is_empty() {
-            let (store, caller) = (service.store.clone(), restriction.clone());
+            let store = service.store.clone();
+            let caller = restriction.clone();
             let measuring = tenant.begin_submitting(move || (measure_some(&store, &caller, &mut txns), txns));
             let (_turn, (measured, rest)) = measuring.await.map_err(from_join)?;
             txns = rest;

@@ -49,7 +49,8 @@ impl LocalSnapshot {
     pub fn salvage(data_dir: &Path, temporary: &Path, skip_log: bool) -> Result<(Self, Option<Loss>)> {
         let scratch = Scratch::create(temporary)?;
         let copy = DirectoryCopy::create(data_dir, &scratch, skip_log)?;
-        let (log, member_id) = (copy.log.as_deref(), copy.member_id);
+        let log = copy.log.as_deref();
+        let member_id = copy.member_id;
         let is_outdated =
             |row: Option<&[u8]>| copy.lacks_entries(row.and_then(decode_applied).and_then(|at| at.log_id));
         let damaged = DamagedDatabase::open(&copy.directory.state(), scratch.path(), key::CONSENSUS, is_outdated)?;

@@ -48,7 +48,8 @@ async fn forward(
     member: Channel,
     mut request: http::Request<Incoming>,
 ) -> Result<http::Response<Body>, tonic::transport::Error> {
-    let (is_write, is_session) = (request.uri().path().ends_with("/Write"), request.uri().path().ends_with("/Session"));
+    let is_write = request.uri().path().ends_with("/Write");
+    let is_session = request.uri().path().ends_with("/Session");
     if defect == Defect::NoForwarding {
         request.headers_mut().remove(FORWARD_KEY);
     }
@@ -77,7 +78,8 @@ fn lose_events(message: SessionResponse) -> Vec<SessionResponse> {
 
 /// Holds back the latest batch of events, and lowers the revision of fences to match. A second fence releases it.
 fn delay_events() -> impl FnMut(SessionResponse) -> Vec<SessionResponse> {
-    let (mut held, mut stale_revision) = (None, None);
+    let mut held = None;
+    let mut stale_revision = None;
     move |mut message| match &mut message.response {
         Some(Response::Events(batch)) => {
             stale_revision = batch.events.first().map(|event| event.revision - 1);
@@ -85,7 +87,8 @@ fn delay_events() -> impl FnMut(SessionResponse) -> Vec<SessionResponse> {
         }
         Some(Response::FenceAck(ack)) => match stale_revision.take() {
             Some(revision) => {
-                (ack.revision, ack.compact_revision) = (revision, ack.compact_revision.min(revision));
+                ack.revision = revision;
+                ack.compact_revision = ack.compact_revision.min(revision);
                 vec![message]
             }
             None => held.take().into_iter().chain([message]).collect(),

@@ -25,7 +25,8 @@ impl Faults {
         // Member 1 gets the shorter log, so that member 2 wins again.
         let first = self.members[0].copy();
         self.run_for(sim, 300, 600)?;
-        let (second, third) = (self.members[1].copy(), self.members[DIVERGED_MEMBER - 1].copy());
+        let second = self.members[1].copy();
+        let third = self.members[DIVERGED_MEMBER - 1].copy();
         self.elect(sim, 2)?;
         self.run_for(sim, 300, 2000)?;
 

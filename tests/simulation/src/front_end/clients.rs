@@ -117,7 +117,8 @@ impl Client {
 
     fn choose_write(&self, key: &'static str) -> (Call, Txn) {
         let to = self.front_end.world.history.lock().new_value();
-        let (path, object) = (self.front_end.registers.key("", key), encode(key, to));
+        let path = self.front_end.registers.key("", key);
+        let object = encode(key, to);
         let Some(&(from, revision)) = self.known.get(key) else { return (Call::Create(to), Txn::create(path, object)) };
         match rand::random_range(0..8) {
             0 => (Call::Delete(Some(from)), Txn::remove(path, revision)),

@@ -34,7 +34,8 @@ impl FrontEnd {
         }
         let pause_max = if plan == Plan::NarrowLinks { NARROW_PAUSE_MAX } else { PAUSE_MAX };
         let is_connected = !(plan == Plan::IsolatedZone && number == 1);
-        let (mut committed_at, mut unready_at) = (report::now(), report::now());
+        let mut committed_at = report::now();
+        let mut unready_at = report::now();
         while !self.world.healed.is_cancelled() {
             if self.write_probe().await {
                 committed_at = report::now();
@@ -42,7 +43,8 @@ impl FrontEnd {
             if !self.store.available() {
                 unready_at = report::now();
             }
-            let (name, pause) = (&self.name, report::now() - committed_at);
+            let name = &self.name;
+            let pause = report::now() - committed_at;
             if pause.min(report::now() - unready_at) > pause_max {
                 return report::violation(Check::Readiness, format!("{name} is ready, without a write for {pause:?}"));
             }

@@ -48,7 +48,8 @@ impl Cluster {
         let statuses: Vec<Value> =
             statuses.as_array().into_iter().flatten().map(|entry| entry["Status"].clone()).collect();
         for status in &statuses {
-            let (id, term) = (status["member"]["ID"].as_u64().unwrap_or(0), status["raftTerm"].as_u64().unwrap_or(0));
+            let id = status["member"]["ID"].as_u64().unwrap_or(0);
+            let term = status["raftTerm"].as_u64().unwrap_or(0);
             if let Some(highest) = before.get(&id).filter(|highest| term < **highest) {
                 let name = &status["member"]["name"];
                 self.recorder
@@ -147,7 +148,8 @@ impl Cluster {
         let applied = |status: &Value| status["raftAppliedIndex"].as_u64().unwrap_or(0);
         let target = *target.get_or_insert_with(|| statuses.iter().map(applied).max().unwrap_or(0));
         for status in &statuses {
-            let (name, applied) = (&status["member"]["name"], applied(status));
+            let name = &status["member"]["name"];
+            let applied = applied(status);
             ensure!(applied >= target, "{name} has applied {applied} of {target} entries");
         }
         let hashes = self.ctl(&["hashkv"])?;

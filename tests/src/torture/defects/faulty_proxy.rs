@@ -106,7 +106,8 @@ impl FaultyProxy {
         let listener = TcpListener::bind((address, 0)).await?;
         let local_address: SocketAddr = listener.local_addr()?;
         let (armed, arming) = watch::channel(false);
-        let (revision, clients) = (Arc::default(), Arc::default());
+        let revision = Arc::default();
+        let clients = Arc::default();
         let service = StoreServer::new(ProxyService {
             mode: ArmedTampering { tampering, armed: arming },
             member,
@@ -178,7 +179,8 @@ impl Store for ProxyService {
         &self,
         request: Request<Streaming<v1::SessionRequest>>,
     ) -> Result<Response<Self::SessionStream>, Status> {
-        let (mode, last_revision) = (self.mode.clone(), self.revision.clone());
+        let mode = self.mode.clone();
+        let last_revision = self.revision.clone();
         let (sender, responses) = mpsc::channel(QUEUE);
         let forged_responses = sender.clone();
         let mut resumes = false;
@@ -198,7 +200,8 @@ impl Store for ProxyService {
         });
         let upstream = self.member().session(requests).await?.into_inner();
         let mut upstream = Box::pin(upstream.take_until(self.mode.clone().disconnect()));
-        let (mode, last_revision) = (self.mode.clone(), self.revision.clone());
+        let mode = self.mode.clone();
+        let last_revision = self.revision.clone();
         tokio::spawn(async move {
             let mut frozen = None;
             while let Some(mut message) = upstream.next().await {
@@ -236,7 +239,8 @@ impl Store for ProxyService {
         &self,
         request: Request<Streaming<v1::WriteRequest>>,
     ) -> Result<Response<Self::WriteStream>, Status> {
-        let (mode, last_revision) = (self.mode.clone(), self.revision.clone());
+        let mode = self.mode.clone();
+        let last_revision = self.revision.clone();
         let (sender, responses) = mpsc::channel(QUEUE);
         let forged_responses = sender.clone();
         let stream = self.clients.fetch_add(1, Ordering::SeqCst);
@@ -271,7 +275,8 @@ impl Store for ProxyService {
         });
         let upstream = self.member().write(requests).await?.into_inner();
         let mut upstream = Box::pin(upstream.take_until(self.mode.clone().disconnect()));
-        let (mode, last_revision) = (self.mode.clone(), self.revision.clone());
+        let mode = self.mode.clone();
+        let last_revision = self.revision.clone();
         tokio::spawn(async move {
             let mut commits = 0;
             while let Some(message) = upstream.next().await {

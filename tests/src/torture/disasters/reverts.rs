@@ -25,7 +25,8 @@ impl IdleCluster<'_> {
     /// # Errors
     /// If it serves other data, or a step fails.
     pub fn repeat_election(&self, before_return: impl FnOnce(&str) -> Result<()>) -> Result<()> {
-        let (cluster, voters) = (self.cluster, self.cluster.voters());
+        let cluster = self.cluster;
+        let voters = self.cluster.voters();
         let [shorter @ .., winner, newer] = &voters[..] else { bail!("too few members") };
         membership::move_leader(cluster, newer)?;
         disks::save_copies(cluster, shorter)?;
@@ -72,7 +73,8 @@ impl IdleCluster<'_> {
 
     /// All members but the first are removed, and return with disks from before that. They must exit, and it must not.
     pub(super) fn return_removed_members(&self) -> Result<()> {
-        let (cluster, voters) = (self.cluster, self.cluster.voters());
+        let cluster = self.cluster;
+        let voters = self.cluster.voters();
         let (kept, removed) = voters.split_first().context("no members")?;
         membership::move_leader(cluster, kept)?;
         disks::save_copies(cluster, removed)?;

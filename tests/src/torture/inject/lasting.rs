@@ -25,7 +25,8 @@ const SLOW_FSYNC: Duration = Duration::from_millis(500);
 impl Injector {
     /// Degrades the member `name` for `hold`.
     pub(super) fn degrade(&self, degradation: Degradation, name: &str, hold: Duration) -> Result<()> {
-        let (cluster, member) = (&*self.cluster, [host_of(name)]);
+        let cluster = &*self.cluster;
+        let member = [host_of(name)];
         let observe = || self.observe(degradation, hold);
         match degradation {
             Degradation::IsolatedZone => {

@@ -130,7 +130,8 @@ impl Registers {
     async fn operate(&self, register: &ActiveRegister, call: Call, revision: u64, server: usize) -> bool {
         let recorder = &self.history.recorder;
         let (method, path, body) = build_request(&register.name, call, revision);
-        let (floor, called) = (recorder.newest_revision(), recorder.now());
+        let floor = recorder.newest_revision();
+        let called = recorder.now();
         let attempt = self.api.send(server, method, &path, body).await;
         let returned = recorder.now();
         let (interpreted, served) = match attempt {
@@ -220,7 +221,9 @@ impl Registers {
 
 fn new_register(next_id: &AtomicU32, checker: &Sender<CompletedHistory>) -> ActiveRegister {
     let name = format!("r{}", next_id.fetch_add(1, Ordering::Relaxed));
-    let (history, latest, next_value) = (Mutex::default(), Mutex::default(), AtomicU32::new(1));
+    let history = Mutex::default();
+    let latest = Mutex::default();
+    let next_value = AtomicU32::new(1);
     ActiveRegister { name, history, latest, next_value, checker: checker.clone() }
 }
 

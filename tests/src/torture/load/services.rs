@@ -43,7 +43,8 @@ pub async fn run(api: Api, history: Arc<History<ServiceObject>>, seed: u64, stop
     while !*stop.borrow() {
         let name = format!("s{}", rng.random_range(0..NAMES));
         let server = rng.random_range(0..api.server_count());
-        let (floor, called) = (recorder.newest_revision(), recorder.now());
+        let floor = recorder.newest_revision();
+        let called = recorder.now();
         let create = rng.random_ratio(3, 5);
         let outcome = if create {
             let service = json!({"metadata": {"name": name}, "spec": {"type": "NodePort", "ports": [{"port": 80}]}});
@@ -83,7 +84,8 @@ pub fn check_allocations(history: &History<ServiceObject>) {
         if held.len() > ALLOWED {
             violations.push(format!("{} Services at revision {revision}, and the quota is {ALLOWED}", held.len()));
         }
-        let (mut addresses, mut ports) = (HashSet::new(), HashSet::new());
+        let mut addresses = HashSet::new();
+        let mut ports = HashSet::new();
         for (_, allocation) in held.values() {
             if !addresses.insert(&allocation.address) || !ports.insert(allocation.node_port) {
                 violations.push(format!("{allocation:?} was allocated twice at revision {revision}"));

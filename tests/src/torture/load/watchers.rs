@@ -62,7 +62,8 @@ impl<K: Kind> Watcher<K> {
                     return self.log;
                 }
                 if since.elapsed() > CATCH_UP_TIMEOUT {
-                    let (name, last) = (&self.log.source, self.last);
+                    let name = &self.log.source;
+                    let last = self.last;
                     self.history
                         .recorder
                         .report_violation(format!("{name} is stuck at {last}, and {end} was acknowledged"));
@@ -81,7 +82,8 @@ impl<K: Kind> Watcher<K> {
     async fn stream(&mut self, server: usize, until: &watch::Receiver<Option<u64>>) -> StreamEnd {
         let seconds =
             if until.borrow().is_some() { TIMEOUT_SECONDS.start } else { self.rng.random_range(TIMEOUT_SECONDS) };
-        let (path, last) = (K::PATH, self.last);
+        let path = K::PATH;
+        let last = self.last;
         let path =
             format!("{path}?watch=true&allowWatchBookmarks=true&resourceVersion={last}&timeoutSeconds={seconds}");
         let Ok(response) = self.api.open(server, Method::GET, &path, Bytes::new()).await else {

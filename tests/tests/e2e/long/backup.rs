@@ -91,7 +91,8 @@ fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
     let _machine = lock_machine();
     let [verify, serve, read] = runbook::steps("backup-and-restore.md", "Restore drill")?;
     let cluster = Cluster::start(1, 1)?;
-    let (mut operator, backup) = (Operator::new(&cluster)?, Backup::new(cluster.dir(), &cluster.endpoints()));
+    let mut operator = Operator::new(&cluster)?;
+    let backup = Backup::new(cluster.dir(), &cluster.endpoints());
     let _running = backup.start(&[])?;
     backup.wait_for(1)?;
     let ca = "get configmap kube-root-ca.crt -n default -o jsonpath={.data}";
@@ -134,7 +135,8 @@ fn a_cluster_is_restored_to_a_moment_from_s3() -> Result<()> {
 
     let dir = tempfile::tempdir()?;
     let mut backup = Backup::new(dir.path(), &["unused".into()]);
-    (backup.location, backup.env) = (location, server.env());
+    backup.location = location;
+    backup.env = server.env();
     backup.verify()?;
     backup.env.push(("AWS_SECRET_ACCESS_KEY", "wrong".into()));
     fails_with(backup.verify(), "SignatureDoesNotMatch")
@@ -144,7 +146,8 @@ fn a_cluster_is_restored_to_a_moment_from_s3() -> Result<()> {
 fn a_recovery_from_a_backup_that_lacks_later_changes_is_partial() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
-    let (operator, backup) = (Operator::new(&cluster)?, Backup::new(cluster.dir(), &cluster.endpoints()));
+    let operator = Operator::new(&cluster)?;
+    let backup = Backup::new(cluster.dir(), &cluster.endpoints());
     let mut running = backup.start(&[])?;
     backup.wait_for(1)?;
     let created = create(operator.kubectl(), "lost")?;
@@ -152,7 +155,8 @@ fn a_recovery_from_a_backup_that_lacks_later_changes_is_partial() -> Result<()> 
     backup.wait_for(create(operator.kubectl(), "later")?)?;
     running.terminate()?;
     // A segment that no other leads to, as after an incomplete copy.
-    let (chain, after) = (backup.ranges()?[0]["chain"].as_u64().context("a chain")?, created + 100_000);
+    let chain = backup.ranges()?[0]["chain"].as_u64().context("a chain")?;
+    let after = created + 100_000;
     let name = format!("{chain:06}-changes-{after:016}-9000000000000-{:016}-9000000000001.segment", after + 1);
     fs::write(PathBuf::from(&backup.location).join(name), "")?;
 

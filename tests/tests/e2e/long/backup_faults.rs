@@ -25,10 +25,12 @@ fn prints(process: &mut Process, text: &str) -> Result<()> {
 #[test]
 fn a_backup_copes_with_restricted_buckets_and_exits_when_its_credentials_expire() -> Result<()> {
     let _machine = lock_machine();
-    let (cluster, bucket) = (Cluster::start(1, 1)?, MockBucket::start()?);
+    let cluster = Cluster::start(1, 1)?;
+    let bucket = MockBucket::start()?;
     let k = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     let mut backup = Backup::new(cluster.dir(), &cluster.endpoints());
-    (backup.location, backup.env) = (LOCATION.into(), bucket.env());
+    backup.location = LOCATION.into();
+    backup.env = bucket.env();
     let flags = ["--retention=1s", "--base-interval=1s"];
     let rounds: [(&[Restriction], &str); 3] = [
         (&[Restriction::ObjectLock], r#""expired""#),
@@ -98,7 +100,8 @@ fn no_command_takes_another_cluster_or_a_shortened_range_in_silence() -> Result<
     ensure!(!process.wait()?.success() && process.output().contains("is writing to"), "{}", process.output());
     wait::until("the second cluster's base", || Ok((backup.ranges()?.len() == 2).then_some(())))?;
     taken_over.terminate()?;
-    let (ranges, restored) = (backup.ranges()?, cluster.dir().join("restored"));
+    let ranges = backup.ranges()?;
+    let restored = cluster.dir().join("restored");
     ensure!(ranges[0]["cluster"] != ranges[1]["cluster"], "{ranges:?}");
     let history = ["history", "configmap/own", "--namespace=default", "--backup", &backup.location];
     fails_with(backup.restore(&restored, &[]), "--chain 2: cluster")?;
@@ -107,7 +110,8 @@ fn no_command_takes_another_cluster_or_a_shortened_range_in_silence() -> Result<
     ensure!(backup.restore(&restored, &["--chain=1"])?["revision"] == ranges[0]["last"]["revision"]);
 
     ensure!(lose_first_change(Path::new(&backup.location), &ranges[0])?, "no segment follows the first change");
-    let (cut, restored) = (backup.ranges()?.remove(0), cluster.dir().join("shortened"));
+    let cut = backup.ranges()?.remove(0);
+    let restored = cluster.dir().join("shortened");
     ensure!(cut["unreachable"] == ranges[0]["last"], "{cut}");
     let reached = cut["last"]["revision"].as_u64().context("a revision")?;
     fails_with(backup.restore(&restored, &["--chain=1"]), &format!("use --revision {reached}"))?;

@@ -50,11 +50,12 @@ fn count_lines(cluster: &Cluster, name: &str, text: &str) -> Result<usize> {
 fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
-    let (kubectl, store) = (Kubectl::newest(&cluster.kubeconfig_of(1))?, cluster.dir().join("pki/store"));
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
+    let store = cluster.dir().join("pki/store");
     let wait_for_gauges = |what: &str, expected: &dyn Fn(i64) -> bool| {
         wait::until(what, || {
-            let (member, front_end) =
-                (curl_member(&cluster, "/metrics", &["-k"])?, kubectl.run(&["get", "--raw", "/metrics"])?);
+            let member = curl_member(&cluster, "/metrics", &["-k"])?;
+            let front_end = kubectl.run(&["get", "--raw", "/metrics"])?;
             let leaves = [gauge(&member, "client"), gauge(&member, "peer"), gauge(&front_end, "store-client")];
             let others = [gauge(&member, "client-ca"), gauge(&member, "peer-ca")].into_iter();
             let mut others = others.chain(["serving", "client-ca", "store-ca"].map(|name| gauge(&front_end, name)));
@@ -108,7 +109,9 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
 fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
-    let (mut operator, pki, server) = (Operator::new(&cluster)?, cluster.dir().join("pki"), cluster.admin(1).url);
+    let mut operator = Operator::new(&cluster)?;
+    let pki = cluster.dir().join("pki");
+    let server = cluster.admin(1).url;
     let expired_count = |operator: &Operator<'_>| -> Result<Option<String>> {
         let metrics = operator.kubectl().run(&["get", "--raw", "/metrics"])?;
         let bucket = r#"apiserver_client_certificate_expiration_seconds_bucket{le="0"} "#;

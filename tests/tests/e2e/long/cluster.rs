@@ -105,7 +105,8 @@ fn crash(cluster: &Cluster, victim: Victim) -> Result<()> {
 
 /// Waits for `count` more acknowledged writes and returns the elapsed time.
 fn wait_for_writes(load: &Load, count: u64) -> Result<Duration> {
-    let (start, before) = (Instant::now(), load.ledger().acknowledged());
+    let start = Instant::now();
+    let before = load.ledger().acknowledged();
     wait::until(format!("{count} more acknowledged writes"), || {
         if let Some(violation) = load.ledger().violation() {
             bail!("{violation}");
@@ -236,7 +237,8 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
         let created: Vec<Result<Service>> =
             stream::iter((0..ADDRESSES).map(create)).buffer_unordered(CONCURRENCY).collect().await;
         println!("{ADDRESSES} addresses in {} ms", start.elapsed().as_millis());
-        let (mut addresses, mut ports) = (HashSet::new(), HashSet::new());
+        let mut addresses = HashSet::new();
+        let mut ports = HashSet::new();
         for service in created {
             let spec = service?.spec.context("spec")?;
             let port = spec.ports.and_then(|ports| ports.first()?.node_port).context("a node port")?;
@@ -279,7 +281,8 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
         k.run(&["apply", "-f", &paths::repository().join("tests/manifests").join(name).display().to_string()])?;
     }
     // Each front-end reads the writes made through the other.
-    let (one, two) = (k.with_kubeconfig(&cluster.kubeconfig_of(1)), k.with_kubeconfig(&cluster.kubeconfig_of(2)));
+    let one = k.with_kubeconfig(&cluster.kubeconfig_of(1));
+    let two = k.with_kubeconfig(&cluster.kubeconfig_of(2));
     for i in 0..10 {
         one.run(&["create", "cm", &format!("seen-{i}")])?;
         two.run(&["get", "cm", &format!("seen-{i}")])?;

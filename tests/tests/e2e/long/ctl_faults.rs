@@ -56,7 +56,8 @@ fn with_frozen_endpoint(cluster: &Cluster, freeze: Freeze, command: &str) -> Res
 /// Starts a cluster with a ConfigMap whose history takes several messages, and one that was deleted.
 fn start() -> Result<Cluster> {
     let cluster = Cluster::start(1, 1)?;
-    let (admin, path) = (cluster.admin(1), "/api/v1/namespaces/default/configmaps");
+    let admin = cluster.admin(1);
+    let path = "/api/v1/namespaces/default/configmaps";
     let object = |name: &str, version: usize, bytes: usize| json!({"metadata": {"name": name}, "data": {"version": version.to_string(), "filler": "x".repeat(bytes)}});
     admin.send("POST", path, &object("deleted", 0, 1))?;
     admin.send("DELETE", &format!("{path}/deleted"), &json!({}))?;
@@ -155,7 +156,8 @@ fn a_frozen_leader_is_succeeded_within_a_command() -> Result<()> {
     use nix::sys::signal::Signal::{SIGCONT, SIGSTOP};
     let _machine = lock_machine();
     let cluster = &Cluster::start(3, 1)?;
-    let (endpoints, leader) = (cluster.endpoints(), cluster.pid(&cluster.leader()?)?);
+    let endpoints = cluster.endpoints();
+    let leader = cluster.pid(&cluster.leader()?)?;
     kuorum_tests::process::signal(leader, SIGSTOP)?;
     let result = ctl(cluster, &endpoints.iter().map(String::as_str).collect::<Vec<_>>(), "alarm disarm");
     kuorum_tests::process::signal(leader, SIGCONT)?;
@@ -183,7 +185,8 @@ fn a_second_run_changes_nothing() -> Result<()> {
     let run_twice = |command: &str, refusal: Option<&str>| {
         let first = ctl(cluster, &endpoints, command)?;
         ensure!(first.0 == 0, "{command}: {first:?}");
-        let (before, (code, _, errors)) = (state()?, ctl(cluster, &endpoints, command)?);
+        let before = state()?;
+        let (code, _, errors) = ctl(cluster, &endpoints, command)?;
         ensure!(
             refusal.map_or(code == 0, |text| code == 1 && errors.contains(text)),
             "{command}: exit {code}: {errors}"

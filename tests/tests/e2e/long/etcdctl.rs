@@ -60,7 +60,8 @@ struct Added {
 impl Added {
     fn new(cluster: &Cluster, number: usize, flags: &str) -> Result<Self> {
         let name = format!("storage-{number}");
-        let (peer_url, client_url) = (cluster.unused_url(number), cluster.unused_url(number + 2));
+        let peer_url = cluster.unused_url(number);
+        let client_url = cluster.unused_url(number + 2);
         let output =
             run(cluster, &cluster.endpoints()[0], &format!("member add {name} --peer-urls={peer_url} {flags}"))?;
         let id = output.split_whitespace().nth(1).context("an id")?.to_owned();
@@ -149,7 +150,8 @@ fn a_backup_of_etcdctl_is_restored_by_kuorum_alone() -> Result<()> {
         return Ok(());
     }
     let cluster = start()?;
-    let (endpoint, file) = (&cluster.endpoints()[0], cluster.dir().join("backup.db"));
+    let endpoint = &cluster.endpoints()[0];
+    let file = cluster.dir().join("backup.db");
     let revision = of_all_endpoints(&cluster, "status", "/Status/header/revision")?[0].as_u64();
     run(&cluster, endpoint, "snapshot save backup.db")?;
     let saved = std::fs::read(&file)?;

@@ -107,11 +107,14 @@ async fn flood_and_visit(server: &Dev) -> Result<()> {
     let admin = dev::client(&server.kubeconfig()).await?;
     configure(&admin).await?;
     let stop = Arc::new(AtomicBool::new(false));
-    let (served, rejected) = (Arc::new(AtomicU64::new(0)), Arc::new(AtomicU64::new(0)));
+    let served = Arc::new(AtomicU64::new(0));
+    let rejected = Arc::new(AtomicU64::new(0));
     let mut workers = Vec::new();
     for _ in 0..FLOOD {
         let client = client_with_token(server, "flood-token").await?;
-        let (stop, served, rejected) = (stop.clone(), served.clone(), rejected.clone());
+        let stop = stop.clone();
+        let served = served.clone();
+        let rejected = rejected.clone();
         workers.push(tokio::spawn(async move {
             while !stop.load(Ordering::Relaxed) {
                 match get(&client, &format!("{CONFIG_MAPS}?includeObject=Object"), TABLE).await? {

@@ -162,7 +162,8 @@ fn store_that_went_back_in_time_begins_a_new_history() -> Result<()> {
 fn rollback_is_noticed_after_others_have_written_past_it() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(3, 2)?;
-    let (first, second) = (FrontEnd::new(&cluster, 1)?, FrontEnd::new(&cluster, 2)?);
+    let first = FrontEnd::new(&cluster, 1)?;
+    let second = FrontEnd::new(&cluster, 2)?;
     let second_process = cluster.crash("apiserver-2")?;
     let watch = first.watch(first.list()?.1)?;
     restart_members(&cluster, copy_aside)?;
@@ -192,7 +193,8 @@ fn rollback_is_noticed_after_others_have_written_past_it() -> Result<()> {
 
 /// Starts a copy of the store under another token. It has the same CA and data, and a higher revision.
 fn start_copy(cluster: &Cluster, client_url: &str, peer_url: &str) -> Result<Process> {
-    let (data, member) = (cluster.dir().join("other"), format!("--initial-cluster=storage-1={peer_url}"));
+    let data = cluster.dir().join("other");
+    let member = format!("--initial-cluster=storage-1={peer_url}");
     let flags = ["--name=storage-1", "--initial-cluster-token=other", &member];
     restore(&save_snapshot(cluster)?, &data, &flags)?;
     let mut storage = Command::new(paths::kuorum());
@@ -209,7 +211,8 @@ fn start_copy(cluster: &Cluster, client_url: &str, peer_url: &str) -> Result<Pro
 #[test]
 fn endpoint_of_another_cluster_is_never_followed() -> Result<()> {
     let _machine = lock_machine();
-    let (cluster, ports) = (Cluster::start(1, 1)?, Ports::reserve()?);
+    let cluster = Cluster::start(1, 1)?;
+    let ports = Ports::reserve()?;
     let [stray, stray_peer] = [0, 1].map(|offset| format!("https://127.0.0.1:{}", ports.base + offset));
     let endpoints = format!("{},{stray}", cluster.endpoints()[0]);
     let mut process = cluster.crash("apiserver-1")?;
@@ -294,7 +297,8 @@ fn emptied_first_member_does_not_keep_a_second_cluster() -> Result<()> {
 fn emptied_majority_founds_a_cluster_only_on_request() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(3, 1)?;
-    let (front_end, survivor) = (cluster.crash("apiserver-1")?, cluster.crash("storage-3")?);
+    let front_end = cluster.crash("apiserver-1")?;
+    let survivor = cluster.crash("storage-3")?;
     for name in ["storage-1", "storage-2"] {
         let member = cluster.crash(name)?;
         fs::remove_dir_all(cluster.dir().join(name))?;
@@ -329,7 +333,8 @@ fn every_restore_lands_above_all_earlier_revisions() -> Result<()> {
         let (_, noted) = front_end.list()?;
         restart_members(&cluster, |data, member| {
             fs::remove_dir_all(data)?;
-            let (name, members) = (member.flag("--name")?, member.flag("--initial-cluster")?);
+            let name = member.flag("--name")?;
+            let members = member.flag("--initial-cluster")?;
             restore(&file, data, &["--name", name, "--initial-cluster", members, "--initial-cluster-token", token])
         })?;
         let (listed, revision) = front_end.list()?;

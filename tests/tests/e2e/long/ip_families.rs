@@ -25,14 +25,16 @@ impl Site {
     fn new(network: &str) -> Result<Self> {
         let script = format!("set -e; PATH=$PATH:/usr/sbin:/sbin; {network}");
         ensure!(Command::new("sh").args(["-c", &script]).status()?.success(), "{network}");
-        let (site, ca_key) = (Self(tempfile::tempdir()?), KeyPair::generate()?);
+        let site = Self(tempfile::tempdir()?);
+        let ca_key = KeyPair::generate()?;
         let mut ca = CertificateParams::default();
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         fs::write(site.path().join("ca.crt"), ca.self_signed(&ca_key)?.pem())?;
         let issuer = Issuer::new(ca, ca_key);
         let hosts = NODES.into_iter().chain(["::1", "127.0.0.1", isolated::ADDRESS]).map(str::to_owned).collect();
         for (name, group, hosts) in [("node", "nodes", hosts), ("admin", "system:masters", Vec::new())] {
-            let (mut params, key) = (CertificateParams::new(hosts)?, KeyPair::generate()?);
+            let mut params = CertificateParams::new(hosts)?;
+            let key = KeyPair::generate()?;
             params.distinguished_name.push(DnType::CommonName, name);
             params.distinguished_name.push(DnType::OrganizationName, group);
             fs::write(site.path().join(format!("{name}.key")), key.serialize_pem())?;
@@ -156,7 +158,8 @@ fn an_ipv6_only_cluster_runs_with_kubeadms_command_lines() -> Result<()> {
             NODES.iter().enumerate().map(|(at, node)| format!("m{at}={}", url(node, 2380, ""))).collect();
         let mut members = Vec::new();
         for (at, node) in NODES.into_iter().enumerate() {
-            let (client, peer) = (url(node, 2379, ""), url(node, 2380, ""));
+            let client = url(node, 2379, "");
+            let peer = url(node, 2380, "");
             // The nodes share one loopback interface, which the first one gets.
             let local = if at == 0 { "--listen-metrics-urls=http://[::1]:2381" } else { "" };
             let local_client = if at == 0 { "https://[::1]:2379," } else { "" };
@@ -206,7 +209,8 @@ fn a_dual_stack_cluster_advertises_the_family_of_its_first_range() -> Result<()>
         ] {
             let site = Site::new(&std::mem::take(&mut network))?;
             let mut member = site.etcd_on(all)?;
-            let (bound, ranges) = (all.trim_matches(['[', ']']), ranges.join(","));
+            let bound = all.trim_matches(['[', ']']);
+            let ranges = ranges.join(",");
             let flags = format!(
                 "--bind-address={bound} --etcd-servers=https://[fd00::5]:2379 --service-cluster-ip-range={ranges}"
             );

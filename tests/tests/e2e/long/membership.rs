@@ -34,7 +34,8 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
     k.run(&["create", "cm", "before"])?;
     let second = cluster.crash("storage-2")?;
     k.run(&["create", "cm", "acknowledged"])?;
-    let (first, third) = (cluster.crash("storage-1")?, cluster.crash("storage-3")?);
+    let first = cluster.crash("storage-1")?;
+    let third = cluster.crash("storage-3")?;
     fs::remove_dir_all(cluster.dir().join("storage-3"))?;
     second.spawn()?;
     third.spawn()?;
@@ -81,7 +82,8 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
 fn member_that_missed_a_replacement_follows_it_as_leader() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(5, 1)?;
-    let (outdated, replaced) = (cluster.crash("storage-5")?, cluster.crash("storage-1")?);
+    let outdated = cluster.crash("storage-5")?;
+    let replaced = cluster.crash("storage-1")?;
     fs::remove_dir_all(cluster.dir().join("storage-1"))?;
     wait::until("the replacement", || Ok(cluster.ctl(&["member", "replace", "storage-1"]).ok()))?;
     replaced.start()?;

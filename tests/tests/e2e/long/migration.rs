@@ -73,7 +73,8 @@ impl Workspace {
     fn write_snapshot(&self, name: &str, entries: &[(&str, &[u8], u64)]) -> Result<()> {
         let mut writer = Writer::create(&self.path(name))?;
         for (&(key, value, ttl_seconds), revision) in entries.iter().zip(2..) {
-            let (key, value) = (key.to_owned().into(), value.to_vec().into());
+            let key = key.to_owned().into();
+            let value = value.to_vec().into();
             writer.put(&Record {
                 key,
                 value,
@@ -96,7 +97,8 @@ impl Workspace {
 
     fn decrypt(&self, key: &str, value: Vec<u8>) -> Result<Value> {
         tokio::runtime::Runtime::new()?.block_on(async {
-            let (encryption, value) = (Encryption::load(&self.path("encryption.yaml"), false).await?, value.into());
+            let encryption = Encryption::load(&self.path("encryption.yaml"), false).await?;
+            let value = value.into();
             OptionFuture::from(encryption.prepare(SECRETS, &value, kuorum_tests::wait::TIMEOUT)).await;
             let (plaintext, _) = encryption.decrypt(SECRETS, key.as_bytes(), &value)?;
             Ok(serde_json::from_slice(&plaintext.context("the Secret is not encrypted")?)?)
@@ -163,14 +165,16 @@ fn cluster_moves_in_and_out_again() -> Result<()> {
         return Ok(());
     }
     let _machine = lock_machine();
-    let (work, source) = (Workspace::new()?, start_etcd()?);
+    let work = Workspace::new()?;
+    let source = start_etcd()?;
     let kms = Kms::start(&work.path("kms.sock"))?;
     let aesgcm = format!("{{aesgcm: {{keys: [{KEY_1}]}}}}");
     source.put(&secret_key("local"), &work.encrypt(&format!("[{aesgcm}]"), "local")?, None)?;
     let providers = format!("[{}, {aesgcm}, {{identity: {{}}}}]", kms_provider(&kms));
     source.put(&secret_key("remote"), &work.encrypt(&providers, "remote")?, None)?;
     source.save(&work.path("etcd.db"))?;
-    let (brief, lasting) = ("/registry/events/default/brief", "/registry/events/default/lasting");
+    let brief = "/registry/events/default/brief";
+    let lasting = "/registry/events/default/lasting";
     work.write_snapshot("events.db", &[(brief, &event("brief"), 1), (lasting, &event("lasting"), 3660)])?;
 
     let config = format!("--encryption-provider-config={}", work.path("encryption.yaml").display());
@@ -189,7 +193,8 @@ fn cluster_moves_in_and_out_again() -> Result<()> {
     work.run(&format!("export kuorum.db back.db {config} --etcd-servers-overrides=/events#back-events.db"))?;
     let back = Etcd::restore(&work.path("back.db"))?;
     for name in ["plain", "local", "remote", "new"] {
-        let (key, (value, _)) = (secret_key(name), get(&back, &secret_key(name))?);
+        let key = secret_key(name);
+        let (value, _) = get(&back, &secret_key(name))?;
         assert_eq!(work.decrypt(&key, value)?["data"]["password"], STANDARD.encode(MARKER));
     }
     assert_eq!(get(&back, &secret_key("new"))?.1["mod_revision"].to_string(), written["metadata"]["resourceVersion"]);
@@ -213,7 +218,8 @@ fn restore_each_member(work: &Workspace, cluster: &Cluster, arguments: &str) -> 
     let members: Vec<String> =
         names.iter().zip(cluster.peer_urls()).map(|(name, url)| format!("{name}={url}")).collect();
     let restore = |directory: &Path, name: &str| {
-        let (data, members) = (directory.join(name), members.join(","));
+        let data = directory.join(name);
+        let members = members.join(",");
         fs::remove_dir_all(&data)?;
         let result = work.run(&format!(
             "restore {arguments} --name={name} --data-dir={} --initial-cluster={members}",
@@ -252,7 +258,8 @@ fn snapshot_database_and_endpoint_give_the_same_state() -> Result<()> {
     if !etcd::is_installed() {
         return Ok(());
     }
-    let (work, mut etcd) = (Workspace::new()?, start_etcd()?);
+    let work = Workspace::new()?;
+    let mut etcd = start_etcd()?;
     etcd.save(&work.path("etcd.db"))?;
     let expected = work.run("restore etcd.db --data-dir=from-snapshot")?;
     assert_eq!(expected["report"]["kept"][0]["examples"], json!(["/network/config/a"]));

@@ -81,7 +81,8 @@ fn check_refusal(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<
 
 /// Returns the first member's metrics, as a store certificate sees them.
 fn member_metrics(cluster: &Cluster, certificate: &str) -> Result<String> {
-    let (cert, key) = (format!("{certificate}.crt"), format!("{certificate}.key"));
+    let cert = format!("{certificate}.crt");
+    let key = format!("{certificate}.key");
     let mut curl = Command::new("curl");
     curl.current_dir(cluster.dir().join("pki/store"))
         .args(["-sSf", "--cacert", "ca.crt", "--cert", &cert, "--key", &key]);
@@ -102,10 +103,13 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
     let _machine = lock_machine();
     let dir = tempfile::tempdir()?;
     let path = |name: &str| dir.path().join(name).to_string_lossy().into_owned();
-    let (encryption, one, whole) = (path("encryption.yaml"), path("one.db"), path("whole.db"));
+    let encryption = path("encryption.yaml");
+    let one = path("one.db");
+    let whole = path("whole.db");
     fs::write(&encryption, ENCRYPTION)?;
     let cluster = Cluster::start_with(1, 2, &[format!("--encryption-provider-config={encryption}")])?;
-    let (other, tenant) = (Tenant::new(&cluster, 1)?, Tenant::new(&cluster, 2)?);
+    let other = Tenant::new(&cluster, 1)?;
+    let tenant = Tenant::new(&cluster, 2)?;
     let watch = other.watch(&other.list("")?.1)?;
 
     let mut stopped = tenant.stop_and_confine("a")?;
@@ -165,7 +169,8 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
 fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start_with(1, 2, &[])?;
-    let (other, tenant) = (Tenant::new(&cluster, 1)?, Tenant::new(&cluster, 2)?);
+    let other = Tenant::new(&cluster, 1)?;
+    let tenant = Tenant::new(&cluster, 2)?;
     let mut stopped = tenant.stop_and_confine("a")?;
     start_at(&mut stopped, "/a")?;
     tenant.create("first")?;

@@ -62,13 +62,16 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
     let start = Instant::now();
     crashed.spawn()?;
     // Measure the longest gap between acknowledged writes during the transfer.
-    let (mut acknowledged, mut since, mut longest) = (0, Instant::now(), Duration::ZERO);
+    let mut acknowledged = 0;
+    let mut since = Instant::now();
+    let mut longest = Duration::ZERO;
     let follower_log = cluster.log(&lagging);
     wait::until("a snapshot", || {
         let now = load.ledger().acknowledged();
         if now != acknowledged {
             longest = longest.max(since.elapsed());
-            (acknowledged, since) = (now, Instant::now());
+            acknowledged = now;
+            since = Instant::now();
         }
         Ok((count_lines(&follower_log, "is installed")? > 0).then_some(()))
     })?;
@@ -206,7 +209,8 @@ fn leader_without_inodes_raises_the_alarm_and_hands_over() -> Result<()> {
     let _machine = lock_machine();
     for env in [&[][..], &[("KUORUM_DISK_RESERVE_BYTES", "0")]] {
         let cluster = Cluster::start_with_env(3, 1, env)?;
-        let (k, name) = (Kubectl::newest(&cluster.kubeconfig())?, "storage-1");
+        let k = Kubectl::newest(&cluster.kubeconfig())?;
+        let name = "storage-1";
         let Some(disk) = on_small_disk(&cluster, name)? else {
             println!("SKIPPED: no mounts in namespaces here");
             return Ok(());
@@ -214,10 +218,12 @@ fn leader_without_inodes_raises_the_alarm_and_hands_over() -> Result<()> {
         wait_caught_up(&cluster, name)?;
         wait::until("the leadership", || Ok(cluster.ctl(&["move-leader", name]).ok()))?;
 
-        let (fillers, value) = (disk.join("fillers"), cluster.dir().join("value"));
+        let fillers = disk.join("fillers");
+        let value = cluster.dir().join("value");
         fs::create_dir(&fillers)?;
         fs::write(&value, "a".repeat(500_000))?;
-        let (from_file, mut number) = (format!("--from-file={}", value.display()), 0);
+        let from_file = format!("--from-file={}", value.display());
+        let mut number = 0;
         wait::until("the alarm, and another leader", || {
             for _ in 0..DISK_INODES {
                 number += 1;

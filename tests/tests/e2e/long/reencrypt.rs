@@ -83,7 +83,8 @@ fn reencrypt_fails_unless_every_object_has_the_key_of_the_file() -> Result<()> {
 #[test]
 fn reencrypt_fails_while_any_front_end_writes_with_another_key() -> Result<()> {
     let _machine = lock_machine();
-    let (new, old) = (tempfile::tempdir()?, tempfile::tempdir()?);
+    let new = tempfile::tempdir()?;
+    let old = tempfile::tempdir()?;
     let configure = |dir: &Path, keys: [&str; 2]| {
         write_encryption_config(dir, &format!("[{{aesgcm: {{keys: [{}]}}}}]", keys.join(", ")))
     };

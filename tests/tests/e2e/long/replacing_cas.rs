@@ -34,15 +34,16 @@ fn is_accepted(cluster: &Cluster, token: &str) -> Result<bool> {
 /// Waits until every object that has a copy of a CA has the same certificates as its file.
 fn wait_for_copies(cluster: &Cluster) -> Result<()> {
     let file = |name: &str| fs::read_to_string(cluster.dir().join("pki").join(name));
-    let (ca, proxy_ca) = (file("ca.crt")?, file("front-proxy-ca.crt")?);
+    let ca = file("ca.crt")?;
+    let proxy_ca = file("front-proxy-ca.crt")?;
     let sorted = |text: &str| {
         let mut lines: Vec<String> = text.lines().map(str::to_owned).collect();
         lines.sort();
         lines
     };
     wait::until("the copies of the CAs", || {
-        let (root, trust) =
-            (get(cluster, "/api/v1/namespaces/default/configmaps/kube-root-ca.crt")?, get(cluster, TRUST)?);
+        let root = get(cluster, "/api/v1/namespaces/default/configmaps/kube-root-ca.crt")?;
+        let trust = get(cluster, TRUST)?;
         let has = |key: &str, bundle: &str| sorted(trust["data"][key].as_str().unwrap_or_default()) == sorted(bundle);
         let is_current = root["data"]["ca.crt"] == ca.as_str() && secret(cluster, "ca.crt")? == ca;
         Ok((is_current && has("client-ca-file", &ca) && has("requestheader-client-ca-file", &proxy_ca)).then_some(()))

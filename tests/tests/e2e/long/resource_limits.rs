@@ -87,7 +87,8 @@ fn a_member_keeps_more_files_than_it_may_open() -> Result<()> {
     let cluster = Cluster::start(1, 1)?;
     cluster.crash("storage-1")?.start_under(&under_ulimit(&format!("-n {LIMIT}")))?;
     cluster.wait_until_usable("apiserver-1")?;
-    let (data, text) = (cluster.dir().join("storage-1"), random_text(OBJECT_BYTES));
+    let data = cluster.dir().join("storage-1");
+    let text = random_text(OBJECT_BYTES);
     let files = || anyhow::Ok(count_files(&data.join("state/1"), "sst")? + count_files(&data.join("raft-log"), "log")?);
     let mut count = 0;
     while files()? <= LIMIT {
@@ -128,7 +129,8 @@ fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
 fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_it_fits() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start_with(1, 1, &["--memory-limit=96Mi".to_owned()])?;
-    let (admin, kubectl) = (cluster.admin(1), Kubectl::newest(&cluster.kubeconfig_of(1))?);
+    let admin = cluster.admin(1);
+    let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     let is_uncached =
         || anyhow::Ok(admin.get("/metrics")?.body.contains("kuorum_uncached_resource{resource=\"configmaps\""));
     let text = "<".repeat(OBJECT_BYTES / 3);

@@ -62,7 +62,8 @@ fn lose(cluster: &Cluster, operator: &Operator, name: &str) -> Result<()> {
 
 /// Returns the leader and the two followers.
 fn roles(cluster: &Cluster) -> Result<[String; 3]> {
-    let (leader, mut names) = (cluster.leader()?, cluster.store_names());
+    let leader = cluster.leader()?;
+    let mut names = cluster.store_names();
     names.sort_by_key(|name| *name != leader);
     names.try_into().ok().context("three members")
 }
@@ -194,7 +195,8 @@ fn expired_certificates() -> Result<()> {
 fn one_address_changed() -> Result<()> {
     let [update, restart] = steps("One address changed")?;
     survive(|cluster, operator| {
-        let (name, old) = ("storage-2", &cluster.peer_urls()[1]);
+        let name = "storage-2";
+        let old = &cluster.peer_urls()[1];
         let new = cluster.unused_url(1);
         operator.reconfigure(name, old, &new)?;
         operator.systemctl("start", name)?;
@@ -228,7 +230,8 @@ fn all_addresses_changed() -> Result<()> {
     const NEW_HOST: &str = "127.0.2.1";
     let [issue, restart, check] = steps("All addresses changed")?;
     survive(|cluster, operator| {
-        let (old, new) = ("https://127.0.0.1:", format!("https://{NEW_HOST}:"));
+        let old = "https://127.0.0.1:";
+        let new = format!("https://{NEW_HOST}:");
         for name in cluster.store_names().iter().map(String::as_str).chain(["apiserver-1"]) {
             operator.reconfigure(name, old, &new)?;
         }
@@ -265,7 +268,8 @@ fn quorum_lost_with_a_running_survivor() -> Result<()> {
         // Of two survivors that cannot reach each other, the one with the longer log is chosen.
         let position = cluster.store_names().iter().position(|name| *name == survivor).context("the survivor")?;
         let trust = |ca: &str| format!("--peer-trusted-ca-file {}", cluster.dir().join(ca).display());
-        let (own_ca, other_ca) = (trust("pki/store/ca.crt"), trust("pki/ca.crt"));
+        let own_ca = trust("pki/store/ca.crt");
+        let other_ca = trust("pki/ca.crt");
         operator.reconfigure(&survivor, &own_ca, &other_ca)?;
         operator.systemctl("start", &survivor)?;
         wait::until("both survivors", || Ok((cluster.statuses().len() == 2).then_some(())))?;
@@ -330,7 +334,8 @@ fn emptied_members() -> Result<()> {
     let [stop] = steps("Emptied members")?;
     let [save] = steps("Quorum lost, with a running survivor")?;
     survive(|cluster, operator| {
-        let (emptied, survivor) = (["storage-1", "storage-2"], "storage-3");
+        let emptied = ["storage-1", "storage-2"];
+        let survivor = "storage-3";
         operator.systemctl("stop", survivor)?;
         emptied.iter().try_for_each(|name| lose(cluster, operator, name))?;
         operator.reconfigure("storage-1", "storage --name", "storage --bootstrap-with-majority=true --name")?;

@@ -25,7 +25,8 @@ struct Shop<'a> {
 }
 
 fn with_shop(test: impl FnOnce(&mut Shop) -> Result<()>) -> Result<()> {
-    let (_machine, keys) = (lock_machine(), tempfile::tempdir()?);
+    let _machine = lock_machine();
+    let keys = tempfile::tempdir()?;
     let config = write_encryption_config(keys.path(), &format!("[{{aesgcm: {{keys: [{KEY_1}]}}}}]"))?;
     let flags = [format!("--encryption-provider-config={}", config.display()), "--etcd-prefix=/blue".to_owned()];
     let cluster = Cluster::start_with(1, 1, &flags)?;
@@ -70,7 +71,8 @@ impl Shop<'_> {
         self.shell(&format!("kubectl apply --server-side --field-manager=helm -f {tests}/fixtures/helm-release.yaml"))?;
         for (owner, dependent) in [("certificate/web", "secret/web-tls"), ("deployment/web", "replicaset/web-1")] {
             let owner = self.get(owner)?;
-            let (name, uid) = (&owner["metadata"]["name"], &owner["metadata"]["uid"]);
+            let name = &owner["metadata"]["name"];
+            let uid = &owner["metadata"]["uid"];
             let reference = json!({"apiVersion": owner["apiVersion"], "kind": owner["kind"], "name": name, "uid": uid, "controller": true});
             let patch = json!({"metadata": {"ownerReferences": [reference]}});
             self.shell(&format!("kubectl patch {dependent} -n shop --type=merge -p '{patch}'"))?;
@@ -127,7 +129,8 @@ fn deleted_namespace_is_recovered_from_history_and_backup_and_by_a_restore() -> 
         let mut running = backup.start(&[])?;
         backup.wait_for(1)?;
         shop.shell("kubectl label -n shop configmap/web after=the-base")?;
-        let (before, uid) = (shop.objects()?, shop.get("deployment/web")?["metadata"]["uid"].take());
+        let before = shop.objects()?;
+        let uid = shop.get("deployment/web")?["metadata"]["uid"].take();
         let moment = shop.shell("sleep 0.01; date -u +%FT%T.%3NZ; sleep 0.01")?.trim().to_owned();
         shop.shell("kubectl delete namespace shop")?;
 
@@ -182,7 +185,8 @@ fn recovery_obeys_the_api_and_reports_what_it_could_not_restore() -> Result<()> 
         shop.expect_objects(&before)?;
 
         let spec = shop.get("service/web")?["spec"].take();
-        let (address, port) = (spec["clusterIP"].as_str().context("an IP")?, &spec["ports"][0]["nodePort"]);
+        let address = spec["clusterIP"].as_str().context("an IP")?;
+        let port = &spec["ports"][0]["nodePort"];
         shop.shell(&format!(
             "kubectl delete service web -n shop; kubectl create service clusterip a --tcp=80 --clusterip={address}; \
              kubectl create service nodeport b --tcp=80 --node-port={port}"
@@ -208,7 +212,8 @@ fn history_masks_secrets_and_an_edit_is_undone_only_on_request() -> Result<()> {
     with_shop(|shop| {
         shop.shell(r#"kubectl patch secret web -n shop -p '{"stringData": {"password": "wrong"}}'"#)?;
         let history = shop.ctl("history secret/web -n shop --diff")?;
-        let (created, patched) = (&history[0], &history[1]);
+        let created = &history[0];
+        let patched = &history[1];
         ensure!(
             created["operation"] == "create" && created["time"].is_string() && patched["manager"] == "kubectl-patch"
         );

@@ -89,7 +89,8 @@ fn namespace_that_stays_terminating_is_kept_in_a_file_or_in_memory() -> Result<(
         assert_contains(&failure(operator, save)?, &["the file exists"])?;
         ensure!(shell("stat -c %a shop.yaml")?.trim() == "600");
 
-        let (compact, release) = (format!("kuorum ctl compact {}", revision(operator)?), hold(Value::Null));
+        let compact = format!("kuorum ctl compact {}", revision(operator)?);
+        let release = hold(Value::Null);
         shell(&format!(
             "timeout 120 kuorum ctl recover -n shop --yes --wait >waiting 2>&1 & \
              until grep -q Waiting waiting; do kill -0 $!; sleep 0.1; done; {compact}; {release}; wait $! || {{ cat waiting; exit 1; }}"

@@ -76,7 +76,8 @@ impl MockLeader {
 fn member_exits_before_an_unknown_command_at_every_start() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(3, 1)?;
-    let (runtime, leader) = (tokio::runtime::Runtime::new()?, MockLeader::new(&cluster)?);
+    let runtime = tokio::runtime::Runtime::new()?;
+    let leader = MockLeader::new(&cluster)?;
     let member = cluster.crash("storage-1")?;
     cluster.crash("storage-2")?;
     cluster.crash("storage-3")?;

@@ -108,7 +108,8 @@ fn snapshot_of_release_0_1_is_restored_at_the_current_level() -> Result<()> {
         let snapshot = fixture.path().join("snapshot.db").display().to_string();
         let peers = [1, 2, 3].map(|i| format!("storage-{i}=https://127.0.0.1:{}", FIXTURE_PEER_PORT + i)).join(",");
         let cluster = start_on(|cluster, name, data| {
-            let (data, restore) = (data.display().to_string(), ["snapshot", "restore", &snapshot]);
+            let data = data.display().to_string();
+            let restore = ["snapshot", "restore", &snapshot];
             let options = ["--name", name, "--data-dir", &data, "--initial-cluster", &peers];
             cluster.ctl(&[&restore[..], &options, &["--initial-cluster-token=restored"]].concat()).map(drop)
         })?;

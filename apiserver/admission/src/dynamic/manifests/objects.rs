@@ -46,8 +46,10 @@ struct Loader<'a> {
 impl<'a> Loader<'a> {
     /// Adds an object, or the items of a `List` or of a kind's own list type.
     fn add(&mut self, document: &Value, path: &'a Path) -> anyhow::Result<()> {
-        let (header, kinds) = (PartialObjectMetadata::of(document), self.kinds);
-        let (version, name) = (header.api_version(), header.kind());
+        let header = PartialObjectMetadata::of(document);
+        let kinds = self.kinds;
+        let version = header.api_version();
+        let name = header.kind();
         let find = |name: &str| kinds.iter().find(|kind| version == API_VERSION && kind.descriptor.kind == name);
         if name == "List" {
             list_items(document)?.iter().try_for_each(|item| self.add(item, path))
@@ -63,7 +65,8 @@ impl<'a> Loader<'a> {
     }
 
     fn add_object(&mut self, document: &Value, kind: &Kind, path: &'a Path) -> anyhow::Result<()> {
-        let (kind_name, name) = (kind.descriptor.kind, object_meta(document).name());
+        let kind_name = kind.descriptor.kind;
+        let name = object_meta(document).name();
         let object = self.decode_object(document, kind).with_context(|| format!("{kind_name} {name:?}"))?;
         match self.objects.insert((name.to_owned(), kind_name), (object, path)) {
             Some((_, earlier)) => bail!("duplicate name {name:?} (previously seen in {})", earlier.display()),

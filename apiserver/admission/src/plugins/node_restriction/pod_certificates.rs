@@ -38,7 +38,8 @@ pub async fn admit_create(review: &Review<'_>, node: &str, request: &PodCertific
     {
         return Ok(());
     }
-    let (pod, signer) = (format!("{}/{}", review.namespace, spec.pod_name()), spec.signer_name());
+    let pod = format!("{}/{}", review.namespace, spec.pod_name());
+    let signer = spec.signer_name();
     let reason = format!("pod {pod:?} does not mount a podCertificate projected volume for signer {signer:?}");
     Err(review.forbidden_for(request, reason))
 }
@@ -46,7 +47,8 @@ pub async fn admit_create(review: &Review<'_>, node: &str, request: &PodCertific
 /// Returns the request's pod, if the node, the pod and the service account are as the request says. A missing object
 /// and another UID are reported as 500, so that the kubelet retries.
 fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Value, ApiError> {
-    let (spec, namespace) = (request.spec(), review.namespace);
+    let spec = request.spec();
+    let namespace = review.namespace;
     let pod_key = format!("{namespace}/{}", spec.pod_name());
     let forbid = |reason: String| Err(review.forbidden_for(request, reason));
     let mismatch =
@@ -62,13 +64,15 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
     };
 
     let node = get(NODES, "node", "", spec.node_name())?;
-    let (named, actual) = (spec.node_uid(), object_meta(&node).uid());
+    let named = spec.node_uid();
+    let actual = object_meta(&node).uid();
     if named != actual {
         return mismatch(format!("names node UID {named:?}, inconsistent with the running node ({actual:?})"));
     }
 
     let pod = get(PODS, "pod", namespace, spec.pod_name())?;
-    let (named, actual) = (spec.pod_uid(), object_meta(&pod).uid());
+    let named = spec.pod_uid();
+    let actual = object_meta(&pod).uid();
     if named != actual {
         return mismatch(format!("contains pod UID ({named:?}) which differs from running pod {actual:?}"));
     }
@@ -80,7 +84,8 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
         return forbid(format!("pod {pod_key:?} is a mirror pod"));
     }
 
-    let (named, actual) = (spec.service_account_name(), Pod::of(&pod).spec().service_account_name());
+    let named = spec.service_account_name();
+    let actual = Pod::of(&pod).spec().service_account_name();
     if named != actual {
         return forbid(format!(
             "PodCertificateRequest for pod {pod_key:?} contains serviceAccountName ({named:?}) that differs from \
@@ -88,7 +93,8 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
         ));
     }
     let account = get(ACCOUNTS, "service account", namespace, named)?;
-    let (named, actual) = (spec.service_account_uid(), object_meta(&account).uid());
+    let named = spec.service_account_uid();
+    let actual = object_meta(&account).uid();
     if named != actual {
         return mismatch(format!(
             "names service account UID {named:?}, which differs from the running service account ({actual:?})"
@@ -105,7 +111,8 @@ fn mounts_signer(pod: &Pod, signer: &str) -> bool {
 /// In the authorization request, the service account is the name, and the signer is the resource. Its slash becomes a
 /// colon, because RBAC would take it for the start of a subresource.
 async fn is_authorized_for_signer(review: &Review<'_>, spec: &Spec) -> Result<bool, ApiError> {
-    let (descriptor, signer) = (&review.kind.descriptor, spec.signer_name().replace('/', ":"));
+    let descriptor = &review.kind.descriptor;
+    let signer = spec.signer_name().replace('/', ":");
     let verb = "request-serviceaccounts-podcertificate-signer";
     let attributes = Attributes {
         version: descriptor.version,

@@ -217,7 +217,8 @@ impl EvaluationResult {
 
 /// Evaluates a pod against a level and version. `latest` and any version after `release` mean that of `release`.
 pub fn evaluate(policy: LevelVersion, release: Release, pod: &Pod<'_>) -> EvaluationResult {
-    let (level, version) = (policy.level, policy.version.min(Version(release.minor().into())));
+    let level = policy.level;
+    let version = policy.version.min(Version(release.minor().into()));
     if level == Level::Privileged {
         return EvaluationResult::default();
     }

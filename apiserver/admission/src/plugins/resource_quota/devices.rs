@@ -80,8 +80,10 @@ impl Devices {
     /// Returns the pod whose own requests already account for this claim. A pod accounts for one claim only: the one
     /// named in its status or, until that is set, its oldest. Upstream: `getVerifiedPodUsage`.
     pub fn accounting_pod(&self, claim: &Value) -> Option<Value> {
-        let ((pods, claims), owner) = (self.pods_and_claims.as_ref()?, owning_pod(claim)?);
-        let (namespace, uid) = (object_meta(claim).namespace(), owner.uid());
+        let (pods, claims) = self.pods_and_claims.as_ref()?;
+        let owner = owning_pod(claim)?;
+        let namespace = object_meta(claim).namespace();
+        let uid = owner.uid();
         let pod = pods.get(namespace, owner.name())?.value();
         let is_pods_claim = match Pod::of(&pod).status().extended_resource_claim_status().resource_claim_name() {
             "" => !has_older_sibling(claims, claim, uid),
@@ -104,7 +106,8 @@ pub fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
 fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
     let namespace = object_meta(claim).namespace();
     let created = claims.get(namespace, object_meta(claim).name()).map_or(u64::MAX, |stored| stored.create_revision());
-    let (mentions_pod, mut cursor) = (memchr::memmem::Finder::new(pod_uid), claims.snapshot().cursor(namespace, ""));
+    let mentions_pod = memchr::memmem::Finder::new(pod_uid);
+    let mut cursor = claims.snapshot().cursor(namespace, "");
     while let Some(other) = cursor.next_object() {
         if other.create_revision() < created
             && mentions_pod.find(&other.json()).is_some()

@@ -170,7 +170,8 @@ fn requests_that_can_change_usage() {
 
 #[test]
 fn usage_is_charged_up_to_the_hard_limit() {
-    let (config_map, hard) = (builtin("", "v1", "configmaps"), json!({"configmaps": "2", "secrets": "1"}));
+    let config_map = builtin("", "v1", "configmaps");
+    let hard = json!({"configmaps": "2", "secrets": "1"});
     let with_used = |used: &str| [quota(hard.clone(), json!({"configmaps": used, "secrets": "0"}))];
     assert_eq!(
         charge(config_map, &json!({}), None, &with_used("1"), &[]),
@@ -333,7 +334,8 @@ fn scopes_match_claims_by_volume_attributes_class() {
     let claims = builtin("", "v1", "persistentvolumeclaims");
     let mut quota = quota(json!({"persistentvolumeclaims": "5"}), json!({"persistentvolumeclaims": "1"}));
     quota.scopes = vec![scoped("VolumeAttributesClass", "In", &["gold"])];
-    let (without, with) = (json!({"spec": {}}), json!({"spec": {"volumeAttributesClassName": "gold"}}));
+    let without = json!({"spec": {}});
+    let with = json!({"spec": {"volumeAttributesClassName": "gold"}});
     assert_eq!(
         charge(claims, &with, Some(&without), &[quota.clone()], &[]),
         Ok(vec!["persistentvolumeclaims=2".to_owned()])

@@ -22,7 +22,8 @@ struct Latest {
 impl Fetches {
     /// Notes a fetch, which has failed if there is no `key_set`.
     pub fn observe(&self, key_set: Option<&Value>) {
-        let (mut latest, now) = (self.0.lock(), UNIX_EPOCH.elapsed().ok());
+        let mut latest = self.0.lock();
+        let now = UNIX_EPOCH.elapsed().ok();
         match key_set {
             Some(key_set) => (latest.success, latest.key_set_hash) = (now, Some(hash(&key_set.to_string()))),
             None => latest.failure = now,
@@ -30,7 +31,8 @@ impl Fetches {
     }
 
     pub fn record_metrics(&self, issuer: &str) {
-        let (latest, issuer) = (self.0.lock(), ("jwt_issuer_hash", hash(issuer)));
+        let latest = self.0.lock();
+        let issuer = ("jwt_issuer_hash", hash(issuer));
         for (result, time) in [("success", latest.success), ("failure", latest.failure)] {
             let Some(time) = time else { continue };
             let labels = [("result", result.to_owned()), issuer.clone()];

@@ -104,7 +104,8 @@ async fn claims_become_a_user() {
 async fn only_google_may_omit_the_scheme_of_its_issuer() {
     let issuer = MockIssuer::new(P256).await;
     for (host, is_accepted) in [("accounts.google.com", true), ("accounts.example", false)] {
-        let (url, mock) = (format!("https://{host}"), &issuer.server.url);
+        let url = format!("https://{host}");
+        let mock = &issuer.server.url;
         issuer.server.responses.set("/discovery", 200, json!({"issuer": url, "jwks_uri": format!("{mock}/keys")}));
         let mut spec = Flags { issuer_url: url, ..issuer.flags() }.spec().unwrap();
         spec.discovery_url = Some(format!("{mock}/discovery"));
@@ -186,7 +187,8 @@ async fn malformed_distributed_claims_do_not_drop_the_groups() {
     let issuer = MockIssuer::new(RSA).await;
     let token = issuer.token(|c| {
         c.as_object_mut().unwrap().remove("groups");
-        (c["_claim_names"], c["_claim_sources"]) = (json!({"groups": ["a"]}), json!({}));
+        c["_claim_names"] = json!({"groups": ["a"]});
+        c["_claim_sources"] = json!({});
     });
     let error = user(&from_flags(issuer.flags()).await, &token).await.unwrap_err();
     assert!(error.contains("error parsing distributed claim names"), "{error}");
@@ -356,7 +358,8 @@ fn configuration_files_are_validated() {
 async fn a_minimal_server_is_understood() {
     let server = TestServer::start_minimal(MockResponses::default()).await;
     let issuer = MockIssuer { server, key: SigningKey::from_pem(P256).unwrap() };
-    let (url, responses) = (&issuer.server.url, &issuer.server.responses);
+    let url = &issuer.server.url;
+    let responses = &issuer.server.responses;
     // Go matches the names of these documents' members in any case.
     responses.set("/.well-known/openid-configuration", 200, json!({"Issuer": url, "JWKS_URI": format!("{url}/keys")}));
     responses.set("/keys", 200, json!({"Keys": [issuer.key.public().jwk()]}));

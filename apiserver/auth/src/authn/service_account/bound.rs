@@ -36,7 +36,8 @@ pub async fn validate(
         })
     })?;
     let private = &claims.kubernetes;
-    let (namespace, account) = (private.namespace.as_str(), &private.service_account);
+    let namespace = private.namespace.as_str();
+    let account = &private.service_account;
     let info = find(verifier, Kind::ServiceAccount, namespace, account, dependencies).await?;
     let info = info.ok_or_else(|| AuthnError::invalid(format!("serviceaccounts {:?} not found", account.name)))?;
     if info.uid != account.uid {

@@ -111,7 +111,8 @@ struct LastFetch {
 impl ExternalSigner {
     /// Creates a client that stores the public keys in `keys`. The signer need not be running yet.
     pub fn new(channel: Channel, keys: Arc<Keys>) -> Self {
-        let (client, now) = (ExternalJwtSignerClient::new(channel), Instant::now());
+        let client = ExternalJwtSignerClient::new(channel);
+        let now = Instant::now();
         let fetched = Mutex::new(LastFetch { started: now, succeeded: false, next_refresh: now });
         ExternalSigner { client, keys, fetched, expiration_seconds_max: OnceCell::new() }
     }
@@ -222,10 +223,12 @@ impl ExternalSigner {
     }
 
     async fn fetch(&self, fetched: &mut LastFetch) -> Result<(), SignerError> {
-        (fetched.started, fetched.succeeded) = (Instant::now(), false);
+        fetched.started = Instant::now();
+        fetched.succeeded = false;
         let result = self.replace_keys().await;
         counter!("apiserver_externaljwt_fetch_keys_request_total", "code" => code(&result)).increment(1);
-        (fetched.next_refresh, fetched.succeeded) = (fetched.started + result?, true);
+        fetched.next_refresh = fetched.started + result?;
+        fetched.succeeded = true;
         gauge!("apiserver_externaljwt_fetch_keys_success_timestamp").set(UNIX_EPOCH.elapsed().unwrap_or_default());
         Ok(())
     }

@@ -45,7 +45,8 @@ pub async fn validate(
     dependencies: &mut ObjectDependencies,
     annotations: &mut Vec<(&'static str, String)>,
 ) -> Result<User, AuthnError> {
-    let (namespace, name) = (claims.legacy_namespace.as_str(), claims.legacy_name.as_str());
+    let namespace = claims.legacy_namespace.as_str();
+    let name = claims.legacy_name.as_str();
     for (text, claim) in [
         (claims.subject.as_str(), "sub"),
         (namespace, "namespace"),
@@ -80,7 +81,8 @@ async fn look_up(
     dependencies: &mut ObjectDependencies,
     annotations: &mut Vec<(&'static str, String)>,
 ) -> Result<(), AuthnError> {
-    let (namespace, name) = (claims.legacy_namespace.as_str(), claims.legacy_name.as_str());
+    let namespace = claims.legacy_namespace.as_str();
+    let name = claims.legacy_name.as_str();
     let holds_token = |secret: &Object| {
         let data = serde_json::from_slice::<Secret>(&secret.json()).unwrap_or_default().data;
         let text = STANDARD.decode(data.token).unwrap_or_default();
@@ -98,7 +100,8 @@ async fn look_up(
         return Err(AuthnError::invalid(format!("ServiceAccount {namespace}/{name} has been deleted")));
     }
     if !uid_matches(&account) {
-        let (uid, claimed) = (object_info(&account).uid, &claims.legacy_uid);
+        let uid = object_info(&account).uid;
+        let claimed = &claims.legacy_uid;
         return Err(AuthnError::invalid(format!("ServiceAccount UID ({uid}) does not match claim ({claimed})")));
     }
     let invalid = secret.labels().get(INVALID_SINCE_LABEL).is_some_and(|since| !since.is_empty());

@@ -17,7 +17,8 @@ fn authorizer() -> NodeAuthorizer {
 }
 
 fn put(authorizer: &NodeAuthorizer, pod: &Value) {
-    let (namespace, name) = (pod["metadata"]["namespace"].as_str().unwrap(), pod["metadata"]["name"].as_str().unwrap());
+    let namespace = pod["metadata"]["namespace"].as_str().unwrap();
+    let name = pod["metadata"]["name"].as_str().unwrap();
     let on = pod["spec"]["nodeName"].as_str().unwrap();
     authorizer.graph.put_pod(namespace, name, on, &PodReferences::from_pod(pod));
 }

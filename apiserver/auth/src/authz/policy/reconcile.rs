@@ -32,7 +32,8 @@ pub fn reconcile(existing: Option<&Value>, desired: &Value) -> Action {
     if protected.is_some_and(|text| matches!(text, "false" | "False" | "FALSE" | "f" | "F" | "0")) {
         return Action::Nothing;
     }
-    let (binding, role) = (RoleBinding::of(desired), ClusterRole::of(desired));
+    let binding = RoleBinding::of(desired);
+    let role = ClusterRole::of(desired);
     if binding.role_ref().is_object() && RoleBinding::of(existing).role_ref() != binding.role_ref() {
         return Action::Recreate;
     }

@@ -25,15 +25,19 @@ pub fn uncovered(held: &[Arc<PolicyRule>], requested: &[Arc<PolicyRule>]) -> Vec
 fn uncovered_within(held: &[Arc<PolicyRule>], requested: &[Arc<PolicyRule>], budget: &Budget) -> Vec<PolicyRule> {
     let covered =
         |part: &PolicyRule| held.iter().take_while(|_| !budget.is_spent()).any(|rule| rule.covers(part, budget));
-    let (mut missing, mut parts_left, mut bytes_left) = (Vec::new(), PARTS_MAX, PARTS_BYTES_MAX);
+    let mut missing = Vec::new();
+    let mut parts_left = PARTS_MAX;
+    let mut bytes_left = PARTS_BYTES_MAX;
     // Fast path: a rule that is covered as a whole need not be split. This handles most roles.
     for rule in requested.iter().filter(|rule| rule.parts_count() > 0 && !covered(rule)) {
-        let (parts, bytes) = (rule.parts_count(), rule.parts_count().saturating_mul(rule.part_bytes_max()));
+        let parts = rule.parts_count();
+        let bytes = rule.parts_count().saturating_mul(rule.part_bytes_max());
         if parts > parts_left || bytes > bytes_left {
             missing.push(PolicyRule::clone(rule));
             continue;
         }
-        (parts_left, bytes_left) = (parts_left - parts, bytes_left - bytes);
+        parts_left -= parts;
+        bytes_left -= bytes;
         missing.extend(rule.parts().filter(|part| !covered(part)));
     }
     missing

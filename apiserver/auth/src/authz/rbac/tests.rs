@@ -141,7 +141,8 @@ fn missing_roles_are_reported_but_do_not_block() {
 #[test]
 fn the_index_tracks_changes() {
     let rbac = Rbac::default();
-    let (u, v) = (user("u", &["g"]), user("v", &[]));
+    let u = user("u", &["g"]);
+    let v = user("v", &[]);
     let to = |name: &str| json!([{"kind": "User", "name": name}, {"kind": "Group", "name": "g"}]);
     rbac.put(Kind::Role, "a", "r", &role(get_rules(&["pods"])));
     rbac.put(Kind::RoleBinding, "a", "b", &binding("Role", "r", to("u")));

@@ -24,12 +24,15 @@ impl MockWebhook {
         let url = format!("http://{}", listener.local_addr().unwrap());
         let requests: Arc<Mutex<Vec<Value>>> = Arc::default();
         let status: Arc<Mutex<Value>> = Arc::default();
-        let (recorded, shared_status) = (requests.clone(), status.clone());
+        let recorded = requests.clone();
+        let shared_status = status.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
-                let (recorded, shared_status) = (recorded.clone(), shared_status.clone());
+                let recorded = recorded.clone();
+                let shared_status = shared_status.clone();
                 let service = service_fn(move |request: http::Request<hyper::body::Incoming>| {
-                    let (recorded, shared_status) = (recorded.clone(), shared_status.clone());
+                    let recorded = recorded.clone();
+                    let shared_status = shared_status.clone();
                     async move {
                         let body = request.into_body().collect().await?.to_bytes();
                         recorded.lock().push(serde_json::from_slice(&body).unwrap_or_default());

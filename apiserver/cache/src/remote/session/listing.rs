@@ -143,7 +143,8 @@ impl Reader {
     fn chunks(&self, range: v1::RangeRequest) -> BoxStream<'static, Result<v1::RangeResponse, Status>> {
         let mut client = self.client.clone();
         let chunks = async move { client.range(range).await.map(tonic::Response::into_inner) }.try_flatten_stream();
-        let (contact, timeout) = (self.contact.clone(), self.idle_timeout);
+        let contact = self.contact.clone();
+        let timeout = self.idle_timeout;
         let stopped = move || {
             (contact.since_progress() >= timeout)
                 .then(|| Err(Status::deadline_exceeded("the member has stopped sending")))
@@ -206,7 +207,8 @@ fn decode_concurrently<'a, F: Future<Output = Listing> + Send + 'static>(
 
 impl Listing {
     fn append(&mut self, part: Listing) {
-        (self.revision, self.history) = (part.revision, part.history);
+        self.revision = part.revision;
+        self.history = part.history;
         self.newest = part.newest.into_iter().chain(self.newest.take()).max_by_key(|kv| kv.mod_revision);
         self.bytes += part.bytes;
         self.is_incomplete |= part.is_incomplete;

@@ -124,7 +124,8 @@ impl Session {
             bytes <= memory.shares().significant_resource() || !memory.is_exhausted()
         };
         let first = self.keyspace.range(if is_everything { REGISTRY } else { PREFIX_STATE });
-        let (first, mut listing) = (v1::RangeRequest { linearizable: true, position, ..first }, Listing::default());
+        let first = v1::RangeRequest { linearizable: true, position, ..first };
+        let mut listing = Listing::default();
         reader.read(vec![first], resources, &mut listing, fits).await?;
         // A store at revision 0 is empty, and a request for that revision would get the current one.
         if !is_everything && listing.revision > 0 {
@@ -140,7 +141,8 @@ impl Session {
     }
 
     pub(super) fn reader(&self, client: &ReadClient) -> Reader {
-        let (store, keyspace) = (self.store.clone(), self.keyspace.clone());
+        let store = self.store.clone();
+        let keyspace = self.keyspace.clone();
         Reader { client: client.clone(), store, keyspace, contact: self.contact.clone(), idle_timeout: IDLE_TIMEOUT }
     }
 }

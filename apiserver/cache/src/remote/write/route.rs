@@ -73,7 +73,8 @@ impl Route {
             self.detour = DETOUR_MIN;
         }
         self.failure.take_if(|failure| failure.url != url);
-        let (now, leader) = (Instant::now(), members.leader().borrow().clone());
+        let now = Instant::now();
+        let leader = members.leader().borrow().clone();
         let failure =
             self.failure.get_or_insert(Failure { url: url.to_owned(), give_up_at: now + ENTRANCE_TIMEOUT, leader });
         if is_final {
@@ -83,6 +84,8 @@ impl Route {
 
     /// Records that a detour was ended.
     pub fn record_return(&mut self) {
-        (self.failure, self.is_returning, self.detour) = (None, true, (2 * self.detour).min(DETOUR_MAX));
+        self.failure = None;
+        self.is_returning = true;
+        self.detour = (2 * self.detour).min(DETOUR_MAX);
     }
 }

@@ -135,7 +135,8 @@ struct Attempt<'a> {
 
 impl Attempt<'_> {
     async fn run(&mut self) -> StreamEnd {
-        let (members, url) = (self.members, self.url);
+        let members = self.members;
+        let url = self.url;
         let response = match members.unless_superseded(url, self.open()).await {
             Some(Ok(response)) => response,
             Some(Err(end)) => return end,

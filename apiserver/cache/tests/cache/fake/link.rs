@@ -14,7 +14,8 @@ pub struct Link {
 impl Link {
     /// Copies in both directions until one end closes.
     pub async fn carry(self, near: DuplexStream, far: DuplexStream) {
-        let ((from_near, to_near), (from_far, to_far)) = (tokio::io::split(near), tokio::io::split(far));
+        let (from_near, to_near) = tokio::io::split(near);
+        let (from_far, to_far) = tokio::io::split(far);
         let _ = tokio::try_join!(self.copy(from_near, to_far), self.copy(from_far, to_near));
     }
 

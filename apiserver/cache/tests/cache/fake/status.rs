@@ -31,7 +31,8 @@ impl tower::Service<Request<Body>> for StatusService {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let member = Some(v1::Member { id: self.0.id as u64 + 1, ..Default::default() });
-        let (leader_id, revision) = (self.0.leader().member_id, *self.0.cluster.revision.borrow());
+        let leader_id = self.0.leader().member_id;
+        let revision = *self.0.cluster.revision.borrow();
         let status = v1::StatusResponse { member, leader_id, revision, ..Default::default() };
         let respond = tower::service_fn(move |_: tonic::Request<v1::StatusRequest>| {
             std::future::ready(Ok::<_, Status>(tonic::Response::new(status.clone())))

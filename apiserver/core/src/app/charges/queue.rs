@@ -42,7 +42,8 @@ impl Queue {
         first: Write,
         arrivals: UnboundedReceiver<Write>,
     ) -> Self {
-        let (waiting, (latest, committed)) = (VecDeque::from([first]), Default::default());
+        let waiting = VecDeque::from([first]);
+        let (latest, committed) = Default::default();
         Queue { queues, store, prefix, arrivals, waiting, expected: Some(0), latest, committed }
     }
 
@@ -99,7 +100,8 @@ impl Queue {
         self.expected = None;
         let deadline = batch.writes.iter().map(|write| write.deadline).max();
         let Some((txn, deadline)) = batch.transaction().zip(deadline) else { return };
-        let (started, was_full) = (Instant::now(), !self.waiting.is_empty());
+        let started = Instant::now();
+        let was_full = !self.waiting.is_empty();
         match self.store.commit(txn, deadline).await {
             Ok(CommitOutcome::Committed(revision)) => {
                 self.queues.record_latency(started.elapsed());
@@ -122,7 +124,8 @@ impl Queue {
         if self.store.revision() >= self.committed.0 {
             self.committed.1.clear();
         }
-        let (mut batch, mut refused) = (Batch::new(shared), Vec::new());
+        let mut batch = Batch::new(shared);
+        let mut refused = Vec::new();
         while batch.writes.len() < writes_max
             && let Some(write) = self.waiting.pop_front()
         {
@@ -156,7 +159,8 @@ impl Queue {
 
     /// Reports a conflict to the writes that have the failed precondition, and puts the others back.
     async fn recover(&mut self, batch: Batch, index: usize, current: Option<Arc<Object>>, revision: u64) {
-        let (failed, shared_key) = (batch.compare(index).cloned(), batch.shared_key(index).cloned());
+        let failed = batch.compare(index).cloned();
+        let shared_key = batch.shared_key(index).cloned();
         for write in batch.writes.into_iter().rev() {
             match write.compares.iter().position(|compare| Some(compare) == failed.as_ref()) {
                 Some(index) => {

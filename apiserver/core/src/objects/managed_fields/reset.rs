@@ -49,7 +49,8 @@ const EARLIER_EXCEPTIONS: &[(&str, &str, &str, Paths)] = &[
 
 /// Returns the reset fields: usually `status` for the main resource, and `spec` for `/status`.
 pub fn reset_fields(kind: &Kind, subresource: &str, features: Features) -> ResetFields<'static> {
-    let (descriptor, resets_metadata) = (&kind.descriptor, features.has(Change::STATUS_RESETS_METADATA));
+    let descriptor = &kind.descriptor;
+    let resets_metadata = features.has(Change::STATUS_RESETS_METADATA);
     if kind.is_unstructured() && subresource == "status" && resets_metadata {
         return ResetFields::Fields(&[SPEC, METADATA]);
     }

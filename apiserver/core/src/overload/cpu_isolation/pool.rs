@@ -43,7 +43,9 @@ impl Pool {
         account: &Account,
         job: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        let (pool, threads, finish) = (self.clone(), account.threads.clone(), account.finish_nanos.clone());
+        let pool = self.clone();
+        let threads = account.threads.clone();
+        let finish = account.finish_nanos.clone();
         let mut scheduled = Box::pin(async move {
             let share = threads.acquire_owned().await;
             let (start, slot) = pool.enqueue(finish.load(Relaxed));
@@ -126,7 +128,9 @@ mod tests {
     fn the_user_with_the_least_time_goes_first_and_cancelled_jobs_are_skipped() {
         let pool = Pool::new(1);
         let running = pool.enqueue(0).1.try_recv().unwrap();
-        let (mut heavy, cancelled, mut light) = (pool.enqueue(900).1, pool.enqueue(0).1, pool.enqueue(5).1);
+        let mut heavy = pool.enqueue(900).1;
+        let cancelled = pool.enqueue(0).1;
+        let mut light = pool.enqueue(5).1;
         drop(cancelled);
         drop(running);
         let running = light.try_recv().unwrap();

@@ -21,7 +21,8 @@ async fn request<F>(executor: Arc<Executor>, user: impl Into<String>, work: F) -
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    let (inner, user) = (executor.clone(), user.into());
+    let inner = executor.clone();
+    let user = user.into();
     let charged = async move {
         let _permit = inner.charge_to(&user, Some(0)).await;
         work.await
@@ -58,7 +59,8 @@ async fn only_a_few_requests_of_a_heavy_user_stay_on_the_worker() {
 #[tokio::test]
 async fn large_inputs_stay_on_the_worker_only_within_the_tolerance() {
     let millis = |millis| Some(millis * LARGE_INPUT_BYTES);
-    let (executor, worker) = (executor(), thread::current().id());
+    let executor = executor();
+    let worker = thread::current().id();
     let requests = [None, Some(usize::MAX), millis(11), millis(4), millis(4), millis(4)].map(|input_bytes| {
         let inner = executor.clone();
         executor.run(async move {
@@ -127,7 +129,8 @@ async fn one_user_cannot_take_all_threads_even_by_cancelling() {
     let (started, mut starts) = tokio::sync::mpsc::unbounded_channel();
     let mut releases = Vec::new();
     for number in 0..8 {
-        let (started, (release, released)) = (started.clone(), mpsc::channel::<()>());
+        let started = started.clone();
+        let (release, released) = mpsc::channel::<()>();
         releases.push(release);
         let client = tokio::spawn(request(executor.clone(), "flood", async move {
             offload().await;

@@ -27,7 +27,8 @@ impl Watchdog {
         let (stop, stopped) = mpsc::channel();
         std::thread::Builder::new().name("watchdog".to_owned()).spawn(move || {
             let metrics = runtime.metrics();
-            let (mut counts, mut probes) = (vec![0; metrics.num_workers()], Probes::default());
+            let mut counts = vec![0; metrics.num_workers()];
+            let mut probes = Probes::default();
             while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
                 report(probes.delay());
                 for (worker, last) in counts.iter_mut().enumerate() {
@@ -66,7 +67,8 @@ mod tests {
     #[test]
     fn the_delay_grows_while_all_workers_are_busy() {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
-        let ((report, delays), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
+        let (report, delays) = mpsc::channel();
+        let (release, released) = mpsc::channel::<()>();
         let _watchdog = Watchdog::start(runtime.handle().clone(), move |delay| _ = report.send(delay)).unwrap();
         runtime.spawn(async move { released.recv() });
         assert!(delays.iter().take(1000).any(|delay| delay > 3 * INTERVAL));

@@ -36,9 +36,11 @@ pub fn append(input: &[u8], output: &mut Vec<u8>) -> bool {
 
 /// Returns the length of the block, if it fits.
 fn encode(input: &[u8], buffer: &mut [u8]) -> Option<usize> {
-    let (codes, short_pairs) = (&*CODES, SHORT_PAIRS.first_chunk::<{ 1 << 16 }>()?);
+    let codes = &*CODES;
+    let short_pairs = SHORT_PAIRS.first_chunk::<{ 1 << 16 }>()?;
     let short = |pair| i64::from(short_pairs[usize::from(u16::from_le_bytes(pair))]);
-    let (bytes_max, mut out) = (buffer.len() - FRAMING_BYTES_MAX, BitWriter::new(buffer));
+    let bytes_max = buffer.len() - FRAMING_BYTES_MAX;
+    let mut out = BitWriter::new(buffer);
     write_header(codes, &[Code::new(0, 1)], &mut out);
     let (groups, _) = input.as_chunks().0.as_chunks();
     for &[a, b, c, d] in groups {

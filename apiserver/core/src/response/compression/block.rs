@@ -65,7 +65,8 @@ impl Block {
 
     /// Takes any length from three bytes.
     pub fn push_match(&mut self, mut length: usize, distance: usize) {
-        let (position, distance) = (self.literals.len() as u32, Symbol::new(0, distance - 1, 1));
+        let position = self.literals.len() as u32;
+        let distance = Symbol::new(0, distance - 1, 1);
         while length > 0 {
             let part = if length <= LENGTH_MAX { length } else { LENGTH_MAX.min(length - LENGTH_MIN) };
             self.matches.push(Match { position, length: Symbol::of_length(part), distance });
@@ -79,7 +80,8 @@ impl Block {
             return;
         }
         let (literal_counts, distance_counts) = self.count_symbols();
-        let (literal_codes, distance_codes) = (huffman::codes(literal_counts), huffman::codes(distance_counts));
+        let literal_codes = huffman::codes(literal_counts);
+        let distance_codes = huffman::codes(distance_counts);
         let literal_bits: u32 = (0..END_OF_BLOCK).map(|byte| literal_counts[byte] * literal_codes[byte].len).sum();
         let start = output.len();
         output.resize(start + literal_bits as usize / 8 + MATCH_BYTES_MAX * self.matches.len() + FRAMING_BYTES_MAX, 0);
@@ -90,7 +92,8 @@ impl Block {
     }
 
     fn count_symbols(&self) -> ([u32; LITERAL_SYMBOLS], [u32; DISTANCE_SYMBOLS]) {
-        let (mut literals, mut distances) = ([0; LITERAL_SYMBOLS], [0; DISTANCE_SYMBOLS]);
+        let mut literals = [0; LITERAL_SYMBOLS];
+        let mut distances = [0; DISTANCE_SYMBOLS];
         self.literals.iter().for_each(|byte| literals[usize::from(*byte)] += 1);
         for Match { length, distance, .. } in &self.matches {
             literals[usize::from(length.index)] += 1;

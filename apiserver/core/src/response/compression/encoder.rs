@@ -57,7 +57,9 @@ mod tests {
 
     /// Returns the compressed size, after zlib has restored the parts.
     fn round_trip<'p>(parts: impl IntoIterator<Item = &'p [u8]>) -> usize {
-        let (mut encoder, mut expected, mut restored) = (Encoder::new(), Vec::new(), Vec::new());
+        let mut encoder = Encoder::new();
+        let mut expected = Vec::new();
+        let mut restored = Vec::new();
         for part in parts {
             encoder.write(part);
             expected.extend_from_slice(part);

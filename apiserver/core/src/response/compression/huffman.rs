@@ -35,7 +35,8 @@ pub fn codes<const N: usize>(counts: [u32; N]) -> [Code; N] {
 
 /// Returns the canonical codes that have these lengths.
 pub fn with_lengths<const N: usize>(lengths: [u32; N]) -> [Code; N] {
-    let (mut codes, mut next) = ([Code::default(); N], 0);
+    let mut codes = [Code::default(); N];
+    let mut next = 0;
     for len in 1..=lengths.into_iter().max().unwrap_or(0) {
         next <<= 1;
         for symbol in (0..N).filter(|symbol| lengths[*symbol] == len) {
@@ -66,7 +67,8 @@ fn optimal_lengths<const N: usize>(counts: &[u32; N]) -> [u32; N] {
     while let (Some(Reverse((count, node))), Some(Reverse((other_count, other)))) = (roots.pop(), roots.pop()) {
         let parent = parents.len();
         parents.push(None);
-        (parents[node], parents[other]) = (Some(parent), Some(parent));
+        parents[node] = Some(parent);
+        parents[other] = Some(parent);
         roots.push(Reverse((count + other_count, parent)));
     }
     std::array::from_fn(|symbol| std::iter::successors(parents[symbol], |node| parents[*node]).count() as u32)

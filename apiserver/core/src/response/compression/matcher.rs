@@ -28,7 +28,8 @@ pub struct Matcher {
 
 impl Matcher {
     pub fn new() -> Self {
-        let (window, positions) = (Vec::with_capacity(WINDOW_BYTES), Box::new([0; _]));
+        let window = Vec::with_capacity(WINDOW_BYTES);
+        let positions = Box::new([0; _]);
         Matcher { window, offset: 0, positions, last_distance: 0 }
     }
 
@@ -44,7 +45,8 @@ impl Matcher {
             let end = found + common_prefix_len(&window[found..], &window[found - distance..]);
             block.push_literals(&window[parsed..start]);
             block.push_match(end - start, distance);
-            (parsed, self.last_distance) = (end, distance);
+            parsed = end;
+            self.last_distance = distance;
         }
         block.push_literals(&self.window[parsed..]);
     }
@@ -64,9 +66,12 @@ impl Matcher {
 
     /// Returns the index and the distance of the next match.
     fn find_match(&mut self, start: usize) -> Option<(usize, usize)> {
-        let (window, mut at, mut misses) = (&*self.window, start, 0);
+        let window = &*self.window;
+        let mut at = start;
+        let mut misses = 0;
         loop {
-            let (wanted, position) = (prefix(window, at)?, self.offset.wrapping_add(at as u16));
+            let wanted = prefix(window, at)?;
+            let position = self.offset.wrapping_add(at as u16);
             let indexed = position.wrapping_sub(std::mem::replace(&mut self.positions[hash(wanted)], position));
             for distance in [self.last_distance, indexed.into()] {
                 if prefix(window, at.wrapping_sub(distance)) == Some(wanted) && (1..=DISTANCE_MAX).contains(&distance) {

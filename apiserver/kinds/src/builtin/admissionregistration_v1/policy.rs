@@ -138,7 +138,8 @@ fn format_go_selector(selector: &LabelSelector) -> String {
     let mut expressions = String::new();
     for expression in selector.match_expressions() {
         let values: Vec<&str> = expression.values().iter().collect();
-        let (key, operator) = (expression.key(), expression.operator());
+        let key = expression.key();
+        let operator = expression.operator();
         let _ = write!(
             expressions,
             "LabelSelectorRequirement{{Key:{key},Operator:{operator},Values:[{}],}},",

@@ -33,14 +33,16 @@ const ANNOTATION_BYTES_MAX: usize = 5 * 1024;
 pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
     let mut errors = Errors::new();
     let mutating = policy.kind() == "MutatingAdmissionPolicy";
-    let (spec, path) = (policy.spec(), Path::SPEC);
+    let spec = policy.spec();
+    let path = Path::SPEC;
     optional_one_of(spec, PolicySpec::FAILURE_POLICY, &FAILURE_POLICIES, &path, &mut errors);
     let has_params = spec.param_kind().is_object();
     if has_params {
         validate_param_kind(spec.param_kind(), &path.child(PolicySpec::PARAM_KIND), &mut errors);
     }
     if spec.match_constraints().is_object() {
-        let (constraints, path) = (spec.match_constraints(), path.child(PolicySpec::MATCH_CONSTRAINTS));
+        let constraints = spec.match_constraints();
+        let path = path.child(PolicySpec::MATCH_CONSTRAINTS);
         validate_match_resources(constraints, &path, &mut errors);
         if constraints.resource_rules().is_empty() {
             errors.push(FieldError::required(path.child(MatchResources::RESOURCE_RULES), ""));
@@ -84,7 +86,8 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
 /// Upstream: `validateValidatingAdmissionPolicyStatus`.
 pub fn validate_status(policy: &Policy, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (status, path) = (policy.status(), Path::STATUS);
+    let status = policy.status();
+    let path = Path::STATUS;
     let list = path.child("typeChecking.expressionWarnings");
     for (i, warning) in status.type_checking().expression_warnings().iter().enumerate() {
         let path = list.index(i);
@@ -111,7 +114,8 @@ fn validate_field_ref(reference: &str, path: Path, errors: &mut Errors) {
 
 /// Upstream: `validateParamKind`.
 fn validate_param_kind(kind: &ParamKind, path: &Path, errors: &mut Errors) {
-    let (api_version, field_path) = (kind.api_version(), path.child(ParamKind::API_VERSION));
+    let api_version = kind.api_version();
+    let field_path = path.child(ParamKind::API_VERSION);
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
     if api_version.is_empty() {
         errors.push(FieldError::required(field_path, ""));
@@ -128,7 +132,8 @@ fn validate_param_kind(kind: &ParamKind, path: &Path, errors: &mut Errors) {
             invalid_joined(field_path, version, names::validate_dns1035_label(version), errors);
         }
     }
-    let (name, field_path) = (kind.kind(), path.child(ParamKind::KIND));
+    let name = kind.kind();
+    let field_path = path.child(ParamKind::KIND);
     if name.is_empty() {
         errors.push(FieldError::required(field_path, ""));
         return;
@@ -243,7 +248,8 @@ fn validate_expression_field(source: &str, scope: &Scope, expected: &[Type], pat
 
 fn validate_validations_and_annotations(policy: &Policy, scope: &Scope, path: &Path, errors: &mut Errors) {
     let spec = policy.spec();
-    let (validations, annotations) = (spec.validations(), spec.audit_annotations());
+    let validations = spec.validations();
+    let annotations = spec.audit_annotations();
     if validations.is_empty() && annotations.is_empty() {
         let detail = "validations or auditAnnotations must contain at least one item";
         errors.push(FieldError::required(path.child(PolicySpec::VALIDATIONS), detail));
@@ -343,7 +349,8 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
             required_one_of(mutation, Mutation::PATCH_TYPE, &PATCH_TYPES.map(|(name, _)| name), &path, errors);
             continue;
         };
-        let (patch, field_path) = (JSONPatch::of(&mutation[field]), path.child(field));
+        let patch = JSONPatch::of(&mutation[field]);
+        let field_path = path.child(field);
         if patch.is_object() {
             let expected =
                 if *field == Mutation::JSON_PATCH { Type::List(Box::new(Type::Patch)) } else { Type::Object };
@@ -375,7 +382,8 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
 /// Upstream: `validateValidatingAdmissionPolicyBindingSpec`, `validateMutatingAdmissionPolicyBindingSpec`.
 pub fn validate_binding(binding: &Binding, _: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (binding.spec(), Path::SPEC);
+    let spec = binding.spec();
+    let path = Path::SPEC;
     let name = spec.policy_name();
     if name.is_empty() {
         errors.push(FieldError::required(path.child(ValidatingAdmissionPolicyBindingSpec::POLICY_NAME), ""));
@@ -390,8 +398,8 @@ pub fn validate_binding(binding: &Binding, _: &Context) -> Errors {
     if spec.param_ref().is_object() {
         validate_param_ref(spec.param_ref(), &path.child(ValidatingAdmissionPolicyBindingSpec::PARAM_REF), &mut errors);
     }
-    let (resources, field_path) =
-        (spec.match_resources(), path.child(ValidatingAdmissionPolicyBindingSpec::MATCH_RESOURCES));
+    let resources = spec.match_resources();
+    let field_path = path.child(ValidatingAdmissionPolicyBindingSpec::MATCH_RESOURCES);
     let validating = binding.kind() == "ValidatingAdmissionPolicyBinding";
     if resources.is_object() {
         validate_match_resources(resources, &field_path, &mut errors);
@@ -411,7 +419,8 @@ pub fn validate_binding(binding: &Binding, _: &Context) -> Errors {
 
 /// Upstream: `validateParamRef`.
 fn validate_param_ref(reference: &ParamRef, path: &Path, errors: &mut Errors) {
-    let (name, selector) = (reference.name(), reference.selector().is_object());
+    let name = reference.name();
+    let selector = reference.selector().is_object();
     let exclusive = |key: &str| FieldError::forbidden(path.child(key), "name and selector are mutually exclusive");
     if !name.is_empty() {
         invalid_each(path.child(ParamRef::NAME), name, names::validate_path_segment_name(name), errors);

@@ -49,7 +49,8 @@ fn review_warnings(configuration: &Configuration) -> Vec<String> {
     let mut warnings = Vec::new();
     for (i, webhook) in configuration.webhooks().iter().enumerate() {
         for (j, rule) in webhook.rules().iter().enumerate() {
-            let (groups, resources) = (rule.api_groups(), rule.resources());
+            let groups = rule.api_groups();
+            let resources = rule.resources();
             let named = reviews.clone().filter(|kind| groups.contains(kind.group) && resources.contains(kind.plural));
             warnings.extend(named.map(|kind| {
                 format!(

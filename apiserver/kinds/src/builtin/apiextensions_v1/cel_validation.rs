@@ -32,7 +32,8 @@ pub fn validate_rule_fields(schema: &Props, path: &Path, errors: &mut Errors) {
     let is_convertible = LazyCell::new(|| conversion_error(schema).is_none());
     for (i, rule) in schema.x_kubernetes_validations().iter().enumerate() {
         let path = list.index(i);
-        let (source, message) = (rule.rule().trim(), rule.message());
+        let source = rule.rule().trim();
+        let message = rule.message();
         let invalid = |key: Name, detail: &str| FieldError::invalid(path.child(key), &rule[key], detail);
         if source.is_empty() {
             errors.push(FieldError::required(path.child(ValidationRule::RULE), "rule is not specified"));

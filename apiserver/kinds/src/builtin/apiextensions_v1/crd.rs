@@ -84,7 +84,8 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
 }
 
 fn cells(crd: &Crd) -> Vec<Value> {
-    let (spec, names) = (crd.spec(), crd.spec().names());
+    let spec = crd.spec();
+    let names = crd.spec().names();
     let served = spec.versions().iter().filter(|version| version.served());
     let mut versions: Vec<String> = served
         .map(|version| format!("{}{}", version.name(), if version.storage() { "(storage)" } else { "" }))
@@ -183,7 +184,8 @@ fn prepare_update(new: &mut Crd, _: &Crd, context: &Context) {
 
 fn add_stored_version(crd: &mut Crd) {
     let Some(storage) = crd.spec().versions().iter().find(|version| version.storage()) else { return };
-    let (name, mut stored) = (Value::from(storage.name()), crd.status().stored_versions().as_slice().to_vec());
+    let name = Value::from(storage.name());
+    let mut stored = crd.status().stored_versions().as_slice().to_vec();
     if !stored.contains(&name) {
         stored.push(name);
         crd.status_mut().or_insert().stored_versions_mut().set(stored);

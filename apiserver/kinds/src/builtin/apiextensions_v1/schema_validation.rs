@@ -243,8 +243,10 @@ fn validate_keywords(schema: &Props, position: SchemaPosition, path: &Path, erro
 
 /// Validates `x-kubernetes-list-type` and the constraints that it places on the items.
 fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
-    let (list_type, keys) = (schema.x_kubernetes_list_type().unwrap_or_default(), schema.x_kubernetes_list_map_keys());
-    let (item, items_path) = (Props::of(schema.items()), path.child(Props::ITEMS));
+    let list_type = schema.x_kubernetes_list_type().unwrap_or_default();
+    let keys = schema.x_kubernetes_list_map_keys();
+    let item = Props::of(schema.items());
+    let items_path = path.child(Props::ITEMS);
     if is_specified(schema, LIST_TYPE) {
         require_type(schema, "array", "must be array if x-kubernetes-list-type is specified", path, errors);
         if list_type == "set" && schema.r#type() == "array" {
@@ -253,7 +255,8 @@ fn validate_list_type(schema: &Props, path: &Path, errors: &mut Errors) {
         one_of(schema, LIST_TYPE, &["atomic", "set", "map"], path, errors);
     }
     if !keys.is_empty() && list_type != "map" {
-        let (field_path, detail) = (path.child(LIST_TYPE), "must be map if x-kubernetes-list-map-keys is non-empty");
+        let field_path = path.child(LIST_TYPE);
+        let detail = "must be map if x-kubernetes-list-map-keys is non-empty";
         errors.push(match list_type {
             _ if !is_specified(schema, LIST_TYPE) => FieldError::required(field_path, detail),
             list_type => FieldError::invalid(field_path, &list_type.into(), detail),
@@ -287,7 +290,8 @@ fn validate_set_items(item: &Props, path: &Path, errors: &mut Errors) {
 
 /// Requires the items of a map list to be objects whose keys are scalar properties.
 fn validate_map_list_items(item: &Props, keys: Items<&str>, path: &Path, errors: &mut Errors) {
-    let (field_path, items_path) = (path.child(LIST_KEYS), path.child(Props::ITEMS));
+    let field_path = path.child(LIST_KEYS);
+    let items_path = path.child(Props::ITEMS);
     if keys.is_empty() {
         errors.push(FieldError::required(field_path, "must not be empty if x-kubernetes-list-type is map"));
     }

@@ -41,7 +41,8 @@ pub fn create(crd: &Crd, context: &Context) -> Errors {
 
 /// Upstream makes the required name a part of the name rule, which applies to `generateName` too.
 fn validate_metadata(crd: &Crd, context: &Context) -> Errors {
-    let (meta, mut errors) = (crd.metadata(), Errors::new());
+    let meta = crd.metadata();
+    let mut errors = Errors::new();
     metadata::validate_at(meta, &Path::METADATA, false, name_is_dns_subdomain, context.features, &mut errors);
     let expected = format!("{}.{}", crd.spec().names().plural(), crd.spec().group());
     let names = [("metadata.generateName", meta.generate_name()), ("metadata.name", meta.name())];
@@ -60,7 +61,9 @@ pub fn update(new: &Crd, old: &Crd, context: &Context) -> Errors {
         return errors;
     }
     validate_spec(new, Some(old), context, &mut errors);
-    let (new_spec, old_spec, path) = (new.spec(), old.spec(), Path::SPEC);
+    let new_spec = new.spec();
+    let old_spec = old.spec();
+    let path = Path::SPEC;
     let mut immutable = |field: &str, new: &str, old: &str| {
         validate_immutable(&new.into(), &old.into(), path.child(field), &mut errors)
     };
@@ -79,7 +82,8 @@ pub fn update(new: &Crd, old: &Crd, context: &Context) -> Errors {
 
 /// Upstream: `validateCustomResourceDefinitionSpec`.
 fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut Errors) {
-    let (spec, path) = (crd.spec(), Path::SPEC);
+    let spec = crd.spec();
+    let path = Path::SPEC;
     validate_group(spec.group(), path.child(CrdSpec::GROUP), errors);
     required_one_of(spec, CrdSpec::SCOPE, &["Cluster", "Namespaced"], &path, errors);
 
@@ -139,9 +143,10 @@ fn validate_conversion(conversion: &CustomResourceConversion, old: Option<&Crd>,
         return;
     }
     required_one_of(conversion, CustomResourceConversion::STRATEGY, &["None", "Webhook"], path, errors);
-    let (client, versions) = (conversion.webhook().client_config(), conversion.webhook().conversion_review_versions());
-    let (client_path, versions_path) =
-        (path.child("webhookClientConfig"), path.child(WebhookConversion::CONVERSION_REVIEW_VERSIONS));
+    let client = conversion.webhook().client_config();
+    let versions = conversion.webhook().conversion_review_versions();
+    let client_path = path.child("webhookClientConfig");
+    let versions_path = path.child(WebhookConversion::CONVERSION_REVIEW_VERSIONS);
     if conversion.strategy() != "Webhook" {
         let detail = "should not be set when strategy is not set to Webhook";
         if client.is_object() {

@@ -66,7 +66,8 @@ impl<'a> Versions<'a> {
 
     /// Validates the list, and the parts that differ between its versions.
     pub fn validate_each(&self, errors: &mut Errors) {
-        let (list, path) = (self.spec.versions(), Path::new("spec.versions"));
+        let list = self.spec.versions();
+        let path = Path::new("spec.versions");
         for (i, version) in list.iter().enumerate() {
             let path = path.index(i);
             validate_dns_label(version.name(), path.child(Version::NAME), errors);
@@ -180,7 +181,8 @@ fn validate_scale(scale: &Scale, path: &Path, errors: &mut Errors) {
             "should be a json path under either .spec or .status",
         ),
     ] {
-        let (json_path, field_path) = (scale[key].as_str().unwrap_or_default(), path.child(key));
+        let json_path = scale[key].as_str().unwrap_or_default();
+        let field_path = path.child(key);
         if json_path.is_empty() {
             if is_required {
                 errors.push(FieldError::required(field_path, ""));
@@ -246,13 +248,15 @@ const SELECTABLE_MAX: usize = 8;
 
 /// Upstream: `ValidateCustomResourceSelectableFields`.
 fn validate_selectable_fields(version: &Version, path: &Path, errors: &mut Errors) {
-    let (list, schema) = (path.child(Version::SELECTABLE_FIELDS), version.schema().open_apiv3_schema());
+    let list = path.child(Version::SELECTABLE_FIELDS);
+    let schema = version.schema().open_apiv3_schema();
     if let Some(cause) = structural::conversion_error(schema) {
         errors.push(FieldError::invalid(path.child("schema.openAPIV3Schema"), &"".into(), &cause));
     }
     let mut seen = HashSet::new();
     for (i, field) in version.selectable_fields().iter().enumerate() {
-        let (json_path, item) = (field.json_path(), list.index(i));
+        let json_path = field.json_path();
+        let item = list.index(i);
         let field_path = item.child(SelectableField::JSON_PATH);
         if json_path.is_empty() {
             errors.push(FieldError::required(field_path, ""));

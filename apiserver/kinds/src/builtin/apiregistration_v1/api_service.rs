@@ -102,7 +102,8 @@ const VERSION_PRIORITY_MAX: i64 = 1_000;
 
 /// Requires the name, and oddly also its prefix, to consist of the version and the group.
 fn validate_name(service: &APIService) -> Errors {
-    let (meta, mut errors) = (service.metadata(), Errors::new());
+    let meta = service.metadata();
+    let mut errors = Errors::new();
     let expected = format!("{}.{}", service.spec().version(), service.spec().group());
     for (field, name) in [("metadata.generateName", meta.generate_name()), ("metadata.name", meta.name())] {
         let mut messages = kuorum_schema::names::validate_path_segment_name(name);
@@ -119,7 +120,8 @@ fn validate(service: &APIService) -> Errors {
     let mut errors = Errors::new();
     let spec = service.spec();
     let path = Path::SPEC;
-    let (group, version) = (spec.group(), spec.version());
+    let group = spec.group();
+    let version = spec.version();
     if group.is_empty() {
         if version != "v1" {
             let detail = "only v1 may have an empty group and it better be legacy kube";

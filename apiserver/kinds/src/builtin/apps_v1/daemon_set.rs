@@ -166,9 +166,10 @@ fn validate_update_strategy(strategy: &DaemonSetUpdateStrategy, errors: &mut Err
         "RollingUpdate" => {
             let rolling = strategy.rolling_update();
             let path = path.child(DaemonSetUpdateStrategy::ROLLING_UPDATE);
-            let (unavailable, surge) = (rolling.max_unavailable(), rolling.max_surge());
-            let (unavailable_path, surge_path) =
-                (path.child(RollingUpdateDaemonSet::MAX_UNAVAILABLE), path.child(RollingUpdateDaemonSet::MAX_SURGE));
+            let unavailable = rolling.max_unavailable();
+            let surge = rolling.max_surge();
+            let unavailable_path = path.child(RollingUpdateDaemonSet::MAX_UNAVAILABLE);
+            let surge_path = path.child(RollingUpdateDaemonSet::MAX_SURGE);
             validate_int_or_percent(unavailable, unavailable_path, errors);
             validate_int_or_percent(surge, surge_path, errors);
             validate_max_100_percent(unavailable, unavailable_path, errors);

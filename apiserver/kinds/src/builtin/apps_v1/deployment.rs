@@ -199,7 +199,8 @@ fn validate_strategy(strategy: &DeploymentStrategy, errors: &mut Errors) {
         }
         "RollingUpdate" => {
             let path = path.child(DeploymentStrategy::ROLLING_UPDATE);
-            let (unavailable, surge) = (rolling.max_unavailable(), rolling.max_surge());
+            let unavailable = rolling.max_unavailable();
+            let surge = rolling.max_surge();
             validate_int_or_percent(unavailable, path.child(RollingUpdateDeployment::MAX_UNAVAILABLE), errors);
             validate_int_or_percent(surge, path.child(RollingUpdateDeployment::MAX_SURGE), errors);
             if int_or_percent_value(unavailable) == 0 && int_or_percent_value(surge) == 0 {

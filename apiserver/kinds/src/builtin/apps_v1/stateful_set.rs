@@ -61,7 +61,8 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     });
     // A set that was stored while the gate was off lacks the default, and gaining it is not a change.
     descriptor.hooks.desired_state_changed = Some(|new, old| {
-        let (new, old) = (StatefulSet::of(new).spec(), StatefulSet::of(old).spec());
+        let new = StatefulSet::of(new).spec();
+        let old = StatefulSet::of(old).spec();
         let defaulted = |spec: &StatefulSetSpec| {
             let mut spec = spec.to_value();
             default_max_unavailable(StatefulSetSpec::of_mut(&mut spec));
@@ -197,7 +198,8 @@ fn validate_immutable_fields(
 /// `serviceName` and the claim templates are immutable, so they are validated only on create. Upstream:
 /// `ValidateStatefulSetSpec`.
 fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, context: &Context, errors: &mut Errors) {
-    let (spec, is_new) = (set.spec(), old.is_none());
+    let spec = set.spec();
+    let is_new = old.is_none();
     match spec.pod_management_policy() {
         "" => errors.push(FieldError::required(Path::SPEC.child(StatefulSetSpec::POD_MANAGEMENT_POLICY), "")),
         "OrderedReady" | "Parallel" => {}
@@ -237,7 +239,8 @@ fn validate_spec(set: &StatefulSet, old: Option<&StatefulSet>, context: &Context
 
 /// Upstream: `ValidatePodTemplateSpecForStatefulSet`.
 fn validate_template(spec: &StatefulSetSpec, old: Option<&StatefulSetSpec>, context: &Context, errors: &mut Errors) {
-    let (options, path) = (context.pod_options(old.map(StatefulSetSpec::template)), Path::new("spec.template"));
+    let options = context.pod_options(old.map(StatefulSetSpec::template));
+    let path = Path::new("spec.template");
     let errors_of = |spec: &StatefulSetSpec| {
         let mut errors = Errors::new();
         validate::validate_template(PodTemplateSpec::of(&effective_pod_template(spec)), &options, &path, &mut errors);
@@ -309,8 +312,8 @@ fn validate_update_strategy(strategy: &StatefulSetUpdateStrategy, may_recreate: 
 fn validate_rolling_update(rolling: &RollingUpdateStatefulSetStrategy, errors: &mut Errors) {
     let path = Path::new("spec.updateStrategy.rollingUpdate");
     non_negative(rolling, RollingUpdateStatefulSetStrategy::PARTITION, &path, errors);
-    let (unavailable, path) =
-        (rolling.max_unavailable(), path.child(RollingUpdateStatefulSetStrategy::MAX_UNAVAILABLE));
+    let unavailable = rolling.max_unavailable();
+    let path = path.child(RollingUpdateStatefulSetStrategy::MAX_UNAVAILABLE);
     validate_int_or_percent(unavailable, path, errors);
     if !unavailable.is_null() && int_or_percent_value(unavailable) == 0 {
         errors.push(FieldError::invalid_named(path, unavailable, "cannot be 0"));
@@ -366,7 +369,8 @@ mod tests {
             set
         };
         let fields = |errors: Errors| errors.into_iter().map(|error| error.field).collect::<Vec<_>>();
-        let (good, bad) = (set("a", "ReadWriteOnce"), set("A", "No"));
+        let good = set("a", "ReadWriteOnce");
+        let bad = set("A", "No");
         let modes = "spec.volumeClaimTemplates[0].spec.accessModes";
         assert_eq!(fields(validate_create(StatefulSet::of(&good), &Context::default())), [""; 0]);
         assert_eq!(fields(validate_create(StatefulSet::of(&bad), &Context::default())), [modes, "spec.serviceName"]);

@@ -62,7 +62,8 @@ pub fn validate_template(template: &PodTemplateSpec, kind: &str, options: &Optio
 
 /// Requires `restartPolicy: Always` and forbids `activeDeadlineSeconds`.
 pub fn validate_long_running(template: &PodTemplateSpec, kind: &str, errors: &mut Errors) {
-    let (spec, path) = (template.spec(), Path::SPEC.child("template.spec"));
+    let spec = template.spec();
+    let path = Path::SPEC.child("template.spec");
     if spec.restart_policy() != "Always" {
         let policy = spec.restart_policy().into();
         errors.push(FieldError::not_supported(path.child(PodSpec::RESTART_POLICY), &policy, &["Always"]));

@@ -15,7 +15,8 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
     let review = SubjectAccessReview::of(review);
     let mut errors = Errors::new();
     let spec = review.spec();
-    let (resource, non_resource) = (spec.resource_attributes(), spec.non_resource_attributes());
+    let resource = spec.resource_attributes();
+    let non_resource = spec.non_resource_attributes();
     let non_resource_error = |detail: &str| {
         let rendered = json!({"Path": non_resource.path(), "Verb": non_resource.verb()});
         FieldError::invalid("spec.nonResourceAttributes", &rendered, detail)
@@ -131,7 +132,8 @@ mod tests {
             let errors = validate(kind, &json!({"metadata": metadata, "spec": spec}), || "{}".to_owned());
             errors.into_iter().map(|error| error.field).collect()
         };
-        let (subject, local) = ("SubjectAccessReview", "LocalSubjectAccessReview");
+        let subject = "SubjectAccessReview";
+        let local = "LocalSubjectAccessReview";
         let pods = json!({"user": "u", "resourceAttributes": {"namespace": "n"}});
         let path = json!({"user": "u", "nonResourceAttributes": {"path": "/"}});
         let none: [&str; 0] = [];

@@ -35,7 +35,8 @@ pub fn validate_autoscaler(hpa: &Hpa, old: Option<&Hpa>, features: Features) -> 
     let mut errors = Errors::new();
     let spec = hpa.spec();
     let path = Path::SPEC;
-    let (min_replicas, max_replicas) = (spec.min_replicas(), spec.max_replicas());
+    let min_replicas = spec.min_replicas();
+    let max_replicas = spec.max_replicas();
     let may_be_zero =
         features.enabled(Gate::HPAScaleToZero) || old.is_some_and(|old| old.spec().min_replicas() == Some(0));
     let lowest = i64::from(!may_be_zero);
@@ -190,12 +191,14 @@ fn validate_metric_spec(metric: &MetricSpec, group: ApiGroupRule, path: &Path, e
 /// `validateExternalSource`.
 fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path, errors: &mut Errors) {
     // Each source has a subset of the fields of an object source or a container resource source.
-    let (object, resource) = (ObjectMetricSource::of(source), ContainerResourceMetricSource::of(source));
+    let object = ObjectMetricSource::of(source);
+    let resource = ContainerResourceMetricSource::of(source);
     let target = object.target();
     let target_path = path.child(ObjectMetricSource::TARGET);
     match field {
         MetricSpec::RESOURCE | MetricSpec::CONTAINER_RESOURCE => {
-            let (name, container) = (resource.name(), resource.container());
+            let name = resource.name();
+            let container = resource.container();
             if name.is_empty() {
                 errors.push(FieldError::required(
                     path.child(ContainerResourceMetricSource::NAME),
@@ -221,7 +224,8 @@ fn validate_source(source: &Value, field: Name, group: ApiGroupRule, path: &Path
                 }
             }
             validate_metric_target(target, &target_path, errors);
-            let (average, percent) = (target.average_value().is_some(), target.average_utilization().is_some());
+            let average = target.average_value().is_some();
+            let percent = target.average_utilization().is_some();
             if average && percent {
                 let detail = "may not set both a target raw value and a target utilization";
                 errors.push(FieldError::forbidden(target_path.child(MetricTarget::AVERAGE_VALUE), detail));

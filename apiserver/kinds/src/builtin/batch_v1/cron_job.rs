@@ -96,7 +96,8 @@ fn validate_cron(cron: &CronJob, old: Option<&CronJob>, context: &Context) -> Er
         let detail = format!("must be no more than {NAME_BYTES_MAX} characters");
         errors.push(FieldError::invalid("metadata.name", &name.into(), &detail));
     }
-    let (job, old_job) = (spec.job_template().spec(), old.map(|old| old.spec().job_template().spec()));
+    let job = spec.job_template().spec();
+    let old_job = old.map(|old| old.spec().job_template().spec());
     job_scheduling::validate_tags(job, old_job, &path.child("jobTemplate.spec"), context.features, &mut errors);
     errors
 }

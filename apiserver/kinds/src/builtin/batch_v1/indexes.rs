@@ -25,8 +25,10 @@ pub fn find_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     let intervals = |text: &str| -> Vec<(i64, i64)> {
         text.split(',').filter_map(|part| parse_interval(part, completions).ok()).collect()
     };
-    let (one, other) = (intervals(one), intervals(other));
-    let (mut i, mut j) = (0, 0);
+    let one = intervals(one);
+    let other = intervals(other);
+    let mut i = 0;
+    let mut j = 0;
     while let (Some(a), Some(b)) = (one.get(i), other.get(j)) {
         if a.0 <= b.1 && b.0 <= a.1 {
             return Some(a.0.max(b.0));
@@ -50,7 +52,8 @@ fn parse_interval(text: &str, completions: i64) -> Result<(i64, i64), String> {
             quote(text)
         )),
         Some((first, last)) => {
-            let (first, last) = (index(first)?, index(last)?);
+            let first = index(first)?;
+            let last = index(last)?;
             if first >= last { Err(not_increasing(first, last)) } else { Ok((first, last)) }
         }
     }

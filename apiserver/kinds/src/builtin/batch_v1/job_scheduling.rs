@@ -11,7 +11,8 @@ use crate::path::Path;
 /// Checks the rules that relate several fields. Upstream: `validateGangMinCount`, `validateJobScheduling`.
 pub fn validate(spec: &JobSpec, path: &Path, errors: &mut Errors) {
     let Some(scheduling) = spec.scheduling().present() else { return };
-    let (policy, parallelism) = (scheduling.scheduling_policy(), spec.parallelism().unwrap_or(1));
+    let policy = scheduling.scheduling_policy();
+    let parallelism = spec.parallelism().unwrap_or(1);
     if let Some(count) = policy["gang"]["minCount"].as_i64().filter(|count| *count > parallelism) {
         let detail = format!("must not be greater than parallelism ({parallelism})");
         errors.push(FieldError::invalid(
@@ -66,7 +67,9 @@ mod tests {
             (false, gang(2), Some(gang(3)), "spec.scheduling: Forbidden"),
         ] {
             let features = Features::defaults(Release::LATEST).with(Gate::WorkloadWithJob, enabled);
-            let (spec, old, mut errors) = (JobSpec::of(&new), old.as_ref().map(JobSpec::of), Errors::new());
+            let spec = JobSpec::of(&new);
+            let old = old.as_ref().map(JobSpec::of);
+            let mut errors = Errors::new();
             validate(spec, &Path::SPEC, &mut errors);
             old.into_iter().for_each(|old| validate_update(spec, old, &mut errors));
             validate_tags(spec, old, &Path::SPEC, features, &mut errors);

@@ -91,7 +91,8 @@ impl StatusUpdate<'_> {
         {
             errors.push(conditions("cannot set Complete=True and FailureTarget=true conditions"));
         }
-        let (start, end) = (self.new.status().start_time(), self.new.status().completion_time());
+        let start = self.new.status().start_time();
+        let end = self.new.status().completion_time();
         if self.condition_changed("Complete") || self.changed(JobStatus::COMPLETION_TIME) {
             if end.is_some() && !complete {
                 let detail = "cannot set completionTime when there is no Complete=True condition";
@@ -154,7 +155,8 @@ impl StatusUpdate<'_> {
     fn validate_indexes(&self, errors: &mut Errors) {
         let completions = self.new.spec().completions();
         let per_index = self.new.spec().backoff_limit_per_index().is_some();
-        let (completed, failed) = (self.new.status().completed_indexes(), self.new.status().failed_indexes());
+        let completed = self.new.status().completed_indexes();
+        let failed = self.new.status().failed_indexes();
         let mut parse = |key: Name, text: &str| {
             if let Some(completions) = completions
                 && self.changed(key)
@@ -228,7 +230,8 @@ impl StatusUpdate<'_> {
 
     /// Rejects changes that undo a terminal condition, a counter or a timestamp.
     fn validate_transition(&self, errors: &mut Errors) {
-        let (new, old) = (self.new, self.old);
+        let new = self.new;
+        let old = self.old;
         for condition in ["Failed", "Complete", "FailureTarget"] {
             if is_condition_true(old, condition) && !is_condition_true(new, condition) {
                 let detail = format!("cannot disable the terminal {condition}=True condition");
@@ -287,7 +290,8 @@ mod tests {
 
     #[test]
     fn invalid_statuses_are_rejected() {
-        let (start, end) = ("2024-01-01T00:00:00Z", "2024-01-01T01:00:00Z");
+        let start = "2024-01-01T00:00:00Z";
+        let end = "2024-01-01T01:00:00Z";
         let complete = conditions(&["SuccessCriteriaMet", "Complete"]);
         for (before, after, msg) in [
             (json!({}), json!({"startTime": start, "completionTime": end, "conditions": complete}), ""),

@@ -14,7 +14,8 @@ use crate::validators::validate_immutable;
 
 /// Rejects changes to immutable fields. Upstream: `ValidateJobSpecUpdate`.
 pub fn validate(new: &Job, old: &Job, features: Features, errors: &mut Errors) {
-    let (spec, before) = (new.spec(), old.spec());
+    let spec = new.spec();
+    let before = old.spec();
     let completions = spec.completions();
     if spec.completion_mode() != Some("Indexed") {
         validate_immutable(
@@ -57,7 +58,8 @@ fn validate_field_unchanged(spec: &JobSpec, before: &JobSpec, key: Name, errors:
 /// Upstream: `validatePodTemplateUpdate`.
 fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Features, errors: &mut Errors) {
     let before = old.spec().template();
-    let (suspended, never_started) = (old.spec().suspend() == Some(true), old.status().start_time().is_none());
+    let suspended = old.spec().suspend() == Some(true);
+    let never_started = old.status().start_time().is_none();
     let idle = suspended && (never_started || is_condition_true(old, "Suspended")) && old.status().active() == 0;
     let may_resize = idle && features.enabled(Gate::MutablePodResourcesForSuspendedJobs);
     let may_reschedule = if features.enabled(Gate::MutableSchedulingDirectivesForSuspendedJobs) {
@@ -66,7 +68,8 @@ fn validate_template_update(template: &PodTemplateSpec, old: &Job, features: Fea
         suspended && never_started
     };
     let [mut rest, mut old_rest] = [template.to_value(), before.to_value()];
-    let (rest, old_rest) = (PodTemplateSpec::of_mut(&mut rest), PodTemplateSpec::of_mut(&mut old_rest));
+    let rest = PodTemplateSpec::of_mut(&mut rest);
+    let old_rest = PodTemplateSpec::of_mut(&mut old_rest);
     if may_reschedule {
         clear_scheduling_directives(rest);
         clear_scheduling_directives(old_rest);
@@ -154,8 +157,8 @@ mod tests {
 
     #[test]
     fn gates_decide_what_a_suspended_job_may_change() {
-        let (resources, scheduling) =
-            (Gate::MutablePodResourcesForSuspendedJobs, Gate::MutableSchedulingDirectivesForSuspendedJobs);
+        let resources = Gate::MutablePodResourcesForSuspendedJobs;
+        let scheduling = Gate::MutableSchedulingDirectivesForSuspendedJobs;
         let with_selector = json!({"containers": [{"name": "c"}], "nodeSelector": {"a": "b"}});
         let larger = json!({"containers": [{"name": "c", "resources": {"limits": {"cpu": "1"}}}]});
         let started =

@@ -32,7 +32,8 @@ pub fn validate_pod_failure_policy(spec: &JobSpec, path: &Path, errors: &mut Err
     validate_max_items(RULES_MAX, rules.len(), &path, errors);
     for (i, rule) in rules.iter().enumerate() {
         let path = path.index(i);
-        let (codes, conditions) = (rule.on_exit_codes(), rule.on_pod_conditions());
+        let codes = rule.on_exit_codes();
+        let conditions = rule.on_pod_conditions();
         validate_enum(rule, PodFailurePolicyRule::ACTION, &["Count", "FailIndex", "FailJob", "Ignore"], &path, errors);
         if rule.action() == "FailIndex" && spec.backoff_limit_per_index().is_none() {
             let detail = "requires the backoffLimitPerIndex to be set";
@@ -135,7 +136,8 @@ pub fn validate_success_policy(spec: &JobSpec, path: &Path, errors: &mut Errors)
 
 /// Upstream: `validateSuccessPolicyRule`.
 fn validate_success_rule(rule: &SuccessPolicyRule, completions: i64, path: &Path, errors: &mut Errors) {
-    let (succeeded, count) = (rule.succeeded_indexes(), rule.succeeded_count());
+    let succeeded = rule.succeeded_indexes();
+    let count = rule.succeeded_count();
     if succeeded.is_none() && count.is_none() {
         let detail = "at least one of succeededCount or succeededIndexes must be specified";
         errors.push(FieldError::required(*path, detail));

@@ -134,7 +134,8 @@ pub fn validate_generated_selector(job: &Job, prefixed: bool, errors: &mut Error
     if !selector.is_object() || job.spec().manual_selector() == Some(true) {
         return;
     }
-    let (uid, name) = (job.metadata().uid(), job.metadata().name());
+    let uid = job.metadata().uid();
+    let name = job.metadata().name();
     let expected = [
         ("controller-uid", uid),
         ("job-name", name),

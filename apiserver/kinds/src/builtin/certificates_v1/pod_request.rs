@@ -70,8 +70,10 @@ fn outcome(request: &Request) -> Option<&str> {
 
 /// Upstream: `ValidatePodCertificateRequestUpdate`, `ValidatePodCertificateRequestStatusUpdate`.
 fn validate_update(new: &Request, old: &Request, context: &Context) -> Errors {
-    let (new, old) = (legacy_key::resolved(new), legacy_key::resolved(old));
-    let (new, old) = (Request::of(&new), Request::of(&old));
+    let new = legacy_key::resolved(new);
+    let old = legacy_key::resolved(old);
+    let new = Request::of(&new);
+    let old = Request::of(&old);
     let mut errors = Errors::new();
     if context.subresource == "status" {
         status::validate(new, old, context, &mut errors);

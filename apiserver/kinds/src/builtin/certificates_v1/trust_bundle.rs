@@ -41,7 +41,8 @@ const TABLE: TablePrinter<ClusterTrustBundle> = TablePrinter::new(
 /// Requires the name to start with the signer's, so that nobody who cannot attest for a signer can take its names.
 /// Upstream: `ValidateClusterTrustBundleName`.
 fn validate_name(bundle: &ClusterTrustBundle, _: Option<&ClusterTrustBundle>, _: &Context) -> Errors {
-    let (meta, signer) = (bundle.metadata(), bundle.spec().signer_name());
+    let meta = bundle.metadata();
+    let signer = bundle.spec().signer_name();
     let prefix = if signer.is_empty() { String::new() } else { signer.replace('/', ":") + ":" };
     let mut errors = Errors::new();
     for (field, name, is_prefix) in
@@ -62,7 +63,8 @@ fn validate_name(bundle: &ClusterTrustBundle, _: Option<&ClusterTrustBundle>, _:
 
 /// Upstream: `ValidateClusterTrustBundle`, `ValidateClusterTrustBundleUpdate`.
 fn validate_spec(bundle: &ClusterTrustBundle, old: Option<&ClusterTrustBundle>) -> Errors {
-    let (signer, text) = (bundle.spec().signer_name(), bundle.spec().trust_bundle());
+    let signer = bundle.spec().signer_name();
+    let text = bundle.spec().trust_bundle();
     let mut errors = Errors::new();
     if !signer.is_empty() {
         signers::validate_signer_name(signer, Path::new("spec.signerName"), &mut errors);

@@ -153,7 +153,8 @@ fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, condition) in csr.status().conditions().iter().enumerate() {
         let path = list.index(i);
-        let (kind, status) = (condition.r#type(), condition.status());
+        let kind = condition.r#type();
+        let status = condition.status();
         if kind.is_empty() && !stored.contains("") {
             errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::TYPE), ""));
         }

@@ -10,7 +10,8 @@ use crate::pod_template::validate::{Options, annotations};
 
 /// Upstream: `ValidatePodBinding`.
 pub fn validate(binding: &Binding, features: Features) -> Errors {
-    let (target, mut errors) = (binding.target(), Errors::new());
+    let target = binding.target();
+    let mut errors = Errors::new();
     if !matches!(target.kind(), "" | "Node") {
         errors.push(FieldError::not_supported_plain(
             "target.kind",

@@ -136,7 +136,8 @@ const NOTE_BYTES_MAX: usize = 1024;
 pub fn validate(event: &Event, reporter: &'static str) -> Errors {
     let mut errors = Errors::new();
     // An event must be in its object's namespace, or in a system namespace if the object is cluster-scoped.
-    let (namespace, object_namespace) = (event.metadata().namespace(), event.involved_object().namespace());
+    let namespace = event.metadata().namespace();
+    let object_namespace = event.involved_object().namespace();
     let new_style = !event.event_time().is_empty();
     let valid = match (object_namespace.is_empty(), new_style) {
         (true, true) => matches!(namespace, "default" | "kube-system"),

@@ -199,7 +199,8 @@ mod tests {
 
     #[test]
     fn skipped_pem_block_types_are_reported() {
-        let (a, b) = (pem("A", &[1]), pem("B", &[1]));
+        let a = pem("A", &[1]);
+        let b = pem("B", &[1]);
         assert!(check(&format!("{a}{b}"), "").unwrap_err().ends_with("of the following types: [A B]"));
         assert!(check(&pem("PRIVATE KEY", &[1]), "").unwrap_err().ends_with("PEM inputs may have been switched"));
         assert!(check(&rsa_certificate(7), &a).unwrap_err().ends_with("of the following types: [A]"));

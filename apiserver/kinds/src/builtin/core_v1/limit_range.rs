@@ -178,7 +178,8 @@ fn validate_bounds(limit: &LimitRangeItem, lists: &[Name], name: &str, path: &Pa
         && default != request
         && !is_overcommitable(name)
     {
-        let (default, request) = (default.to_string(), request.to_string());
+        let default = default.to_string();
+        let request = request.to_string();
         let detail = format!("default value {default} must equal to defaultRequest value {request} in {name}");
         errors.push(FieldError::invalid(
             path.child(LimitRangeItem::DEFAULT_REQUEST).key(name),

@@ -268,7 +268,8 @@ fn validate_update(new: &Node, old: &Node, context: &Context) -> Errors {
 }
 
 fn validate_set_once_fields(new: &Node, old: &Node, errors: &mut Errors) {
-    let (after, before) = (new.spec().pod_cidrs(), old.spec().pod_cidrs());
+    let after = new.spec().pod_cidrs();
+    let before = old.spec().pod_cidrs();
     let cidr_changed =
         || FieldError::forbidden("spec.podCIDRs", "node updates may not change podCIDR except from \"\" to valid");
     if !before.is_empty() && after.len() != before.len() {

@@ -94,7 +94,8 @@ fn prepare_create(volume: &mut PersistentVolume, context: &Context) {
 
 /// Maintains `lastPhaseTransitionTime` unless the client sets a new value.
 fn prepare_update(new: &mut PersistentVolume, old: &PersistentVolume, context: &Context) {
-    let (before, same_phase) = (old.status(), new.status().phase() == old.status().phase());
+    let before = old.status();
+    let same_phase = new.status().phase() == old.status().phase();
     let Some(status) = new.status_mut().existing().filter(|_| context.subresource == "status") else { return };
     let given = status.last_phase_transition_time();
     if same_phase && given.is_none() {

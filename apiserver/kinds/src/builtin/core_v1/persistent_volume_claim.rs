@@ -132,7 +132,8 @@ fn drop_unsupported_source(spec: &mut PersistentVolumeClaimSpec, old_spec: &Pers
 /// Mirrors `dataSource` and `dataSourceRef` unless the latter has a namespace. Upstream: `NormalizeDataSources`.
 pub fn normalize_data_sources(spec: &mut Value) {
     let spec = PersistentVolumeClaimSpec::of_mut(spec);
-    let (source, mut reference) = (spec.data_source().to_value(), spec.data_source_ref().to_value());
+    let source = spec.data_source().to_value();
+    let mut reference = spec.data_source_ref().to_value();
     if reference.is_null() {
         spec.data_source_ref_mut().set(source);
     } else if source.is_null() && spec.data_source_ref().namespace().unwrap_or_default().is_empty() {

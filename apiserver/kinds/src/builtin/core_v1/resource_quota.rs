@@ -40,7 +40,8 @@ const TABLE: TablePrinter<ResourceQuota> = TablePrinter::new(
         AGE,
     ],
     |quota, now| {
-        let (mut requests, mut limits) = (Vec::new(), Vec::new());
+        let mut requests = Vec::new();
+        let mut limits = Vec::new();
         for (name, hard) in quota.status().hard().raw().as_object().into_iter().flatten() {
             let used = &quota.status().used().raw()[name];
             let line = format!("{name}: {}/{}", table::quantity(used), table::quantity(hard));
@@ -176,7 +177,8 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
     let field_path = path.child("scopeSelector.matchExpressions");
     let invalid_count = invalid_resource_counts(spec);
     for requirement in spec.scope_selector().match_expressions() {
-        let (scope, operator) = (requirement.scope_name(), requirement.operator());
+        let scope = requirement.scope_name();
+        let operator = requirement.operator();
         let values = requirement.values();
         if !SCOPES.contains(&scope) {
             errors.push(FieldError::invalid_named(

@@ -215,7 +215,8 @@ fn warnings(service: &Service, _: Option<&Service>) -> Vec<String> {
             .collect()
     };
     if service.metadata().annotations().contains_key(validate::TOPOLOGY_HINTS) {
-        let (old, new) = (validate::TOPOLOGY_HINTS, validate::TOPOLOGY_MODE);
+        let old = validate::TOPOLOGY_HINTS;
+        let new = validate::TOPOLOGY_MODE;
         warn(&format!("annotation {old} is deprecated, please use {new} instead"));
     }
     ip_warnings("clusterIPs", spec.cluster_ips()).iter().for_each(|text| warn(text));

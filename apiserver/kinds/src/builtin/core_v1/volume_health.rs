@@ -19,7 +19,8 @@ pub fn validate_pod(pod: &Pod, errors: &mut Errors) {
     let volumes: HashSet<&str> = pod.spec().volumes().iter().map(Volume::name).collect();
     let list = Path::STATUS.child(PodStatus::VOLUME_HEALTH);
     for (i, report) in reports.iter().enumerate() {
-        let (name, path) = (report.name(), list.index(i));
+        let name = report.name();
+        let path = list.index(i);
         if !name.is_empty() && !volumes.contains(name) {
             errors.push(FieldError::not_found(path.child(PodVolumeHealth::NAME), &name.into()));
         }

@@ -123,7 +123,8 @@ fn validate_policy_rule(rule: &PolicyRulesWithSubjects, path: &Path, errors: &mu
     for (i, subject) in subjects.iter().enumerate() {
         validate_subject(subject, &list.index(i), errors);
     }
-    let (resources, others) = (rule.resource_rules(), rule.non_resource_rules());
+    let resources = rule.resource_rules();
+    let others = rule.non_resource_rules();
     if resources.is_empty() && others.is_empty() {
         let detail = "at least one of resourceRules and nonResourceRules has to be non-empty";
         errors.push(FieldError::required(path, detail));
@@ -169,7 +170,8 @@ fn validate_subject(subject: &Subject, path: &Path, errors: &mut Errors) {
 
 /// Upstream: `ValidateServiceAccountSubject`.
 fn validate_service_account(account: &ServiceAccountSubject, path: &Path, errors: &mut Errors) {
-    let (name, namespace) = (account.name(), account.namespace());
+    let name = account.name();
+    let namespace = account.namespace();
     if !name.is_empty() && name != "*" {
         invalid_each(path.child(ServiceAccountSubject::NAME), name, names::validate_dns1123_subdomain(name), errors);
     }

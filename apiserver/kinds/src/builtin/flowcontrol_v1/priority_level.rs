@@ -110,7 +110,8 @@ fn validate(level: &PriorityLevelConfiguration) -> Errors {
                 let detail = "must be nil if the type is not Limited";
                 errors.push(FieldError::forbidden(path.child(PriorityLevelConfigurationSpec::LIMITED), detail));
             }
-            let (exempt, path) = (spec.exempt(), path.child(PriorityLevelConfigurationSpec::EXEMPT));
+            let exempt = spec.exempt();
+            let path = path.child(PriorityLevelConfigurationSpec::EXEMPT);
             validate_nominal_shares(exempt.nominal_concurrency_shares(), &path, &mut errors);
             validate_lendable_percent(exempt.lendable_percent(), &path, &mut errors);
         }
@@ -205,7 +206,8 @@ fn validate_limit_response(response: &LimitResponse, path: &Path, errors: &mut E
                 ));
                 return;
             }
-            let (queues, hand) = (queuing.queues(), queuing.hand_size());
+            let queues = queuing.queues();
+            let hand = queuing.hand_size();
             for (key, value) in [("queueLengthLimit", queuing.queue_length_limit()), ("queues", queues)] {
                 if value <= 0 {
                     errors.push(FieldError::invalid(field_path.child(key), &value.into(), "must be positive"));

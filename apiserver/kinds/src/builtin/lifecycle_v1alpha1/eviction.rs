@@ -21,7 +21,9 @@ pub fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
     if context.subresource != "status" {
         return errors;
     }
-    let (status, old, path) = (&new[STATUS], &old[STATUS], Path::new("status.conditions"));
+    let status = &new[STATUS];
+    let old = &old[STATUS];
+    let path = Path::new("status.conditions");
     conditions::validate(conditions_of(status), &path, context.features, &mut errors);
     let mut is_over = outcome(status).is_some();
     for reverted in conditions_of(old).iter().filter(|before| is_reverted(before, status)) {

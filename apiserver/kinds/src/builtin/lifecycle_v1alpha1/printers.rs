@@ -59,7 +59,8 @@ pub const EVICTION: TablePrinter = TablePrinter::new(
 
 /// Returns the name, the target, its type and the status.
 fn common_cells(object: &Value) -> Vec<Value> {
-    let (pod, status) = (&object[SPEC][TARGET][POD], &object[STATUS]);
+    let pod = &object[SPEC][TARGET][POD];
+    let status = &object[STATUS];
     let (target, kind) = if pod.is_null() { (UNSET, UNSET) } else { (name(pod), "Pod") };
     let progress = match outcome(status) {
         Some(condition) => format!("{} ({})", condition.r#type(), condition.reason()),
@@ -70,7 +71,8 @@ fn common_cells(object: &Value) -> Vec<Value> {
 }
 
 fn eviction_cells(eviction: &Value, now: i64) -> Vec<Value> {
-    let (status, all) = (&eviction[STATUS], responders::of(&eviction[STATUS]));
+    let status = &eviction[STATUS];
+    let all = responders::of(&eviction[STATUS]);
     let started =
         || all.iter().filter(|responder| state(responder) == ACTIVE || FINAL_STATES.contains(&state(responder)));
     let current = started().rfind(|responder| state(responder) == ACTIVE).or_else(|| started().next_back());

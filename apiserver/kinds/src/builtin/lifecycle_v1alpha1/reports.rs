@@ -52,7 +52,9 @@ fn items(status: &Value) -> &[Value] {
 
 /// Upstream: `ValidateEvictionStatusResponders`.
 pub fn validate(status: &Value, old: &Value, now: i64, errors: &mut Errors) {
-    let (reports, targets, path) = (items(status), responders::of(status), Path::new("status.responders"));
+    let reports = items(status);
+    let targets = responders::of(status);
+    let path = Path::new("status.responders");
     if let Some(detail) = mismatch(reports, targets) {
         let rendered = internal::render_list("ResponderStatus", status.as_sent(RESPONDERS));
         return errors.push(FieldError::invalid_rendered(path, &rendered, detail));
@@ -62,7 +64,9 @@ pub fn validate(status: &Value, old: &Value, now: i64, errors: &mut Errors) {
     }
     for (i, item) in reports.iter().enumerate() {
         let is_active = targets.iter().any(|target| name(target) == name(item) && responders::state(target) == ACTIVE);
-        let (new, old, path) = (Report::of(item), Report::find(old, name(item)), path.index(i));
+        let new = Report::of(item);
+        let old = Report::find(old, name(item));
+        let path = path.index(i);
         if !is_active && old.as_ref().is_some_and(|old| *old != new) {
             errors.push(FieldError::invalid_rendered(
                 path,

@@ -52,7 +52,9 @@ pub fn is_well_formed(list: &[Value]) -> bool {
 
 /// `is_over` says whether the eviction has an outcome. Upstream: `ValidateEvictionTargetResponders`.
 pub fn validate(status: &Value, old: &Value, is_over: bool, now: i64, errors: &mut Errors) {
-    let (after, before, path) = (of(status), of(old), Path::new("status.targetResponders"));
+    let after = of(status);
+    let before = of(old);
+    let path = Path::new("status.targetResponders");
     if let Some(detail) = changed_keys(after, before) {
         let rendered = internal::render_list("TargetResponder", status.as_sent(TARGET_RESPONDERS));
         return errors.push(FieldError::invalid_rendered(path, &rendered, detail));
@@ -60,7 +62,8 @@ pub fn validate(status: &Value, old: &Value, is_over: bool, now: i64, errors: &m
     if !is_well_formed(after) {
         return;
     }
-    let (after, before) = (in_turn(after), in_turn(before));
+    let after = in_turn(after);
+    let before = in_turn(before);
     let step = Step { before: states(&before), after: states(&after), is_over };
     for (turn, (index, responder)) in after.into_iter().enumerate() {
         let path = path.index(index);

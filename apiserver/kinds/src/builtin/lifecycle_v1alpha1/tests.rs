@@ -69,7 +69,8 @@ fn responders_take_turns() {
     let done = json!({"startTime": RECENTLY, "completionTime": RECENTLY});
     let handed_over = |state: &str, report: &Value| eviction([state, "Active"], [report.clone(), started(NOW)]);
     let stopped = |report: &Value| eviction(["Canceled", "Inactive"], [report.clone(), json!({})]);
-    let (recent, silent) = (started(RECENTLY), started(LONG_AGO));
+    let recent = started(RECENTLY);
+    let silent = started(LONG_AGO);
     let mut reserved = running(started(NOW));
     reserved["status"]["targetResponders"][0]["priority"] = 999.into();
     for (old, new, expected) in [

@@ -174,7 +174,8 @@ fn is_invalid_wildcard_rule(rule: &IngressRule) -> bool {
 
 /// Upstream: `validateIngressRuleValue`.
 fn validate_http_paths(rule: &IngressRule, service_name: NameFormat, path: &Path, errors: &mut Errors) {
-    let (paths, list) = (rule.http().paths(), path.child("http.paths"));
+    let paths = rule.http().paths();
+    let list = path.child("http.paths");
     if rule.http().is_object() && paths.is_empty() {
         errors.push(FieldError::required(list, ""));
     }
@@ -259,7 +260,8 @@ fn validate_http_path(http_path: &HTTPIngressPath, service_name: NameFormat, pat
 
 /// Upstream: `validateIngressBackend`.
 fn validate_backend(backend: &IngressBackend, service_name: NameFormat, path: &Path, errors: &mut Errors) {
-    let (resource, service) = (backend.resource(), backend.service());
+    let resource = backend.resource();
+    let service = backend.service();
     match (resource.is_object(), service.is_object()) {
         (true, true) => {
             let detail = "cannot set both resource and service backends";

@@ -142,7 +142,8 @@ fn validate(policy: &NetworkPolicy, old: &NetworkPolicy, features: Features) -> 
 /// Upstream: `ValidateNetworkPolicyPort`.
 fn validate_policy_port(entry: &NetworkPolicyPort, path: &Path, errors: &mut Errors) {
     one_of(entry, NetworkPolicyPort::PROTOCOL, &["TCP", "UDP", "SCTP"], path, errors);
-    let (first, last) = (entry.port(), &entry[NetworkPolicyPort::END_PORT]);
+    let first = entry.port();
+    let last = &entry[NetworkPolicyPort::END_PORT];
     let field_path = path.child(NetworkPolicyPort::END_PORT);
     match first {
         Value::Null if !last.is_null() => {

@@ -73,7 +73,8 @@ fn validate_update(new: &ServiceCIDR, old: &ServiceCIDR, context: &Context) -> E
     if context.subresource == "status" {
         return errors;
     }
-    let (after, before) = (new.spec().cidrs(), old.spec().cidrs());
+    let after = new.spec().cidrs();
+    let before = old.spec().cidrs();
     let path = Path::new("spec.cidrs");
     let grows = before.len() == 1 && after.len() == 2;
     if after.len() != before.len() && !grows {

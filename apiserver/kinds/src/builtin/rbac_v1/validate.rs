@@ -114,7 +114,8 @@ fn validate_subject(subject: &Subject, namespaced: bool, path: &Path, errors: &m
 
 /// `roleRef` is immutable, so a binding must be recreated to change it.
 pub fn validate_role_ref_unchanged(new: &RoleBinding, old: &RoleBinding, errors: &mut Errors) {
-    let (after, before) = (new.role_ref(), old.role_ref());
+    let after = new.role_ref();
+    let before = old.role_ref();
     if !equal(after, before) {
         let rendered = crate::internal::render("RoleRef", after);
         errors.push(FieldError::invalid_rendered(

@@ -16,7 +16,8 @@ const VALUES_MAX: usize = 10;
 /// Only a device that allows multiple allocations (`shared`) may have a request policy. Upstream:
 /// `validateMultiAllocatableDeviceCapacity`, `validateRequestPolicy`.
 pub fn validate(capacity: &DeviceCapacity, shared: bool, features: Features, path: &Path, errors: &mut Errors) {
-    let (policy, path) = (capacity.request_policy(), path.child(DeviceCapacity::REQUEST_POLICY));
+    let policy = capacity.request_policy();
+    let path = path.child(DeviceCapacity::REQUEST_POLICY);
     if !policy.is_object() {
         return;
     }
@@ -26,7 +27,8 @@ pub fn validate(capacity: &DeviceCapacity, shared: bool, features: Features, pat
     }
     let capacity_value = quantity(&capacity[DeviceCapacity::VALUE]).unwrap_or_else(|| Quantity::from_i64(0, DECIMAL));
     let default = quantity(&policy[CapacityRequestPolicy::DEFAULT]);
-    let (values, range) = (policy.valid_values(), policy.valid_range());
+    let values = policy.valid_values();
+    let range = policy.valid_range();
     let key = match (values.is_empty(), range.is_object()) {
         (false, true) => {
             let detail = "exactly one policy can be specified, cannot specify \"validValues\" and \"validRange\" at the same time";

@@ -231,9 +231,10 @@ mod tests {
             let results: Vec<Value> = admin.iter().map(|admin| json!({"adminAccess": admin})).collect();
             json!({"spec": requests, "status": {"allocation": {"devices": {"results": results}}}})
         };
-        let (in_request, in_result) =
-            (Some("spec.devices.requests[1].adminAccess"), Some("status.allocation.devices.results[0].adminAccess"));
-        let (claims, templates) = (untyped!(CLAIM), untyped!(TEMPLATE));
+        let in_request = Some("spec.devices.requests[1].adminAccess");
+        let in_result = Some("status.allocation.devices.results[0].adminAccess");
+        let claims = untyped!(CLAIM);
+        let templates = untyped!(TEMPLATE);
         for (hooks, new, old, subresource, rejected) in [
             (claims, json!({"spec": requests}), None, "", in_request),
             (templates, json!({"spec": {"spec": requests}}), None, "", in_request),

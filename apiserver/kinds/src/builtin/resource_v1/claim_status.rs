@@ -41,8 +41,10 @@ const ADDRESSES_MAX: usize = 16;
 /// Upstream: `validateResourceClaimStatusUpdate`.
 pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (status, path) = (new.status(), Path::STATUS);
-    let (reserved, field_path) = (status.reserved_for(), path.child(ResourceClaimStatus::RESERVED_FOR));
+    let status = new.status();
+    let path = Path::STATUS;
+    let reserved = status.reserved_for();
+    let field_path = path.child(ResourceClaimStatus::RESERVED_FOR);
     let by_uid: fn(&Value) -> Option<&str> = |consumer| consumer[Consumer::UID].as_str();
     validate_set(reserved, CONSUMERS_MAX, by_uid, &field_path, &mut errors, |consumer, path, errors| {
         for key in [Consumer::RESOURCE, Consumer::NAME, Consumer::UID] {
@@ -65,7 +67,8 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
         let detail = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         errors.push(FieldError::forbidden(field_path, detail));
     }
-    let (before, field_path) = (old.status().allocation(), path.child(ResourceClaimStatus::ALLOCATION));
+    let before = old.status().allocation();
+    let field_path = path.child(ResourceClaimStatus::ALLOCATION);
     if before.is_object() && allocation.is_object() {
         if !equal(allocation, before) {
             let rendered = crate::internal::render("AllocationResult", allocation);
@@ -105,7 +108,8 @@ pub fn drop_deallocated_devices(new: &mut ResourceClaim, old: &ResourceClaim) {
         let results = claim.status().allocation().devices().results().iter();
         results.map(|result| device_id(AllocatedDeviceStatus::of(result)).map(str::to_owned)).collect()
     };
-    let (before, now) = (allocated(old), allocated(new));
+    let before = allocated(old);
+    let now = allocated(new);
     let Some(status) = new.status_mut().existing() else { return };
     status.devices_mut().retain(|device| {
         let id = device_id(device).map(str::to_owned);
@@ -124,8 +128,10 @@ fn validate_allocation(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let (devices, field_path) = (allocation.devices(), path.child(AllocationResult::DEVICES));
-    let (results, list) = (devices.results(), field_path.child(DeviceAllocationResult::RESULTS));
+    let devices = allocation.devices();
+    let field_path = path.child(AllocationResult::DEVICES);
+    let results = devices.results();
+    let list = field_path.child(DeviceAllocationResult::RESULTS);
     validate_list(results, RESULTS_MAX, &list, errors, |result, path, errors| {
         validate_request_ref(
             result.request(),
@@ -142,7 +148,8 @@ fn validate_allocation(
         validate_share_id(device, path, errors);
         node_operations::validate_skipped(result.skip_node_operations(), path, errors);
     });
-    let (configurations, list) = (devices.config(), field_path.child(DeviceAllocationResult::CONFIG));
+    let configurations = devices.config();
+    let list = field_path.child(DeviceAllocationResult::CONFIG);
     validate_list(configurations, CONFIGURATIONS_MAX, &list, errors, |config, path, errors| {
         required_one_of(config, DeviceAllocationConfiguration::SOURCE, &["FromClaim", "FromClass"], path, errors);
         validate_request_refs(config.requests(), request_exists, path, errors);
@@ -200,7 +207,8 @@ fn validate_device_statuses(
                 "must be an allocated device in the claim",
             ));
         }
-        let (conditions, field_path) = (device.conditions(), path.child(AllocatedDeviceStatus::CONDITIONS));
+        let conditions = device.conditions();
+        let field_path = path.child(AllocatedDeviceStatus::CONDITIONS);
         if conditions.len() > CONDITIONS_MAX {
             errors.push(FieldError::too_many(field_path, conditions.len(), CONDITIONS_MAX));
         }
@@ -249,7 +257,8 @@ pub fn validate_binding_conditions(device: &Device, path: &Path, errors: &mut Er
     }
     let conditions: HashSet<&str> = binding.iter().collect();
     for (key, list) in LISTS.into_iter().zip([binding, failures]) {
-        let (field_path, mut seen) = (path.child(key), HashSet::new());
+        let field_path = path.child(key);
+        let mut seen = HashSet::new();
         for (i, name) in list.iter().enumerate() {
             if !seen.insert(name) {
                 errors.push(FieldError::duplicate(field_path.index(i), &name.into()));

@@ -33,7 +33,8 @@ impl<'a> Derivations<'a> {
 
     /// Upstream: `validateDeviceDerivedAttributes`.
     pub fn validate(&mut self, request: &ExactDeviceRequest, name: RequestName, path: &Path, errors: &mut Errors) {
-        let (attributes, list) = (request.derived_attributes(), path.child(ExactDeviceRequest::DERIVED_ATTRIBUTES));
+        let attributes = request.derived_attributes();
+        let list = path.child(ExactDeviceRequest::DERIVED_ATTRIBUTES);
         // A tag rejects a longer list, so nothing in it needs to be compiled.
         if attributes.len() <= PER_REQUEST_MAX {
             validate_set(attributes, PER_REQUEST_MAX, by_name, &list, errors, |attribute, path, errors| {
@@ -57,7 +58,8 @@ impl<'a> Derivations<'a> {
         path: &Path,
         errors: &mut Errors,
     ) {
-        let (name, source) = (attribute.name(), attribute.expression());
+        let name = attribute.name();
+        let source = attribute.expression();
         if errors.is_full() {
             return;
         }

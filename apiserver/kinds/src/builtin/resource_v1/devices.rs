@@ -100,7 +100,8 @@ fn validate_device(
         },
     );
     if is_changed(Device::CAPACITY) || is_changed(Device::ALLOW_MULTIPLE_ALLOCATIONS) {
-        let (shared, map) = (device.allow_multiple_allocations() == Some(true), path.child(Device::CAPACITY));
+        let shared = device.allow_multiple_allocations() == Some(true);
+        let map = path.child(Device::CAPACITY);
         validate_properties(device.capacity(), features, &map, errors, |value, path, errors| {
             capacity::validate(value, shared, features, path, errors);
         });
@@ -111,7 +112,8 @@ fn validate_device(
         });
     }
     let by_set: fn(&Value) -> Option<&str> = |item| item[DeviceCounterConsumption::COUNTER_SET].as_str();
-    let (consumed, list) = (device.consumes_counters(), path.child(Device::CONSUMES_COUNTERS));
+    let consumed = device.consumes_counters();
+    let list = path.child(Device::CONSUMES_COUNTERS);
     validate_set(consumed, CONSUMED_SETS_MAX, by_set, &list, errors, |item, path, errors| {
         // A reference within a slice is looked up instead.
         if item.counter_set().is_empty() || features.has(Change::SEPARATE_COUNTER_SLICES) {
@@ -149,7 +151,8 @@ fn shorten(key: &str) -> Cow<'_, str> {
     if key.len() <= KEY_BYTES_MAX {
         return key.into();
     }
-    let (bytes, kept) = (key.as_bytes(), KEY_BYTES_MAX - "...".len());
+    let bytes = key.as_bytes();
+    let kept = KEY_BYTES_MAX - "...".len();
     let [head, tail] = [&bytes[..kept.div_ceil(2)], &bytes[key.len() - kept / 2..]].map(String::from_utf8_lossy);
     format!("{head}...{tail}").into()
 }
@@ -172,7 +175,9 @@ pub fn validate_taint(
 
 /// Validates a device's node selection, which is allowed only with `perDeviceNodeSelection`.
 fn validate_node_selection(device: &Device, per_device_nodes: bool, path: &Path, errors: &mut Errors) {
-    let (node, selector, all) = (device.node_name(), device.node_selector(), device.all_nodes());
+    let node = device.node_name();
+    let selector = device.node_selector();
+    let all = device.all_nodes();
     if !per_device_nodes {
         if node.is_some() || !selector.is_null() || all.is_some() {
             let detail = "`nodeName`, `nodeSelector` and `allNodes` can only be set if `perDeviceNodeSelection` is set to true in the ResourceSlice spec";

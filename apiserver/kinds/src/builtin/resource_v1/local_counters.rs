@@ -13,7 +13,8 @@ pub fn validate_device(device: &Device, spec: &ResourceSliceSpec, path: &Path, e
     limit(consumed_count(device), OF_DEVICE_MAX, "counters", path, errors);
     let list = path.child(Device::CONSUMES_COUNTERS);
     for (i, consumed) in device.consumes_counters().iter().enumerate() {
-        let (name, path) = (consumed.counter_set(), list.index(i));
+        let name = consumed.counter_set();
+        let path = list.index(i);
         let Some(set) = spec.shared_counters().iter().rfind(|set| set.name() == name) else {
             let detail = "must reference a counterSet defined in the ResourceSlice sharedCounters";
             errors.push(FieldError::invalid(path.child(Consumption::COUNTER_SET), &name.into(), detail));

@@ -50,7 +50,8 @@ fn validate_resource(
     if !matches!(name, "cpu" | "memory") && !name.starts_with("hugepages-") {
         errors.push(FieldError::invalid_named(path, &name.into(), NOT_ALLOCATABLE));
     }
-    let (mapping, overhead) = (resource.mapping().present(), resource.overhead().present());
+    let mapping = resource.mapping().present();
+    let overhead = resource.overhead().present();
     if mapping.is_none() && overhead.is_none() {
         errors.push(FieldError::required(path, "at least one of mapping or overhead must be set"));
     }

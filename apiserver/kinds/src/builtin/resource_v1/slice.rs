@@ -82,9 +82,11 @@ const ONE_OF: &str = "exactly one of `nodeName`, `nodeSelector`, `allNodes`, `pe
 /// Validates a new slice, or an update of `old`. Upstream: `validateResourceSliceSpec`.
 fn validate(slice: &ResourceSlice, old: Option<&ResourceSlice>, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (slice.spec(), Path::SPEC);
+    let spec = slice.spec();
+    let path = Path::SPEC;
     names::validate_driver_name(spec.driver(), &path.child(ResourceSliceSpec::DRIVER), &mut errors);
-    let (pool, field_path) = (spec.pool(), path.child(ResourceSliceSpec::POOL));
+    let pool = spec.pool();
+    let field_path = path.child(ResourceSliceSpec::POOL);
     names::validate_pool_name(pool.name(), &field_path.child(ResourcePool::NAME), &mut errors);
     if pool.resource_slice_count() <= 0 {
         let rendered = pool.resource_slice_count().into();
@@ -225,7 +227,8 @@ mod tests {
             let pool = json!({"name": "p", "resourceSliceCount": 1});
             json!({"spec": {"driver": "d.io", "pool": pool, "perDeviceNodeSelection": true, "devices": devices}})
         };
-        let (old, features) = (slice(json!([stored])), Features::defaults(Release::LATEST));
+        let old = slice(json!([stored]));
+        let features = Features::defaults(Release::LATEST);
         let rejected = |new: &Value| -> Vec<String> {
             let errors = validate(ResourceSlice::of(new), Some(ResourceSlice::of(&old)), features);
             errors.iter().map(|error| error.field.as_str().replace("spec.devices", "")).collect()

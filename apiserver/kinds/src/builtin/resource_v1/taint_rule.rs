@@ -66,7 +66,8 @@ fn prepare_update(new: &mut DeviceTaintRule, old: &DeviceTaintRule, context: &Co
 
 /// Tolerations count from `timeAdded`, so a new effect resets it unless the request sets another time.
 fn set_time_added(rule: &mut DeviceTaintRule, old: Option<&DeviceTaintRule>, now: &str) {
-    let (taint, old) = (rule.spec_mut().or_insert().taint_mut().or_insert(), old.map(|old| old.spec().taint()));
+    let taint = rule.spec_mut().or_insert().taint_mut().or_insert();
+    let old = old.map(|old| old.spec().taint());
     let is_stale = old.is_some_and(|old| old.effect() != taint.effect() && old.time_added() == taint.time_added());
     if is_stale || taint.time_added().is_none() {
         taint.time_added_mut().set(now);
@@ -76,7 +77,8 @@ fn set_time_added(rule: &mut DeviceTaintRule, old: Option<&DeviceTaintRule>, now
 /// Upstream: `validateDeviceTaintRuleSpec`.
 fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (selector, path) = (rule.spec().device_selector(), Path::new("spec.deviceSelector"));
+    let selector = rule.spec().device_selector();
+    let path = Path::new("spec.deviceSelector");
     // Only the v1alpha3 of 1.34 selects by class and by expressions.
     if let Some(class) = selector[DEVICE_CLASS_NAME].as_str() {
         invalid_each(path.child(DEVICE_CLASS_NAME), class, validate_dns1123_subdomain(class), &mut errors);
@@ -102,7 +104,8 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>, features
 /// Upstream: `ValidateDeviceTaintRuleStatusUpdate`.
 fn validate_status(rule: &DeviceTaintRule, context: &Context) -> Errors {
     let mut errors = Errors::new();
-    let (conditions, path) = (rule.status().conditions(), Path::new("status.conditions"));
+    let conditions = rule.status().conditions();
+    let path = Path::new("status.conditions");
     crate::conditions::validate(conditions, &path, context.features, &mut errors);
     if conditions.len() > CONDITIONS_MAX {
         errors.push(FieldError::too_many(path, conditions.len(), CONDITIONS_MAX));

@@ -19,7 +19,8 @@ fn kind(descriptor: ResourceDescriptor, features: Features) -> Kind {
 }
 
 fn create(descriptor: ResourceDescriptor, spec: &Value, features: Features) -> Vec<String> {
-    let (kind, context) = (kind(descriptor, features), Context { features, ..Context::default() });
+    let kind = kind(descriptor, features);
+    let context = Context { features, ..Context::default() };
     let mut object = json!({"metadata": {"name": "a"}, "spec": spec});
     kind.default(&mut object);
     kind.prepare_create(&mut object, &context);
@@ -142,7 +143,8 @@ fn compatibility_groups_are_a_small_set_of_labels() {
 #[test]
 fn a_derived_attribute_compiles_and_is_used_by_a_constraint() {
     let derived = |name: &str, expression: &str| json!({"name": name, "expression": expression});
-    let (numa, costly) = (derived("d.io/numa", "1"), "lists.range(600000).size()");
+    let numa = derived("d.io/numa", "1");
+    let costly = "lists.range(600000).size()";
     for (attributes, targets, expected) in [
         (json!([numa]), Value::Null, &[][..]),
         (json!([numa]), json!(["r"]), &[]),

@@ -77,7 +77,8 @@ pub fn by_name(item: &Value) -> Option<&str> {
 
 /// Upstream: `validateResourceClaimSpec`.
 pub fn validate_claim_spec(spec: &ResourceClaimSpec, features: Features, path: &Path, errors: &mut Errors) {
-    let (devices, path) = (spec.devices(), path.child(ResourceClaimSpec::DEVICES));
+    let devices = spec.devices();
+    let path = path.child(ResourceClaimSpec::DEVICES);
     let request_exists = |name: &str| has_request(devices.requests(), name);
     let mut derived = Derivations::new(devices, features);
     validate_set(
@@ -163,7 +164,9 @@ fn validate_request(
     errors: &mut Errors,
 ) {
     const ONE_OF: &str = "exactly one of `exactly` or `firstAvailable` is required";
-    let (name, alternatives, exactly) = (request.name(), request.first_available(), request.exactly());
+    let name = request.name();
+    let alternatives = request.first_available();
+    let exactly = request.exactly();
     invalid_each(path.child(DeviceRequest::NAME), name, names::validate_dns1123_label(name), errors);
     let is_ambiguous = exactly.is_object() && !alternatives.is_empty();
     if !is_ambiguous || !features.has(Change::SHORT_CIRCUIT_VALIDATION) {
@@ -241,7 +244,8 @@ pub fn validate_tolerations(
 ) {
     let max = if features.has(Change::STRICT_DEVICE_VALIDATION) { TOLERATIONS_MAX } else { usize::MAX };
     validate_list(tolerations, max, &path.child("tolerations"), errors, |item, path, errors| {
-        let (key, value) = (item.key(), item.value());
+        let key = item.key();
+        let value = item.value();
         if !key.is_empty() {
             metadata::validate_label_name(key, &path.child(DeviceToleration::KEY), errors);
         }
@@ -318,7 +322,8 @@ pub fn validate_raw_extension(value: &Value, path: &Path, errors: &mut Errors) {
 /// Upstream: `validateResourceClaimTemplateSpec`.
 pub fn validate_template(template: &ResourceClaimTemplate, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (template.spec(), Path::SPEC);
+    let spec = template.spec();
+    let path = Path::SPEC;
     metadata::validate_template(spec.metadata(), &path.child(ResourceClaimTemplateSpec::METADATA), &mut errors);
     validate_claim_spec(spec.spec(), features, &path.child(ResourceClaimTemplateSpec::SPEC), &mut errors);
     errors
@@ -327,7 +332,8 @@ pub fn validate_template(template: &ResourceClaimTemplate, features: Features) -
 /// Validates a new class, or an update of `old`. Upstream: `validateDeviceClassSpec`.
 pub fn validate_class(class: &DeviceClass, old: Option<&DeviceClass>, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (spec, path) = (class.spec(), Path::SPEC);
+    let spec = class.spec();
+    let path = Path::SPEC;
     // A stored expression may use a field whose gate has been turned off since, or predate the cost limit.
     if !old.is_some_and(|old| equal_field(old.spec(), spec, name::SELECTORS)) {
         validate_selectors(spec.selectors(), features, &path, &mut errors);

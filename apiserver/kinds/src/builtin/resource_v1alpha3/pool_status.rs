@@ -65,7 +65,8 @@ fn cells(request: &Value, now: i64) -> Vec<Value> {
     let status = &request[STATUS];
     let is_outcome = |item: &&Condition| matches!(item.r#type(), "Complete" | "Failed") && item.status() == "True";
     let outcome = Items::<&Condition>::of(&status[CONDITIONS]).iter().find(is_outcome);
-    let (pools, count) = (Items::<&Value>::of(&status[POOLS]), status[POOL_COUNT].as_i64().unwrap_or_default());
+    let pools = Items::<&Value>::of(&status[POOLS]);
+    let count = status[POOL_COUNT].as_i64().unwrap_or_default();
     let (state, completed) = match outcome {
         Some(done) if done.r#type() == "Complete" => {
             (format_complete(pools.len(), count), table::since(done.last_transition_time(), now))

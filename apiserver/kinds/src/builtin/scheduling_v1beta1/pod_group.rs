@@ -67,7 +67,8 @@ fn validate_parent(spec: &Value) -> Errors {
 
 /// Upstream: `ValidatePodGroupStatusUpdate`.
 fn validate_status(group: &Value, context: &Context) -> Errors {
-    let (status, mut errors) = (&group[STATUS], Errors::new());
+    let status = &group[STATUS];
+    let mut errors = Errors::new();
     conditions::validate(
         Items::of(&status[CONDITIONS]),
         &Path::STATUS.child(CONDITIONS),
@@ -75,8 +76,8 @@ fn validate_status(group: &Value, context: &Context) -> Errors {
         &mut errors,
     );
     let names = |list| Items::<&Value>::of(list).iter().map(|item| item[name::NAME].as_str().unwrap_or_default());
-    let (claims, path): (HashSet<&str>, _) =
-        (names(&group[SPEC][RESOURCE_CLAIMS]).collect(), Path::STATUS.child(RESOURCE_CLAIM_STATUSES));
+    let claims: HashSet<&str> = names(&group[SPEC][RESOURCE_CLAIMS]).collect();
+    let path = Path::STATUS.child(RESOURCE_CLAIM_STATUSES);
     for (index, claim) in
         names(&status[RESOURCE_CLAIM_STATUSES]).enumerate().filter(|(_, claim)| !claims.contains(claim))
     {

@@ -36,7 +36,8 @@ fn name(template: &Value) -> &str {
 }
 
 fn validate(spec: &Value) -> Errors {
-    let (mut errors, path) = (Errors::new(), Path::SPEC.child(COMPOSITES));
+    let mut errors = Errors::new();
+    let path = Path::SPEC.child(COMPOSITES);
     validate_names(spec, &Path::SPEC, &mut HashSet::new(), &mut errors);
     for (index, composite) in children(spec, COMPOSITES).iter().enumerate().filter(|(_, root)| depth(root) >= DEPTH_MAX)
     {
@@ -59,7 +60,8 @@ fn validate(spec: &Value) -> Errors {
 /// Reports names that an earlier list has. A tag covers those that one list has twice.
 fn validate_names<'a>(parent: &'a Value, path: &Path, seen: &mut HashSet<&'a str>, errors: &mut Errors) {
     for list in [LEAVES, COMPOSITES] {
-        let (names, path) = (|| children(parent, list).iter().map(name), path.child(list));
+        let names = || children(parent, list).iter().map(name);
+        let path = path.child(list);
         for (index, name) in names().enumerate().filter(|(_, name)| seen.contains(name)) {
             errors.push(FieldError::duplicate(path.index(index).child(NAME), &name.into()));
         }

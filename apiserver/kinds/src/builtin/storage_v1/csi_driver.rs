@@ -177,7 +177,8 @@ fn validate_update(new: &CSIDriver, old: &CSIDriver) -> Errors {
         ("attachedRequired", CSIDriverSpec::ATTACH_REQUIRED),
         ("volumeLifecycleModes", CSIDriverSpec::VOLUME_LIFECYCLE_MODES),
     ] {
-        let (after, before) = (&new.spec()[key], &old.spec()[key]);
+        let after = &new.spec()[key];
+        let before = &old.spec()[key];
         if after != before {
             errors.push(FieldError::invalid(format!("spec.{reported_field}"), after, "field is immutable"));
         }
@@ -193,7 +194,8 @@ mod tests {
     #[test]
     fn changed_token_requests_produce_a_warning() {
         let driver = |audience: &str| json!({"spec": {"tokenRequests": [{"audience": audience}]}});
-        let (a, b) = (driver("a"), driver("b"));
+        let a = driver("a");
+        let b = driver("b");
         for (new, old, count) in [(&a, None, 1), (&a, Some(&a), 0), (&a, Some(&b), 1), (&json!({}), Some(&b), 0)] {
             assert_eq!(warnings(CSIDriver::of(new), old.map(CSIDriver::of)).len(), count, "{new} {old:?}");
         }

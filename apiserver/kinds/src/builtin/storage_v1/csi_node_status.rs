@@ -31,7 +31,8 @@ pub fn validate(node: &CSINode) -> Errors {
 
 fn validate_health(health: &StorageHealth, path: &Path, errors: &mut Errors) {
     validate_csi_driver_name(health.name(), path.child(StorageHealth::NAME), errors);
-    let (conditions, list) = (health.health_conditions(), path.child(StorageHealth::HEALTH_CONDITIONS));
+    let conditions = health.health_conditions();
+    let list = path.child(StorageHealth::HEALTH_CONDITIONS);
     if conditions.len() > CONDITIONS_MAX {
         return errors.push(FieldError::too_many(list, conditions.len(), CONDITIONS_MAX));
     }

@@ -91,7 +91,8 @@ fn validate(class: &StorageClass) -> Errors {
             &["Delete", "Retain"],
         ));
     }
-    let (modes, mode) = (["Immediate", "WaitForFirstConsumer"], class.volume_binding_mode().unwrap_or_default());
+    let modes = ["Immediate", "WaitForFirstConsumer"];
+    let mode = class.volume_binding_mode().unwrap_or_default();
     if !modes.contains(&mode) {
         errors.push(FieldError::not_supported(Path::root(StorageClass::VOLUME_BINDING_MODE), &mode.into(), &modes));
     }
@@ -178,7 +179,8 @@ mod tests {
 
     #[test]
     fn empty_parameters_are_a_change_before_1_36() {
-        let (new, old) = (json!({"parameters": {}}), json!({}));
+        let new = json!({"parameters": {}});
+        let old = json!({});
         for (minor, errors) in [(35, 1), (36, 0)] {
             let features = Features::defaults(Release::new(minor));
             assert_eq!(validate_update(StorageClass::of(&new), StorageClass::of(&old), features).len(), errors);

@@ -90,7 +90,8 @@ fn validate_create(attachment: &VolumeAttachment, features: Features) -> Errors 
 /// Upstream: `ValidateVolumeAttachment`.
 fn validate(attachment: &VolumeAttachment, features: Features) -> Errors {
     let mut errors = Errors::new();
-    let (spec, checks_names) = (attachment.spec(), features.has(Change::ATTACHER_CHECKED_ON_UPDATE));
+    let spec = attachment.spec();
+    let checks_names = features.has(Change::ATTACHER_CHECKED_ON_UPDATE);
     if checks_names {
         validate_csi_driver_name(spec.attacher(), ATTACHER, &mut errors);
     } else {

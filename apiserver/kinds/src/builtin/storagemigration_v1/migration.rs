@@ -66,7 +66,8 @@ fn prepare_update(new: &mut Migration, old: &Migration, context: &Context) {
 /// Upstream: `ValidateStorageVersionMigration`.
 fn validate(migration: &Migration) -> Errors {
     let mut errors = Errors::new();
-    let (group, resource) = (migration.spec().resource().group(), migration.spec().resource().resource());
+    let group = migration.spec().resource().group();
+    let resource = migration.spec().resource().resource();
     if resource.is_empty() {
         errors.push(FieldError::required("spec.resource.resource", "resource is required to be set"));
     }
@@ -87,9 +88,11 @@ fn validate_update(new: &Migration, old: &Migration, context: &Context) -> Error
         return validate_status_update(new, old, context);
     }
     let mut errors = Errors::new();
-    let (after, before) = (new.spec().resource(), old.spec().resource());
+    let after = new.spec().resource();
+    let before = old.spec().resource();
     if (after.group(), after.resource()) != (before.group(), before.resource()) {
-        let (group, resource) = (Value::from(after.group()), Value::from(after.resource()));
+        let group = Value::from(after.group());
+        let resource = Value::from(after.resource());
         let rendered = format!(r#"{{"Resource":{{"group":{group},"resource":{resource}}}}}"#);
         errors.push(FieldError::invalid_rendered(Path::root(Migration::SPEC), &rendered, "field is immutable"));
     }
@@ -110,8 +113,10 @@ fn validate_status_update(new: &Migration, old: &Migration, context: &Context) -
 
 /// Validates the conditions, and that a status does not go back.
 pub(crate) fn validate_progress(new: &Migration, old: &Migration, context: &Context, errors: &mut Errors) {
-    let (version, old_version) = (new.status().resource_version(), old.status().resource_version());
-    let (list, path) = (new.status().conditions(), Path::new("status.conditions"));
+    let version = new.status().resource_version();
+    let old_version = old.status().resource_version();
+    let list = new.status().conditions();
+    let path = Path::new("status.conditions");
     conditions::validate(list, &path, context.features, errors);
     if !old_version.is_empty() && version != old_version {
         errors.push(FieldError::invalid("status.resourceVersion", &version.into(), "field is immutable"));

@@ -27,7 +27,8 @@ fn writes_have_the_outcome_of_upstream() {
 
 fn run(case: &Value) -> Result<(), String> {
     let release = case["release"].as_i64().map_or(Release::BASELINE, |minor| Release::new(minor as u8));
-    let (features, subresource) = (Features::defaults(release), case["subresource"].as_str().unwrap_or_default());
+    let features = Features::defaults(release);
+    let subresource = case["subresource"].as_str().unwrap_or_default();
     let (api_version, kind) = case["kind"].as_str().unwrap().split_once(' ').unwrap();
     let mut document = json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "a", "generation": 1}});
     let kind = kind_of(&document, features);
@@ -40,7 +41,8 @@ fn run(case: &Value) -> Result<(), String> {
         kind.default(&mut object);
         object
     });
-    let (old, context) = (case.get("stored").map(|_| &old), Context { subresource, features, ..Context::default() });
+    let old = case.get("stored").map(|_| &old);
+    let context = Context { subresource, features, ..Context::default() };
     let errors = prepare_and_validate(&kind, &mut new, old, &context);
     check_messages(&errors.iter().map(FieldError::full_message).collect::<Vec<_>>(), &case["errors"])?;
     check_messages(&kind.warnings(&new, old, subresource, &errors), &case["warnings"])?;

@@ -177,7 +177,8 @@ fn parse_filter<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> Result<&'t str,
 
 /// Returns the offset of the `)` that closes a filter, skipping quoted strings.
 fn end_of_filter(text: &str) -> Option<usize> {
-    let (mut open, mut before) = (None, '(');
+    let mut open = None;
+    let mut before = '(';
     for (offset, c) in text.char_indices() {
         match (open, c) {
             (_, '\n') => return None,

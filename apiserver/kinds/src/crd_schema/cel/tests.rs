@@ -56,7 +56,8 @@ fn transition_rules_compare_with_old_self() {
 fn ratcheted_failures_become_warnings() {
     let schema = json!({"type": "integer", "x-kubernetes-validations": [{"rule": "self < 5", "message": "much"}]});
     let (rules, node) = rules(schema);
-    let (old, new) = (json!({"spec": {"a": 7, "b": 1}}), json!({"spec": {"a": 7, "b": 2}}));
+    let old = json!({"spec": {"a": 7, "b": 1}});
+    let new = json!({"spec": {"a": 7, "b": 2}});
     let mut errors = Errors::new();
     rules.validate(&node, &new, Some(&old), Features::default(), &mut errors);
     assert!(errors.is_empty());
@@ -72,7 +73,8 @@ fn message_expressions_count_toward_the_object_budget() {
         let list = json!({"type": "array", "items": {"type": "string", "x-kubernetes-validations": [rule]}});
         check(&list, json!(vec!["a".repeat(10_000); 20]), None)
     };
-    let (within, above) = (errors(9_000), errors(11_000));
+    let within = errors(9_000);
+    let above = errors(11_000);
     assert_eq!((within.len(), above.len()), (12, 1));
     assert!(within[11].ends_with(&format!("messageExpression evaluation {OUT_OF_BUDGET}")), "{}", within[11]);
     assert!(above[0].contains("call cost exceeds limit for messageExpression: \"string("));

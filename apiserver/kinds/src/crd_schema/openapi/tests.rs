@@ -213,7 +213,9 @@ fn ratcheting_ignores_order_only_in_map_lists() {
         json!({"type": "array", "maxItems": 1, "x-kubernetes-list-type": kind, "x-kubernetes-list-map-keys": ["k"],
             "items": {"type": "object", "properties": {"k": {}, "v": {}}}})
     };
-    let (a, b, changed) = (json!({"k": "a"}), json!({"k": "b"}), json!({"k": "b", "v": 1}));
+    let a = json!({"k": "a"});
+    let b = json!({"k": "b"});
+    let changed = json!({"k": "b", "v": 1});
     for (kind, new, valid) in [
         ("map", json!([b, a]), true),
         ("map", json!([changed, a]), false),

@@ -20,7 +20,8 @@ impl CrdVersion {
     pub fn validate_create(&self, kind: &Kind, object: &Value, context: &Context) -> Errors {
         let mut errors = validate_type_meta(kind, object);
         if errors.is_empty() {
-            let (meta, namespaced) = (metadata::object_meta(object), kind.descriptor.scope == Scope::Namespaced);
+            let meta = metadata::object_meta(object);
+            let namespaced = kind.descriptor.scope == Scope::Namespaced;
             metadata::validate_at(
                 meta,
                 &Path::METADATA,
@@ -121,7 +122,8 @@ fn replicas_error(path: &FieldPath, object: &Value) -> Option<FieldError> {
 /// Returns a field that must have a given Go type, if it is present. Upstream: `NestedInt64`, `NestedString`.
 fn typed_field<'v>(path: &FieldPath, mut value: &'v Value, go_type: &str) -> Result<Option<&'v Value>, String> {
     let mismatch = |names: &[String], value: &Value, expected: &str| {
-        let (path, actual) = (names.join("."), if value.is_null() { "<nil>" } else { gofmt::type_name(value) });
+        let path = names.join(".");
+        let actual = if value.is_null() { "<nil>" } else { gofmt::type_name(value) };
         format!(".{path} accessor error: {} is of the type {actual}, expected {expected}", gofmt::format_value(value))
     };
     for (depth, name) in path.names().iter().enumerate() {

@@ -185,7 +185,8 @@ fn validate_profile_match(
 /// Validates the annotations, of which some can be set only on create. Upstream:
 /// `ValidatePodSpecificAnnotationUpdates`.
 pub fn validate_update(pod: &Pod, options: &Options, errors: &mut Errors) {
-    let (new, old) = (pod.metadata().annotations(), options.old.metadata().annotations());
+    let new = pod.metadata().annotations();
+    let old = options.old.metadata().annotations();
     let path = Path::new("metadata.annotations");
     for (key, _) in old.iter().filter(|(key, before)| new.get(key) != Some(*before)) {
         forbid_change(key, "may not remove or update", &path, errors);
@@ -211,7 +212,8 @@ mod tests {
     use kuorum_schema::json;
 
     fn error_messages(meta: &Value, spec: &Value) -> Vec<String> {
-        let (meta, spec) = (ObjectMeta::of(meta), PodSpec::of(spec));
+        let meta = ObjectMeta::of(meta);
+        let spec = PodSpec::of(spec);
         let mut errors = Errors::new();
         let options = Options::for_create(Default::default());
         validate(meta, spec, &options, &Path::new("metadata.annotations"), &mut errors);

@@ -266,7 +266,8 @@ fn validate_resize_policy(pod: &PodSpecContext, item: &Container, field: &Path, 
     let never = pod.spec.restart_policy() == "Never";
     let mut seen: HashSet<&str> = HashSet::new();
     for (i, policy) in item.resize_policy().iter().enumerate() {
-        let (resource, restart) = (policy.resource_name(), policy.restart_policy());
+        let resource = policy.resource_name();
+        let restart = policy.restart_policy();
         if !seen.insert(resource) {
             errors.push(FieldError::duplicate_rendered(field.index(i), &as_json(&resource.into())));
         }

@@ -116,7 +116,8 @@ pub fn validate_volume_devices(pod: &PodSpecContext, item: &Container, field: &P
     let (mut names, mut paths): (HashSet<&str>, HashSet<&str>) = Default::default();
     for (i, device) in item.volume_devices().iter().enumerate() {
         let field = field.index(i);
-        let (name, path) = (device.name(), device.device_path());
+        let name = device.name();
+        let path = device.device_path();
         let at_name = |detail: &str| FieldError::invalid(field.child(VolumeDevice::NAME), &name.into(), detail);
         let at_path = |detail: &str| FieldError::invalid(field.child(VolumeDevice::DEVICE_PATH), &path.into(), detail);
         if name.is_empty() {

@@ -25,7 +25,8 @@ pub fn validate(spec: &PodSpec, path: &Path, errors: &mut Errors) {
 
 /// Upstream: `validateWorkloadReference`.
 fn validate_workload_ref(reference: &WorkloadReference, path: &Path, errors: &mut Errors) {
-    let (name, group) = (reference.name(), reference.pod_group());
+    let name = reference.name();
+    let group = reference.pod_group();
     invalid_each(path.child(WorkloadReference::NAME), name, names::validate_dns1123_subdomain(name), errors);
     invalid_each(path.child(WorkloadReference::POD_GROUP), group, names::validate_dns1123_label(group), errors);
     let key_path = path.child(WorkloadReference::POD_GROUP_REPLICA_KEY);

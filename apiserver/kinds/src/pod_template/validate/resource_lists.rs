@@ -200,7 +200,8 @@ fn validate_container_claims(
     let mut seen: HashMap<&str, HashSet<&str>> = HashMap::new();
     for (i, claim) in claims.iter().enumerate() {
         let field_path = path.index(i);
-        let (name, request) = (claim.name(), claim.request());
+        let name = claim.name();
+        let request = claim.request();
         if name.is_empty() {
             errors.push(FieldError::required(field_path, ""));
             continue;

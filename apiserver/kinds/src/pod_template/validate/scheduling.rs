@@ -248,7 +248,9 @@ fn repeated_keys(term: &PodAffinityTerm) -> Vec<usize> {
 pub fn validate_tolerations(list: Items<&Toleration>, comparisons: bool, path: &Path, errors: &mut Errors) {
     for (i, toleration) in list.iter().enumerate() {
         let path = path.index(i);
-        let (key, value, operator) = (toleration.key(), toleration.value(), toleration.operator());
+        let key = toleration.key();
+        let value = toleration.value();
+        let operator = toleration.operator();
         let field_path = path.child(Toleration::OPERATOR);
         if !key.is_empty() {
             metadata::validate_label_name(key, &path.child(Toleration::KEY), errors);
@@ -384,7 +386,8 @@ type KeysRule = fn(&PodAffinityTerm, &Path, &mut Errors);
 /// Chooses the rule by whether keys are merged into the selector. An object that was written while the gate had its
 /// other position keeps the other rule, because a pod's constraints are immutable.
 fn spread_keys_rule(options: &Options) -> KeysRule {
-    let (merged, unmerged): (KeysRule, KeysRule) = (validate_match_label_keys, validate_unmerged_keys);
+    let merged: KeysRule = validate_match_label_keys;
+    let unmerged: KeysRule = validate_unmerged_keys;
     if !options.features.enabled(Gate::MatchLabelKeysInPodTopologySpread) {
         return unmerged;
     }
@@ -399,8 +402,9 @@ fn spread_keys_rule(options: &Options) -> KeysRule {
 
 /// The selector may not use any of the keys. Upstream: `ValidateMatchLabelKeysInTopologySpread`.
 fn validate_unmerged_keys(term: &PodAffinityTerm, path: &Path, errors: &mut Errors) {
-    let (keys, selector, path) =
-        (term.match_label_keys(), term.label_selector(), path.child(PodAffinityTerm::MATCH_LABEL_KEYS));
+    let keys = term.match_label_keys();
+    let selector = term.label_selector();
+    let path = path.child(PodAffinityTerm::MATCH_LABEL_KEYS);
     if !keys.is_empty() && !selector.is_object() {
         errors.push(FieldError::forbidden(path, "must not be specified when labelSelector is not set"));
     }

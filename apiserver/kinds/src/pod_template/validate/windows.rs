@@ -123,7 +123,8 @@ fn is_windows_dns_name(name: &str) -> bool {
 /// `validateWindowsHostProcessPod`.
 pub fn validate_windows_host_process(spec: &PodSpec, options: &Options, path: &Path, errors: &mut Errors) {
     let pod_value = spec.security_context().windows_options().host_process();
-    let (mut all, mut host) = (0, 0);
+    let mut all = 0;
+    let mut host = 0;
     for (list, i, container) in all_containers(spec) {
         all += 1;
         let container_value = container.security_context().windows_options().host_process();

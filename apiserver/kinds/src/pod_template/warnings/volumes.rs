@@ -61,7 +61,8 @@ impl<'a> FileTree<'a> {
         if path.is_empty() || warnings.len() >= WARNINGS_MAX {
             return;
         }
-        let (mut overlapping, mut parent) = (Vec::new(), None);
+        let mut overlapping = Vec::new();
+        let mut parent = None;
         let mut names = path.split('/').peekable();
         while let Some(name) = names.next() {
             let node_index = *self.children.entry((parent, name)).or_insert_with(|| {
@@ -128,7 +129,9 @@ fn warn_overlapping_paths<'a>(volume: &'a Volume, warnings: &mut Vec<String>) {
         paths.for_each(|path| tree.add(File { path, source: String::new() }, warnings));
     };
     // A single file overlaps with nothing, and most volumes list none.
-    let (config_map, secret, downward) = (volume.config_map(), volume.secret(), volume.downward_api());
+    let config_map = volume.config_map();
+    let secret = volume.secret();
+    let downward = volume.downward_api();
     if config_map.items().len() > 1 {
         warn(format!("ConfigMap {}", quoted(config_map.name())), &mut config_map.items().iter().map(KeyToPath::path));
     }
@@ -156,7 +159,9 @@ fn projected_files<'a>(source: &'a VolumeProjection) -> Vec<File<'a>> {
     let listed = |paths: &mut dyn Iterator<Item = &'a str>, origin: &str| {
         paths.map(|path| File { path, source: origin.to_owned() }).collect()
     };
-    let (config_map, secret, downward) = (source.config_map(), source.secret(), source.downward_api());
+    let config_map = source.config_map();
+    let secret = source.secret();
+    let downward = source.downward_api();
     if config_map.items().raw().is_array() {
         listed(&mut config_map.items().iter().map(KeyToPath::path), &format!("ConfigMap {}", quoted(config_map.name())))
     } else if secret.items().raw().is_array() {

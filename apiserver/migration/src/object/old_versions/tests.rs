@@ -75,7 +75,8 @@ fn every_layout_is_used_and_refers_to_known_types() {
 fn field_numbers_are_those_of_the_old_version() {
     // In v1, field 7 of an endpoint is its zone.
     let hints = |hints: &mut Vec<u8>| write_nested(1, hints, |zone| write_string(1, "z", zone));
-    let (mut message, mut stored) = (Vec::new(), Vec::new());
+    let mut message = Vec::new();
+    let mut stored = Vec::new();
     write_nested(2, &mut message, |endpoint| write_nested(7, endpoint, hints));
     wrap_in_envelope("discovery.k8s.io/v1beta1", "EndpointSlice", &message, &mut stored);
     let slice = decode("discovery.k8s.io/v1beta1", "EndpointSlice", &stored).object;
@@ -112,8 +113,8 @@ fn crds_repeat_shared_fields_in_each_version() {
 fn workloads_get_the_defaults_of_their_version() {
     let labels = json!({"app": "a"});
     let workload = json!({"spec": {"template": {"metadata": {"labels": labels}}}});
-    let (one, quarter) =
-        (json!({"maxUnavailable": 1, "maxSurge": 1}), json!({"maxUnavailable": "25%", "maxSurge": "25%"}));
+    let one = json!({"maxUnavailable": 1, "maxSurge": 1});
+    let quarter = json!({"maxUnavailable": "25%", "maxSurge": "25%"});
     for (api_version, kind, expected) in [
         ("extensions/v1beta1", "Deployment", json!({"strategy.rollingUpdate": one, "revisionHistoryLimit": i32::MAX})),
         ("extensions/v1beta1", "Deployment", json!({"progressDeadlineSeconds": i32::MAX})),

@@ -47,7 +47,8 @@ fn every_kind_reads_as_the_decoder_reads_it() {
         let schema = catalog().kind(parts[0], parts[1], parts[2]).unwrap();
         for _ in 0..10 {
             let json = stored(&codec::decode_value(&generator.value(&schema, 0), &schema).unwrap().value, &schema);
-            let (lazy, eager) = (decode(&json, &schema).unwrap(), decode_json(json.as_bytes(), &schema).unwrap().value);
+            let lazy = decode(&json, &schema).unwrap();
+            let eager = decode_json(json.as_bytes(), &schema).unwrap().value;
             assert_eq!(stored(&lazy, &schema), stored(&eager, &schema), "{name}");
             assert_eq!(decode_update(json.as_bytes(), &schema, &lazy).unwrap().value, eager, "{name}");
             assert_eq!(message(&lazy, &schema), message(&eager, &schema), "{name}");
@@ -72,7 +73,8 @@ fn members_and_field_sets_are_found_with_the_index() {
 #[test]
 fn parts_that_differ_only_in_a_field_set_are_not_equal() {
     let (json, schema) = pod();
-    let (old, new) = (decode(&json, &schema).unwrap(), json.replace("-29", "-30"));
+    let old = decode(&json, &schema).unwrap();
+    let new = json.replace("-29", "-30");
     assert_ne!(decode(&new, &schema).unwrap(), old);
     assert_eq!(stored(&decode_update(new.as_bytes(), &schema, &old).unwrap().value, &schema), new);
 }
@@ -93,7 +95,8 @@ fn a_protobuf_update_shares_the_field_sets_that_it_sends_back() {
 #[test]
 fn a_patched_object_shares_everything_but_the_path_of_its_change() {
     let (json, schema) = pod();
-    let (old, mut patched) = (decode(&json, &schema).unwrap(), parse(&json).unwrap());
+    let old = decode(&json, &schema).unwrap();
+    let mut patched = parse(&json).unwrap();
     patched["spec"]["containers"][1]["image"] = "c".into();
     let new = decode_modified(&patched, &schema, &old).unwrap().value;
     for (path, shared) in [
@@ -113,7 +116,8 @@ fn a_patched_object_shares_everything_but_the_path_of_its_change() {
 #[test]
 fn a_moved_part_is_decoded_as_its_new_type() {
     let (json, schema) = pod();
-    let (old, mut patched) = (decode(&json, &schema).unwrap(), parse(&json).unwrap());
+    let old = decode(&json, &schema).unwrap();
+    let mut patched = parse(&json).unwrap();
     patched["status"] = patched["spec"]["nodeSelector"].clone();
     let decoded = decode_modified(&patched, &schema, &old).unwrap();
     assert_eq!(decoded.strict_errors, [r#"unknown field "status.a""#]);

@@ -251,7 +251,8 @@ fn an_atomic_list_is_compared_as_a_client_reads_it() {
     let tracker = tracker(&schema, "discovery.k8s.io/v1", "EndpointSlice", NOW);
     let slice =
         |endpoint: Value| json!({"apiVersion": tracker.api_version, "kind": tracker.kind, "endpoints": [endpoint]});
-    let (written, read) = (slice(json!({"addresses": ["a"]})), slice(json!({"addresses": ["a"], "conditions": {}})));
+    let written = slice(json!({"addresses": ["a"]}));
+    let read = slice(json!({"addresses": ["a"], "conditions": {}}));
     let live = tracker.apply(None, &written, "one", false).unwrap();
     assert_eq!(owners(&tracker.apply(Some(&live), &read, "two", false).unwrap()).len(), 2);
     assert!(conflict(tracker.apply(Some(&live), &written, "two", false)).ends_with(".endpoints"));

@@ -67,7 +67,8 @@ fn set_operations_keep_parents_and_children_apart() {
         ),
     ];
     for (a, b, difference, both, either, deep) in table {
-        let (a, b) = (set(a), set(b));
+        let a = set(a);
+        let b = set(b);
         let mut left = a.clone();
         let changed = left.subtract(&b);
         assert_eq!((printed(&left).as_str(), changed), (difference, left != a));
@@ -224,7 +225,8 @@ fn new_map_keys_are_escaped() {
 fn a_schemaless_map_that_becomes_a_scalar_loses_only_its_entries() {
     let any = json!({"x-kubernetes-preserve-unknown-fields": true});
     let schema = crate::custom::compile("x.io", "v1", "Thing", &json!({"type": "object", "properties": {"spec": any}}));
-    let (map, scalar) = (json!({"spec": {"x": {"a": 1}}}), json!({"spec": {"x": 1}}));
+    let map = json!({"spec": {"x": {"a": 1}}});
+    let scalar = json!({"spec": {"x": 1}});
     let comparison = compare(&schema, &map, &scalar);
     assert_eq!(printed(&comparison.changed), r#"{"f:spec":{"f:x":{}}}"#);
     assert_eq!(printed(&comparison.removed), r#"{"f:spec":{"f:x":{"f:a":{}}}}"#);

@@ -141,7 +141,8 @@ fn scale_subresource_tracks_replicas_ownership() {
 
 #[test]
 fn an_unchanged_scale_splits_the_entry_of_an_updater() {
-    let (schema, mut live) = (deployment(), web(json!({"replicas": 2, "paused": true})));
+    let schema = deployment();
+    let mut live = web(json!({"replicas": 2, "paused": true}));
     let tracker = tracker(&schema, "apps/v1", "Deployment", NOW);
     tracker.update(None, &mut live, "one");
     let replicas = |_: &str| Some(vec!["spec".to_owned(), "replicas".to_owned()]);

@@ -224,7 +224,8 @@ impl Ord for Key {
             (Repr::Name(a), Repr::Name(b)) => a.cmp(b),
             _ => {
                 // Most keys differ in their first byte, which saves the call to `memcmp`.
-                let (a, b) = (self.as_bytes(), other.as_bytes());
+                let a = self.as_bytes();
+                let b = other.as_bytes();
                 a.first().cmp(&b.first()).then_with(|| a.cmp(b))
             }
         }

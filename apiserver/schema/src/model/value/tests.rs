@@ -32,7 +32,8 @@ fn removing_an_absent_key_keeps_the_map_shared() {
 
 #[test]
 fn the_macro_builds_what_the_parser_reads() {
-    let (key, numbers) = ("k", vec![1, 2]);
+    let key = "k";
+    let numbers = vec![1, 2];
     let value =
         json!({key: [null, -1, 2.5, {}, [], true], "b": numbers, ("c".to_owned()): key.len() + 1, "d": None::<bool>});
     let text = r#"{"b":[1,2],"c":2,"d":null,"k":[null,-1,2.5,{},[],true]}"#;

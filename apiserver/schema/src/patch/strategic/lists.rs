@@ -47,7 +47,8 @@ pub(super) fn merge(
     let budget = LazyCell::new(|| {
         REPEAT_FACTOR_MAX * original.iter().chain(change.iter().copied()).map(json_length).sum::<usize>()
     });
-    let (mut seen, mut repeated_bytes) = (HashSet::new(), 0);
+    let mut seen = HashSet::new();
+    let mut repeated_bytes = 0;
     for item in &change {
         let fields = as_object(item)?;
         let value = key_value(fields, key)?;

@@ -24,7 +24,8 @@ fn run(doc: &Value, patch: &Value, schema: &Schema) -> Result<Value, PatchError>
 
 /// Asserts the result of a patch. All three values are the `spec.template.spec` of a Deployment.
 fn check(doc: Value, patch: Value, result: Value) {
-    let (doc, patch) = (pod_spec(doc), pod_spec(patch));
+    let doc = pod_spec(doc);
+    let patch = pod_spec(patch);
     assert_eq!(run(&doc, &patch, &deployment()).unwrap(), pod_spec(result), "{patch}");
 }
 
@@ -133,7 +134,8 @@ fn lists_of_scalars_merge_as_sets() {
 
 #[test]
 fn order_directives() {
-    let (a, b) = (json!({"name": "a", "image": "a:1"}), json!({"name": "b", "image": "b:1"}));
+    let a = json!({"name": "a", "image": "a:1"});
+    let b = json!({"name": "b", "image": "b:1"});
     check(
         two_containers(),
         json!({"$setElementOrder/containers": [{"name": "b"}, {"name": "a"}], "containers": [{"name": "b", "image": "b:2"}]}),
@@ -359,10 +361,8 @@ fn long_lists_take_no_quadratic_time() {
     let list = |from: usize| -> Vec<Value> {
         (from..from + 20_000).map(|n| json!({"name": format!("e{n}"), "value": "1"})).collect()
     };
-    let (doc, patch) = (
-        json!({"containers": [{"name": "a", "env": list(0)}]}),
-        json!({"containers": [{"name": "a", "env": list(10_000)}]}),
-    );
+    let doc = json!({"containers": [{"name": "a", "env": list(0)}]});
+    let patch = json!({"containers": [{"name": "a", "env": list(10_000)}]});
     let merged = run(&pod_spec(doc), &pod_spec(patch), &deployment()).unwrap();
     let env = merged.pointer("/spec/template/spec/containers/0/env").and_then(Value::as_array).unwrap();
     assert_eq!(env.len(), 30_000);

@@ -48,7 +48,8 @@ impl SelectorIndex {
 impl Constraint {
     fn add(&mut self, requirement: &Requirement) {
         self.required |= !requirement.matches_value(None);
-        let (values, bound) = (requirement.values.iter(), requirement.bound);
+        let values = requirement.values.iter();
+        let bound = requirement.bound;
         match requirement.operator {
             Operator::Exists => {}
             Operator::DoesNotExist => self.allowed = Some(BTreeSet::new()),

@@ -86,7 +86,8 @@ impl<'t> Scanner<'t> {
 
     /// Scans the chomping and indentation indicators after `|` or `>`.
     fn scan_block_header(&mut self) -> Result<(Chomping, usize), YamlError> {
-        let (mut chomping, mut increment) = (Chomping::Clip, 0);
+        let mut chomping = Chomping::Clip;
+        let mut increment = 0;
         let mut seen = (false, false);
         loop {
             match self.byte(0) {

@@ -92,7 +92,8 @@ impl Report {
     pub fn record(&mut self, outcomes: Vec<Outcome>) {
         for (row, outcome) in self.rows.iter_mut().zip(outcomes) {
             row.surprises = outcome.warnings.into_iter().filter(|warning| !row.notes.contains(warning)).collect();
-            (row.action, row.is_partial) = (outcome.action, outcome.is_partial);
+            row.action = outcome.action;
+            row.is_partial = outcome.is_partial;
         }
     }
 

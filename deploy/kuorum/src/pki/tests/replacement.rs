@@ -51,7 +51,8 @@ fn write_kubeconfig(
     name: &str,
     IssuedCertificate { cert_pem, key_pem }: IssuedCertificate,
 ) -> PathBuf {
-    let (path, ca) = (layout.dir().join(name), read(&layout.ca().cert).unwrap());
+    let path = layout.dir().join(name);
+    let ca = read(&layout.ca().cert).unwrap();
     let client = ClientCredentials { name: name.to_owned(), cert_pem, key_pem };
     kubeconfig::write(&path, &kubeconfig::build(name, "https://a:1", &ca, &client), &ca).unwrap();
     path
@@ -86,7 +87,8 @@ fn each_phase_reaches_its_state_once_and_none_can_be_skipped() {
         };
         let signed_by =
             |key: &PublicKey| leaves(&layout).unwrap().iter().filter(|leaf| key.has_signed(&leaf.pem)).count();
-        let (old, old_pem) = (signing_key(&pair), read(&pair.key).unwrap());
+        let old = signing_key(&pair);
+        let old_pem = read(&pair.key).unwrap();
         let count = signed_by(&old);
         assert_eq!(count > 0, signer.is_ca());
         assert_refused(&layout, "begin with --phase trust", || run(Phase::Sign));
@@ -146,7 +148,8 @@ fn kubeconfigs_follow_two_replacements_and_other_cas_stay_trusted() {
 #[test]
 fn a_supplied_ca_must_be_usable() {
     let (_dir, layout) = new_directory();
-    let (next, run) = (layout.ca().next(), |phase| replace(&layout, Signer::ClusterCa, phase, &[], 30));
+    let next = layout.ca().next();
+    let run = |phase| replace(&layout, Signer::ClusterCa, phase, &[], 30);
     fs::create_dir(layout.dir().join("next")).unwrap();
     let own = CertificateAuthority::create("own", 1).unwrap();
     let mismatched = IssuedCertificate { key_pem: issue(&layout, "a", 1).key_pem, ..own.clone() };
@@ -163,7 +166,8 @@ fn a_supplied_ca_must_be_usable() {
 #[test]
 fn rotate_skips_cas_and_signs_with_the_certificate_of_the_key() {
     let (dir, layout) = new_directory();
-    let (old_cert, old_key) = (read(&layout.ca().cert).unwrap(), read(&layout.ca().key).unwrap());
+    let old_cert = read(&layout.ca().cert).unwrap();
+    let old_key = read(&layout.ca().key).unwrap();
     fs::write(dir.path().join("ca-old.crt"), &old_cert).unwrap();
     fs::write(dir.path().join("ca-old.key"), &old_key).unwrap();
     let new = Signer::ClusterCa.create().unwrap();

@@ -59,7 +59,8 @@ impl Failure {
     }
 
     pub fn into_error(self, operation: &'static str, url: &str) -> Error {
-        let (path, reason) = (url.to_owned(), self.to_string());
+        let path = url.to_owned();
+        let reason = self.to_string();
         if self.is_denial() {
             Error::Denied { operation, path, reason }
         } else {

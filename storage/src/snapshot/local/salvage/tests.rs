@@ -53,7 +53,8 @@ impl Stopped {
         let mut log = RaftLog::open(&directory.raft_log(), LogTuning::default()).unwrap();
         log.load().unwrap();
         let (mut machine, store) = Machine::open(StateLocation::Disk(directory.state())).unwrap();
-        let (mut pending, mut index) = (Vec::new(), 0);
+        let mut pending = Vec::new();
+        let mut index = 0;
         for step in steps {
             let body = Some(match step {
                 Step::Commit(ops) => {
@@ -101,7 +102,8 @@ impl Stopped {
 
     /// Returns the saved keys, each with the seed of its value, as in `/0=0 /1=1`.
     fn salvage(&self) -> (String, Option<Loss>) {
-        let (root, file) = (self.0.path(), self.0.path().join("snapshot"));
+        let root = self.0.path();
+        let file = self.0.path().join("snapshot");
         assert!(LocalSnapshot::of_directory(&root.join("data"), root, false).is_err(), "nothing is damaged");
         let (mut snapshot, loss) = LocalSnapshot::salvage(&root.join("data"), root, false).unwrap();
         std::io::copy(&mut snapshot, &mut fs::File::create(&file).unwrap()).unwrap();

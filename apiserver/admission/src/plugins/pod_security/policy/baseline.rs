@@ -192,7 +192,9 @@ pub fn se_linux_1_31(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 fn se_linux_types(pod: &Pod<'_>, allowed: &[&str]) -> Option<Violation> {
-    let (mut types, mut user, mut role) = (BTreeSet::new(), false, false);
+    let mut types = BTreeSet::new();
+    let mut user = false;
+    let mut role = false;
     let mut is_bad = |owner| {
         let options = containers::security_context(owner).se_linux_options();
         let kind = options.r#type();
@@ -200,7 +202,8 @@ fn se_linux_types(pod: &Pod<'_>, allowed: &[&str]) -> Option<Violation> {
         if bad_type {
             types.insert(kind);
         }
-        let (has_user, has_role) = (!options.user().is_empty(), !options.role().is_empty());
+        let has_user = !options.user().is_empty();
+        let has_role = !options.role().is_empty();
         user |= has_user;
         role |= has_role;
         bad_type || has_user || has_role

@@ -88,7 +88,8 @@ impl Policy {
 
     /// Returns whether `self` may enforce more than `old`.
     pub fn enforce_change_from(&self, old: &Policy) -> EnforceChange {
-        let (new, old) = (self.enforce, old.enforce);
+        let new = self.enforce;
+        let old = old.enforce;
         let relaxed = new.version == old.version && new.level <= old.level;
         if new.level == Level::Privileged || relaxed { EnforceChange::None } else { EnforceChange::Stricter }
     }

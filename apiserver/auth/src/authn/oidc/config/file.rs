@@ -116,7 +116,8 @@ impl Configuration {
         let mut specs = Vec::new();
         for (i, jwt) in self.jwt.into_iter().enumerate() {
             let field = format!("jwt[{i}]");
-            let (url, discovery) = (jwt.issuer.url.clone(), jwt.issuer.discovery_url.clone());
+            let url = jwt.issuer.url.clone();
+            let discovery = jwt.issuer.discovery_url.clone();
             let spec = jwt.validate(&field, disallowed, &mut errors);
             if seen.iter().any(|(other, _)| *other == url) {
                 errors.duplicate(&format!("{field}.issuer.url"), &url);
@@ -219,7 +220,8 @@ impl Issuer {
 
 fn claim_rules(rules: Vec<ClaimValidationRule>, field: &str, errors: &mut Errors) -> Vec<ClaimRule> {
     let mut out = Vec::new();
-    let (mut claims, mut expressions) = (Vec::new(), Vec::new());
+    let mut claims = Vec::new();
+    let mut expressions = Vec::new();
     for (i, rule) in rules.into_iter().enumerate() {
         let field = format!("{field}[{i}]");
         match (rule.claim.is_empty(), rule.expression.is_empty()) {
@@ -304,7 +306,8 @@ impl PrefixedClaimOrExpression {
                     let detail = "may not be specified when expression is set";
                     errors.invalid(&format!("{field}.prefix"), prefix, detail);
                 }
-                let (source, field) = (&self.expression, format!("{field}.expression"));
+                let source = &self.expression;
+                let field = format!("{field}.expression");
                 let program = compiled(Program::compile(source, Variable::Claims), source, &field, errors);
                 program.map(Box::new).map(Mapping::Expression)
             }

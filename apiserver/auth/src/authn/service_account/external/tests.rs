@@ -81,7 +81,8 @@ impl ExternalJwtSigner for MockSigner {
 async fn externally_signed_tokens_verify_locally() {
     let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
     let _recording = metrics::set_default_local_recorder(&recorder);
-    let (signer, directory) = (MockSigner::default(), tempfile::tempdir().unwrap());
+    let signer = MockSigner::default();
+    let directory = tempfile::tempdir().unwrap();
     signer.rotate("one", false);
     let socket = directory.path().join("signer.sock");
     let path = socket.clone();

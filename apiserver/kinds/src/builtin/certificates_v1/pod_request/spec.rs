@@ -24,7 +24,8 @@ const UNKNOWN_TYPE: &str = "unknown public key type; supported types are Ed25519
 
 /// Upstream: `ValidatePodCertificateRequestCreate`.
 pub fn validate(spec: &Spec) -> Errors {
-    let (path, mut errors) = (Path::SPEC, Errors::new());
+    let path = Path::SPEC;
+    let mut errors = Errors::new();
     signers::validate_signer_name(spec.signer_name(), path.child(Spec::SIGNER_NAME), &mut errors);
     let annotations = spec.unverified_user_annotations().raw();
     signers::validate_user_annotations(annotations, &path.child(Spec::UNVERIFIED_USER_ANNOTATIONS), &mut errors);
@@ -75,7 +76,8 @@ fn validate_key(spec: &Spec) -> Result<(), FieldError> {
     }
     let key = requested_key(spec)?;
     if let Some(bits) = key.rsa_bits().filter(|bits| ![3072, 4096].contains(bits)) {
-        let (path, value) = (if stub.is_empty() { KEY_PATH } else { STUB_PATH }, format!("{bits}-bit modulus"));
+        let path = if stub.is_empty() { KEY_PATH } else { STUB_PATH };
+        let value = format!("{bits}-bit modulus");
         return Err(FieldError::invalid(path, &value.into(), "RSA keys must have modulus size 3072 or 4096"));
     }
     if !stub.is_empty() {

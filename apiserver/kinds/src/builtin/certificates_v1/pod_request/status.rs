@@ -171,7 +171,8 @@ fn validate_times(request: &Request, leaf: &Summary, now: &str) -> Result<(), Fi
     let detail = "must be set to the NotAfter time encoded in the leaf certificate";
     check(end == leaf.not_after, NOT_AFTER, &status[Status::NOT_AFTER], detail)?;
 
-    let (lifetime, max) = (end - start, request.spec().max_expiration_seconds().unwrap_or_default());
+    let lifetime = end - start;
+    let max = request.spec().max_expiration_seconds().unwrap_or_default();
     let nanoseconds = &Value::from(lifetime.saturating_mul(1_000_000_000));
     check(lifetime >= LIFETIME_MIN, CHAIN, nanoseconds, "leaf certificate lifetime must be >= 1 hour")?;
     let detail = format!("leaf certificate lifetime must be <= spec.maxExpirationSeconds ({max})");

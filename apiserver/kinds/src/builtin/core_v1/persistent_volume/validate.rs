@@ -90,7 +90,9 @@ pub fn update(new: &PersistentVolume, old: &PersistentVolume, context: &Context)
 
 /// Upstream: `ValidatePersistentVolumeSpec`.
 fn validate_spec(volume: &PersistentVolume, old: &PersistentVolume, errors: &mut Errors) {
-    let (spec, name, path) = (volume.spec(), volume.metadata().name(), &Path::SPEC);
+    let spec = volume.spec();
+    let name = volume.metadata().name();
+    let path = &Path::SPEC;
     validate_access_modes(spec, path, errors);
     validate_capacity(spec, &path.child(Spec::CAPACITY), errors);
     optional_one_of(spec, Spec::PERSISTENT_VOLUME_RECLAIM_POLICY, &["Delete", "Recycle", "Retain"], path, errors);
@@ -345,7 +347,8 @@ fn validate_immutable_fields(new: &PersistentVolume, old: &PersistentVolume, fea
     if after.volume_mode() != before.volume_mode() {
         errors.push(FieldError::invalid_named("volumeMode", &after.volume_mode().into(), "field is immutable"));
     }
-    let (affinity, old_affinity) = (after.node_affinity(), before.node_affinity());
+    let affinity = after.node_affinity();
+    let old_affinity = before.node_affinity();
     let is_fixed = old_affinity.is_object() && !features.enabled(Gate::MutablePVNodeAffinity);
     if is_fixed && !equal_field(after, before, Spec::NODE_AFFINITY) && !only_renamed_labels(affinity, old_affinity) {
         let rendered = internal::render("VolumeNodeAffinity", affinity);

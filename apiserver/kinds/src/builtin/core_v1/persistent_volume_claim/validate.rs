@@ -59,8 +59,10 @@ pub fn update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, context:
 }
 
 fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim, errors: &mut Errors) {
-    let (after, before) = (new.spec(), old.spec());
-    let (mut new_spec, mut old_spec) = (after.to_value(), before.to_value());
+    let after = new.spec();
+    let before = old.spec();
+    let mut new_spec = after.to_value();
+    let mut old_spec = before.to_value();
     let [new_spec, old_spec] = [&mut new_spec, &mut old_spec].map(PersistentVolumeClaimSpec::of_mut);
     if before.volume_name().is_empty() {
         old_spec.volume_name_mut().copy_from(after);
@@ -99,7 +101,8 @@ fn validate_spec_update(new: &PersistentVolumeClaim, old: &PersistentVolumeClaim
         errors.push(FieldError::forbidden(Path::root(PersistentVolumeClaim::SPEC), &detail));
     }
     let size = |list: &Value| list.get("storage").and_then(resources::quantity).unwrap_or(ZERO);
-    let (size_now, size_before) = (size(after.resources().requests().raw()), size(before.resources().requests().raw()));
+    let size_now = size(after.resources().requests().raw());
+    let size_before = size(before.resources().requests().raw());
     if size_now < size_before && size_now <= size(old.status().capacity().raw()) {
         let detail = "field can not be less than status.capacity";
         errors.push(FieldError::forbidden("spec.resources.requests.storage", detail));

@@ -186,7 +186,8 @@ impl PodSummary {
 
     fn scan_containers(&mut self, pod: &Pod, unfinished_init: Option<usize>, shows_failure: bool) {
         // From here on only the restarts of sidecars and main containers count.
-        (self.restarts, self.last_restart) = (0, None);
+        self.restarts = 0;
+        self.last_restart = None;
         let sidecars = sidecars(pod);
         for status in pod.status().init_container_statuses().iter().take(unfinished_init.map_or(usize::MAX, |i| i + 1))
         {
@@ -194,7 +195,8 @@ impl PodSummary {
                 self.count_restarts(status);
             }
         }
-        let (mut any_running, mut first_failure) = (false, None);
+        let mut any_running = false;
+        let mut first_failure = None;
         for status in pod.status().container_statuses().iter().rev() {
             self.count_restarts(status);
             let terminated = status.state().terminated();

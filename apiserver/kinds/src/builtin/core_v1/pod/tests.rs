@@ -107,7 +107,8 @@ fn gated_status_fields_are_validated() {
     let health =
         |name: &str, status: &str| json!([{"name": name, "healthConditions": [{"status": status, "reason": "R"}]}]);
     let image = json!([{"name": "c", "volumeMounts": [{"name": "v", "volumeStatus": {"image": {}}}]}]);
-    let (claims, cpu) = ("nodeAllocatableResourceClaimStatuses", json!([{"name": "cpu", "quantity": "1"}]));
+    let claims = "nodeAllocatableResourceClaimStatuses";
+    let cpu = json!([{"name": "cpu", "quantity": "1"}]);
     for (minor, field, value, expected) in [
         (36, claims, claim("claim", "resources", json!({"cpu": "1"})), ""),
         (36, claims, claim("claim", "resources", json!({"cpu": "-1"})), "resources[cpu]: Invalid value"),

@@ -75,7 +75,8 @@ fn needs_node_ports(service: &Service) -> bool {
 /// Keeps `clusterIP` equal to the first of `clusterIPs`. Older clients set only `clusterIP`. Upstream:
 /// `normalizeClusterIPs`.
 pub fn normalize_cluster_ips(service: &mut Value, old: Option<&Value>) {
-    let (service, old) = (Service::of_mut(service), old.map(Service::of));
+    let service = Service::of_mut(service);
+    let old = old.map(Service::of);
     let single = service.spec().cluster_ip().to_owned();
     let Some(spec) = service.spec_mut().existing() else { return };
     let Some(old) = old else {
@@ -174,7 +175,8 @@ fn init_ip_families(service: &mut Service, old: Option<&Service>, cluster: &[&st
 /// An unchanged `PreferDualStack` Service keeps its families when the cluster gains or loses one. Upstream:
 /// `isMatchingPreferDualStackClusterIPFields`.
 fn is_unchanged_prefer_dual_stack(new: &Service, old: &Service) -> bool {
-    let (new, old) = (new.spec(), old.spec());
+    let new = new.spec();
+    let old = old.spec();
     new.r#type() == old.r#type()
         && new.ip_family_policy() == Some("PreferDualStack")
         && matches!(old.ip_family_policy(), None | Some("PreferDualStack"))
@@ -185,7 +187,8 @@ fn is_unchanged_prefer_dual_stack(new: &Service, old: &Service) -> bool {
 /// Switching to `SingleStack` releases the secondary address and family. Shortening the lists without it is rejected.
 fn release_secondary(spec: &mut ServiceSpec, before: &ServiceSpec, policy: &str, errors: &mut Errors) {
     for (key, noun) in [(ServiceSpec::CLUSTER_IPS, "cluster IP"), (ServiceSpec::IP_FAMILIES, "IP family")] {
-        let (new_list, old_list) = (Items::<&str>::of(&spec[key]), Items::<&str>::of(&before[key]));
+        let new_list = Items::<&str>::of(&spec[key]);
+        let old_list = Items::<&str>::of(&before[key]);
         if policy == "SingleStack" {
             if new_list.len() > 1 && new_list == old_list {
                 let first = Value::from(&new_list.as_slice()[..1]);

@@ -102,7 +102,8 @@ fn is_numbered(name: &str, digits: usize) -> bool {
 
 /// Upstream: `validateFlockerVolumeSource`.
 pub fn validate_flocker(source: &FlockerVolumeSource, path: &Path, errors: &mut Errors) {
-    let (name, id) = (source.dataset_name(), source.dataset_uuid());
+    let name = source.dataset_name();
+    let id = source.dataset_uuid();
     if name.is_empty() && id.is_empty() {
         errors.push(FieldError::required(path, "one of datasetName and datasetUUID is required"));
     }
@@ -139,7 +140,8 @@ pub fn validate_quobyte(source: &QuobyteVolumeSource, path: &Path, errors: &mut 
 
 /// Upstream: `validateFCVolumeSource`.
 pub fn validate_fibre_channel(source: &FCVolumeSource, path: &Path, errors: &mut Errors) {
-    let (targets, ids) = (!source.target_wwns().is_empty(), !source.wwids().is_empty());
+    let targets = !source.target_wwns().is_empty();
+    let ids = !source.wwids().is_empty();
     match (targets, ids) {
         (false, false) => {
             let detail = "must specify either targetWWNs or wwids, but not both";

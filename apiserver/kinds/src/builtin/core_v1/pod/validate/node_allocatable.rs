@@ -30,7 +30,8 @@ pub fn validate_status(pod: &Pod, features: Features, errors: &mut Errors) {
     let known: HashSet<&str> = named.chain(generated).collect();
     let list = Path::STATUS.child(PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES);
     for (i, claim) in claims.iter().enumerate() {
-        let (name, path) = (claim.resource_claim_name(), list.index(i));
+        let name = claim.resource_claim_name();
+        let path = list.index(i);
         let name_path = path.child(Claim::RESOURCE_CLAIM_NAME);
         if name.is_empty() {
             // Declarative validation reports it.

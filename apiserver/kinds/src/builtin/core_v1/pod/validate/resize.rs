@@ -36,7 +36,8 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     if !is_supported(old) {
         errors.push(FieldError::forbidden(path, "Pod running on node without support for resize"));
     }
-    let (after, before) = (new.spec(), old.spec());
+    let after = new.spec();
+    let before = old.spec();
     let mut rest = after.to_value();
     let rest = PodSpec::of_mut(&mut rest);
     if has_pod_level(after) || has_pod_level(before) {
@@ -119,7 +120,8 @@ fn unresizable_kind(new: &Pod, old: &Pod, options: &Options) -> Option<&'static 
 
 /// Validates a pod-level resize, then resets the pod-level resources in `spec` to their old values.
 fn validate_pod_level_resize(spec: &mut PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
-    let (new, old) = (spec.resources(), before.resources());
+    let new = spec.resources();
+    let old = before.resources();
     let field_path = path.child(PodSpec::RESOURCES);
     if old.is_object() {
         if !new.is_object() {
@@ -145,7 +147,8 @@ fn validate_container_order(after: &PodSpec, before: &PodSpec, path: &Path, erro
     let error_count = errors.len();
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         let field_path = path.child(list);
-        let (new, old) = (container_list(after, list), container_list(before, list));
+        let new = container_list(after, list);
+        let old = container_list(before, list);
         if new.len() != old.len() {
             errors.push(FieldError::forbidden(field_path, &format!("{list} may not be added or removed on resize")));
             continue;

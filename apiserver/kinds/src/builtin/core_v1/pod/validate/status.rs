@@ -47,7 +47,8 @@ fn container_statuses(status: &PodStatus, list: Name) -> Items<'_, &ContainerSta
 /// stays unparsed. Upstream: `ValidatePodStatusUpdate`.
 pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
     template::annotations::validate_update(new, options, errors);
-    let (status, before) = (new.status(), old.status());
+    let status = new.status();
+    let before = old.status();
     validate_conditions(status, errors);
     if !new.spec().is_shared_with(old.spec()) && new.spec().node_name() != old.spec().node_name() {
         errors.push(FieldError::forbidden("status.nodeName", "may not be changed directly"));
@@ -150,7 +151,8 @@ fn validate_state_transitions(
     options: &Options,
     errors: &mut Errors,
 ) {
-    let (spec, path) = (options.old.spec(), Path::STATUS.child(list));
+    let spec = options.old.spec();
+    let path = Path::STATUS.child(list);
     let alive = LazyCell::new(|| count_not_terminated(container_statuses(status, list)));
     let declared = LazyCell::new(|| containers_by_name(spec, &[containers]));
     let restarts_all = LazyCell::new(|| can_restart_all_containers(spec));
@@ -161,7 +163,8 @@ fn validate_state_transitions(
     for (i, old) in container_statuses(before, list).iter().enumerate() {
         let Some(terminated) = old.state().terminated().present() else { continue };
         let Some(&count) = alive.get(old.name()) else { continue };
-        let (container, code) = (declared.get(old.name()), terminated.exit_code());
+        let container = declared.get(old.name());
+        let code = terminated.exit_code();
         let (may_restart, count) = if containers == PodSpec::EPHEMERAL_CONTAINERS {
             (false, count)
         } else if *follows_rules {
@@ -239,7 +242,8 @@ fn validate_extended_claim_status(
     let containers = containers_by_name(spec, &[PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS]);
     for (i, mapping) in mappings.iter().enumerate() {
         let field_path = list.index(i);
-        let (name, resource) = (mapping.container_name(), mapping.resource_name());
+        let name = mapping.container_name();
+        let resource = mapping.resource_name();
         match containers.get(name) {
             None => {
                 let detail = "must match the name of an entry in spec.initContainers.name or spec.containers.name";
@@ -319,7 +323,8 @@ fn validate_ips(status: &PodStatus, before: &PodStatus, key: Name, features: Fea
     if status[key] == before[key] {
         return;
     }
-    let (list, path) = (Items::<&PodIP>::of(&status[key]), Path::STATUS.child(key));
+    let list = Items::<&PodIP>::of(&status[key]);
+    let path = Path::STATUS.child(key);
     let is_new = |ip: &PodIP| Items::<&PodIP>::of(&before[key]).iter().all(|old| old.ip() != ip.ip());
     for (i, ip) in list.iter().enumerate().filter(|(_, ip)| is_new(ip)) {
         validate_legacy_ip(path.index(i), ip.ip(), features, errors);

@@ -27,7 +27,8 @@ pub fn validate_pod_update(new: &Pod, old: &Pod, options: &Options, errors: &mut
     template::validate_pod(new, options, errors);
     template::annotations::validate_update(new, options, errors);
     let path = Path::SPEC;
-    let (after, before) = (new.spec(), old.spec());
+    let after = new.spec();
+    let before = old.spec();
     for list in [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS] {
         if !validate_container_updates(after, before, list, &path, errors) {
             return;
@@ -176,7 +177,8 @@ fn validate_gated_update(spec: &mut PodSpec, before: &PodSpec, path: &Path, erro
     if equal_field(spec.affinity(), before.affinity(), Affinity::NODE_AFFINITY) {
         return;
     }
-    let (after, old) = (spec.affinity().node_affinity(), before.affinity().node_affinity());
+    let after = spec.affinity().node_affinity();
+    let old = before.affinity().node_affinity();
     validate_node_affinity_update(after, old, &path.child("affinity.nodeAffinity"), errors);
     let alone = spec.affinity().pod_affinity().is_null() && spec.affinity().pod_anti_affinity().is_null();
     if before.affinity().is_null() && alone {

@@ -102,7 +102,8 @@ pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: 
         return;
     }
     let ips = new.cluster_ips().raw();
-    let (new_list, old_list) = (new.cluster_ips(), old.cluster_ips());
+    let new_list = new.cluster_ips();
+    let old_list = old.cluster_ips();
     if new_list.len() == old_list.len() {
         for i in (0..new_list.len()).filter(|i| new_list.get(*i) != old_list.get(*i)) {
             errors.push(FieldError::invalid(
@@ -119,7 +120,8 @@ pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: 
         return;
     }
     let families_path = Path::SPEC.child(ServiceSpec::IP_FAMILIES);
-    let (new_list, old_list) = (new.ip_families(), old.ip_families());
+    let new_list = new.ip_families();
+    let old_list = old.ip_families();
     if new_list.len() == old_list.len() {
         for _ in new_list.iter().zip(old_list).filter(|(new_family, old_family)| new_family != old_family) {
             errors.push(FieldError::invalid(families_path.index(0), new.ip_families().raw(), IMMUTABLE_DETAIL));
