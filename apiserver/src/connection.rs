@@ -56,8 +56,9 @@ const GO_DEFAULT_STREAMS_MAX: u32 = 250;
 /// Timeout for the PROXY header and the TLS handshake together.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Detects clients that disappear without closing their connection. The intervals are kube-apiserver's.
-const TCP_KEEPALIVE: TcpKeepalive =
-    TcpKeepalive::new().with_time(Duration::from_secs(180)).with_interval(Duration::from_secs(15));
+const TCP_KEEPALIVE: TcpKeepalive = TcpKeepalive::new()
+    .with_time(Duration::from_secs(180))
+    .with_interval(Duration::from_secs(15));
 /// Maximum size of the request headers; Go's default.
 const HEADER_BYTES_MAX: u32 = 1 << 20;
 /// HTTP/1.1 buffers: the headers must fit.
@@ -104,7 +105,9 @@ pub async fn serve(
     let _ = SockRef::from(&socket).set_tcp_keepalive(&TCP_KEEPALIVE);
 
     let mut opening = Opening::new(address);
-    let Some(stream) = opening.establish(socket, &proxy, &tls).await else { return };
+    let Some(stream) = opening.establish(socket, &proxy, &tls).await else {
+        return;
+    };
     let Opening { address, slot, .. } = opening;
 
     let (_, session) = stream.get_ref();
@@ -116,7 +119,11 @@ pub async fn serve(
     let peer = Arc::new(peer);
     let serving = outgoing::closable(async {
         let peer = peer.clone();
-        if http2 { serve_http2(app, stream, peer, drain).await } else { serve_http1(app, stream, peer, drain).await }
+        if http2 {
+            serve_http2(app, stream, peer, drain).await
+        } else {
+            serve_http1(app, stream, peer, drain).await
+        }
     });
     tokio::select! {
         biased;
@@ -137,7 +144,11 @@ struct Opening {
 
 impl Opening {
     fn new(address: SocketAddr) -> Self {
-        Opening { address, slot: UNAUTHENTICATED.admit(address.ip()), deadline: Instant::now() + HANDSHAKE_TIMEOUT }
+        Opening {
+            address,
+            slot: UNAUTHENTICATED.admit(address.ip()),
+            deadline: Instant::now() + HANDSHAKE_TIMEOUT,
+        }
     }
 
     async fn establish(
@@ -242,10 +253,20 @@ async fn serve_http2(
     }
     connection.as_mut().graceful_shutdown();
     // hyper accepts streams until the client acknowledges the GOAWAY, which a hostile one never does.
-    let linger = if streams.started() == 0 { UNUSED_CONNECTION_GRACE } else { TIMEOUTS.idle };
+    let linger = if streams.started() == 0 {
+        UNUSED_CONNECTION_GRACE
+    } else {
+        TIMEOUTS.idle
+    };
     let started_max = streams.started().saturating_add(cancelled_max(streams_max));
     // Streams start only while the connection is polled, so this needs no waker of its own.
-    let flooded = poll_fn(|_| if streams.started() > started_max { Poll::Ready(()) } else { Poll::Pending });
+    let flooded = poll_fn(|_| {
+        if streams.started() > started_max {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    });
     tokio::select! {
         biased;
         result = flusher.drive(connection.as_mut()) => result,

@@ -132,7 +132,9 @@ async fn start_and_serve(
     let app = assemble(config, store, authentication.authenticator, external)?;
     app.shares_port.store(port.has_other_listener(), Ordering::Release);
     auditor.iter().for_each(|auditor| drop(app.auditor.set(auditor.clone())));
-    encryption.iter().for_each(|encryption| drop(app.encryption.set(encryption.clone())));
+    encryption
+        .iter()
+        .for_each(|encryption| drop(app.encryption.set(encryption.clone())));
     let cpu = app.overload.cpu.clone();
     let _watchdog = Watchdog::start(tokio::runtime::Handle::current(), move |delay| cpu.record_delay(delay))
         .map_err(ServeError::Watchdog)?;
@@ -234,8 +236,12 @@ fn load_certificates(config: &Config) -> Result<Certificates, ServeError> {
         let reason = "is required (kuorum pki generates certificates)".to_owned();
         return Err(ConfigError::Invalid { flag: "tls-cert-file", reason }.into());
     };
-    let named =
-        config.serving.tls_sni_cert_key.iter().map(|text| sni::SniCertKey::parse(text)).collect::<Result<_, _>>();
+    let named = config
+        .serving
+        .tls_sni_cert_key
+        .iter()
+        .map(|text| sni::SniCertKey::parse(text))
+        .collect::<Result<_, _>>();
     let named = named.map_err(|reason| ConfigError::Invalid { flag: "tls-sni-cert-key", reason })?;
     Ok(Certificates::load(cert, key, named)?)
 }

@@ -68,7 +68,12 @@ pub fn reallocate(
     transaction.add(PreconditionReason::Address, cidr_preconditions);
     ports::allocate(request, service, old, false).or_else(|_| {
         let spec = Service::of_mut(service).spec_mut().or_insert();
-        for (port, _) in spec.ports_mut().items().zip(requested.ports().iter()).filter(|(_, r)| r.node_port() == 0) {
+        for (port, _) in spec
+            .ports_mut()
+            .items()
+            .zip(requested.ports().iter())
+            .filter(|(_, r)| r.node_port() == 0)
+        {
             port.node_port_mut().remove();
         }
         if requested.health_check_node_port() == 0 {

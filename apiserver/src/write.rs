@@ -163,7 +163,9 @@ impl<'a> Write<'a> {
         let old = if creates { None } else { Some(observed.existing().await?) };
         let actual = old.as_ref().map_or("", |old| object_meta(&old.value).uid());
         if let Some(expected) = self.uid.filter(|expected| *expected != actual) {
-            return Err(objects.precondition_failed("UID", expected, actual, self.options.dry_run).into());
+            return Err(objects
+                .precondition_failed("UID", expected, actual, self.options.dry_run)
+                .into());
         }
         if creates && self.intent != WriteIntent::Create {
             // Admission must not see a PUT or an apply as the creation of an object that exists.
@@ -176,5 +178,8 @@ impl<'a> Write<'a> {
 /// Returns which of `labels` and `annotations` are present and empty.
 pub fn empty_metadata_maps(object: &Value) -> Vec<Name> {
     let is_empty = |name: &Name| object_meta(object).member(*name).as_object().is_some_and(|map| map.is_empty());
-    [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS].into_iter().filter(is_empty).collect()
+    [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS]
+        .into_iter()
+        .filter(is_empty)
+        .collect()
 }

@@ -9,7 +9,11 @@ use kuorum_storage_testing::MemoryEngine;
 
 fn create(n: u64) -> v1::command::ClientTxn {
     let key = Bytes::from(format!("/registry/core/configmaps/bench/o{n}"));
-    let put = v1::op::Put { key: key.clone(), value: Bytes::from(vec![b'v'; 1024]), ttl_seconds: 0 };
+    let put = v1::op::Put {
+        key: key.clone(),
+        value: Bytes::from(vec![b'v'; 1024]),
+        ttl_seconds: 0,
+    };
     v1::command::ClientTxn {
         client_id: Bytes::from_static(&[7; 16]),
         acked_below: n,
@@ -35,7 +39,9 @@ fn bench(c: &mut Criterion) {
                 n += size;
                 let mut applier = Applier::new(&engine, &mut state, &mut cache);
                 let body = v1::command::Body::Batch(v1::command::Batch { txns });
-                applier.apply(v1::Command { time_ms: n, wall_time_ms: n, body: Some(body) }).expect("a valid command");
+                applier
+                    .apply(v1::Command { time_ms: n, wall_time_ms: n, body: Some(body) })
+                    .expect("a valid command");
                 let (batch, events) = applier.finish(b"bench");
                 engine.write(batch).expect("the memory engine writes");
                 events.len()

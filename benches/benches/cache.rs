@@ -22,9 +22,16 @@ struct Fixture {
 
 impl Fixture {
     fn new(objects: usize) -> Fixture {
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
+        let runtime = tokio::runtime::Builder::new_current_thread()
+            .enable_all()
+            .build()
+            .expect("a runtime");
         let store = Store::memory();
-        let resource = store.register(ResourceSpec { prefix: PREFIX.to_owned(), namespaced: true, fields: Vec::new() });
+        let resource = store.register(ResourceSpec {
+            prefix: PREFIX.to_owned(),
+            namespaced: true,
+            fields: Vec::new(),
+        });
         store.start();
         let fixture = Fixture { runtime, store, resource };
         for n in 0..objects {
@@ -37,7 +44,9 @@ impl Fixture {
         let head = format!("{{\"kind\":\"ConfigMap\",\"metadata\":{{\"name\":\"{name}\",");
         let json = format!("{head}\"namespace\":\"bench\"}},\"data\":{{\"v\":\"{}\"}}}}", "x".repeat(1024));
         let txn = Txn::new().put(self.resource.key("bench", name), value::pack(json.as_bytes(), head.len() as u32));
-        self.runtime.block_on(self.store.commit(txn, Instant::now() + TIMEOUT)).expect("the in-process store commits");
+        self.runtime
+            .block_on(self.store.commit(txn, Instant::now() + TIMEOUT))
+            .expect("the in-process store commits");
     }
 }
 

@@ -10,7 +10,10 @@ use kuorum_schema::request::{Attributes, User};
 
 fn levels() -> Vec<PriorityLevel> {
     let levels = bootstrap::priority_levels();
-    levels.iter().map(|level| PriorityLevel::from_json(&level.object).expect("a bootstrap object")).collect()
+    levels
+        .iter()
+        .map(|level| PriorityLevel::from_json(&level.object).expect("a bootstrap object"))
+        .collect()
 }
 
 /// Returns the bootstrap schemas plus `extra` schemas for other users.
@@ -25,8 +28,13 @@ fn schemas(extra: usize) -> Vec<FlowSchema> {
         }})
     };
     let defaults = bootstrap::flow_schemas();
-    let objects = defaults.iter().map(|schema| schema.object.clone()).chain((0..extra).map(tenant_schema));
-    objects.map(|object| FlowSchema::from_json(&object).expect("a valid object")).collect()
+    let objects = defaults
+        .iter()
+        .map(|schema| schema.object.clone())
+        .chain((0..extra).map(tenant_schema));
+    objects
+        .map(|object| FlowSchema::from_json(&object).expect("a valid object"))
+        .collect()
 }
 
 fn fairness(extra: usize) -> Fairness<()> {
@@ -49,8 +57,10 @@ fn request(user: &User) -> Attributes<'_> {
 }
 
 fn bench(c: &mut Criterion) {
-    let groups: Vec<String> =
-        ["dev", "ops", "team-blue", "system:authenticated"].iter().map(|group| group.to_string()).collect();
+    let groups: Vec<String> = ["dev", "ops", "team-blue", "system:authenticated"]
+        .iter()
+        .map(|group| group.to_string())
+        .collect();
     let user = User::new("jane@example.com", &groups);
     for extra in [0, 1000] {
         let fairness = fairness(extra);
@@ -88,7 +98,10 @@ fn bench(c: &mut Criterion) {
         b.iter(|| {
             now += 1000;
             arrived += 1;
-            let at = tickets.iter_mut().position(|ticket| ticket.poll(now, waker)).expect("an executing request");
+            let at = tickets
+                .iter_mut()
+                .position(|ticket| ticket.poll(now, waker))
+                .expect("an executing request");
             tickets.swap_remove(at).leave(now, Reason::Cancelled, false);
             tickets.extend(flow.arrive(now, Work::ONE, &user(arrived), ()).ok());
         })

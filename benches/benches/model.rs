@@ -20,7 +20,15 @@ const STATUS: &[u8] = br#"{"status":{"phase":"Running","conditions":[{"type":"Re
 fn tracker<'a>(kind: &'a Kind, subresource: &'a str) -> FieldTracker<'a> {
     let reset = ResetFields::NONE;
     let versions = &SingleVersion;
-    FieldTracker { schema: &kind.schema, api_version: "v1", kind: "Pod", subresource, reset, versions, now: NOW }
+    FieldTracker {
+        schema: &kind.schema,
+        api_version: "v1",
+        kind: "Pod",
+        subresource,
+        reset,
+        versions,
+        now: NOW,
+    }
 }
 
 fn encode(kind: &Kind, pod: &Value) -> Vec<u8> {
@@ -31,7 +39,9 @@ fn encode(kind: &Kind, pod: &Value) -> Vec<u8> {
 
 fn stored_pod(kind: &Kind) -> Arc<stored::Document> {
     let manifest = PodSpec { containers: 3, image_tag: "1", config_map: "a", secret: "b" }.pod("web", "web", "node");
-    let mut pod = codec::decode_json(manifest.to_string().as_bytes(), &kind.schema).expect("a valid Pod").value;
+    let mut pod = codec::decode_json(manifest.to_string().as_bytes(), &kind.schema)
+        .expect("a valid Pod")
+        .value;
     kind.default(&mut pod);
     tracker(kind, "").update(None, &mut pod, "bench");
     kind.prepare_create(&mut pod, &Context { now: NOW, ..Context::default() });
@@ -42,7 +52,9 @@ fn stored_pod(kind: &Kind) -> Arc<stored::Document> {
 fn patch_status(kind: &Kind, json: &Arc<stored::Document>) -> Vec<u8> {
     let old = stored::decode(json, &kind.schema).expect("a stored Pod");
     let patch = StrategicPatch::decode(STATUS).expect("a valid patch");
-    let mut patched = patch.apply(stored::parse(json).expect("a stored Pod"), &kind.schema).expect("it applies");
+    let mut patched = patch
+        .apply(stored::parse(json).expect("a stored Pod"), &kind.schema)
+        .expect("it applies");
     let mut new = strategic::convert(&mut patched, &kind.schema, &old).expect("a valid Pod").value;
     kind.default(&mut new);
     tracker(kind, "status").update(Some(&old), &mut new, "kubelet");

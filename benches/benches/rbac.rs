@@ -30,14 +30,21 @@ fn rbac(bindings: usize) -> Rbac {
 
 fn decisions(c: &mut Criterion) {
     let groups = vec!["system:serviceaccounts".to_owned(), "system:authenticated".to_owned()];
-    let allowed = User { name: "user-7".to_owned(), groups: groups.clone(), ..User::default() };
+    let allowed = User {
+        name: "user-7".to_owned(),
+        groups: groups.clone(),
+        ..User::default()
+    };
     let denied = User { name: "nobody".to_owned(), groups, ..User::default() };
     let mut group = c.benchmark_group("rbac");
     for bindings in [10, 1_000, 10_000] {
         let rbac = rbac(bindings);
         for (name, user, is_allowed) in [("allowed", &allowed, true), ("denied", &denied, false)] {
-            let attributes =
-                Attributes { namespace: "ns-7", name: "x", ..Attributes::for_resource(user, "get", "", "configmaps") };
+            let attributes = Attributes {
+                namespace: "ns-7",
+                name: "x",
+                ..Attributes::for_resource(user, "get", "", "configmaps")
+            };
             group.bench_function(BenchmarkId::new(name, bindings), |b| {
                 b.iter(|| match rbac.authorize(std::hint::black_box(&attributes)) {
                     MaybeDecision::Ready(decision) => assert_eq!(decision.is_allowed(), is_allowed),

@@ -91,7 +91,9 @@ pub async fn channel(args: &Args, url: &str) -> Result<Channel> {
                 .map_err(anyhow::Error::from)
         };
         let identity = Identity::from_pem(read(&args.cert)?, read(&args.key)?);
-        let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read(&args.cacert)?)).identity(identity);
+        let tls = ClientTlsConfig::new()
+            .ca_certificate(Certificate::from_pem(read(&args.cacert)?))
+            .identity(identity);
         endpoint = endpoint.tls_config(tls)?;
     }
     endpoint.connect().await.with_context(|| url.to_owned())

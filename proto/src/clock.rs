@@ -10,7 +10,10 @@ pub const SKEW_MAX_MS: u64 = 1000;
 
 /// Returns the milliseconds since the Unix epoch, and never 0, which stands for an unknown time.
 pub fn wall_clock_ms() -> u64 {
-    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_millis() as u64).max(1)
+    SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_millis() as u64)
+        .max(1)
 }
 
 /// How far a server's clock is ahead, at least. It is negative for a clock that is behind.

@@ -102,8 +102,13 @@ fn reject_incomplete_entries(request: &AppendRequest, received: Bytes) -> Result
     if is_complete(request, &received) {
         return Ok(());
     }
-    let mut entries = request.entries.iter().zip(EncodedEntries::decode(received).map_err(invalid)?.entries);
-    let Some((entry, _)) = entries.find(|(entry, encoded)| !is_complete(*entry, encoded)) else { return Ok(()) };
+    let mut entries = request
+        .entries
+        .iter()
+        .zip(EncodedEntries::decode(received).map_err(invalid)?.entries);
+    let Some((entry, _)) = entries.find(|(entry, encoded)| !is_complete(*entry, encoded)) else {
+        return Ok(());
+    };
     let index = entry.id.unwrap_or_default().index;
     Err(Status::failed_precondition(format!("log entry {index} holds an unknown field: upgrade the member")))
 }

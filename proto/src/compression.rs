@@ -55,7 +55,9 @@ pub(crate) fn decompress(mut received: Bytes) -> Result<Bytes, Status> {
     let length = received.try_get_u32_le().ok().map(|length| length as usize);
     let length = length.filter(|length| is_whole && *length <= MESSAGE_BYTES_MAX);
     let message = length.and_then(|length| lz4_flex::block::decompress(&received, length).ok());
-    message.map(Bytes::from).ok_or_else(|| Status::invalid_argument("the compressed message is malformed or too large"))
+    message
+        .map(Bytes::from)
+        .ok_or_else(|| Status::invalid_argument("the compressed message is malformed or too large"))
 }
 
 #[cfg(test)]
@@ -84,8 +86,11 @@ mod tests {
 
     #[test]
     fn short_and_random_messages_stay_as_they_are() {
-        let random =
-            |words: u32| (0..words).flat_map(|index| crc32fast::hash(&index.to_le_bytes()).to_le_bytes()).collect();
+        let random = |words: u32| {
+            (0..words)
+                .flat_map(|index| crc32fast::hash(&index.to_le_bytes()).to_le_bytes())
+                .collect()
+        };
         for message in [append(vec![0; 100]), append(random(1000)), append(random(20_000))] {
             assert_eq!(compress(&message), None);
             assert_eq!(decompress(message.encode_to_vec().into()).unwrap(), message.encode_to_vec());

@@ -69,7 +69,9 @@ impl Prefix {
         // The Namespace cannot be deleted, but its key could also be that of a custom resource with the plural `core`,
         // whose group has a dot. The other keys have too many segments for that.
         let is_group = |prefix: &Self| prefix.0.rsplit('/').nth(1).is_some_and(|last| last.contains('.'));
-        let certain = [INCOMPLETE_KEY, RESTORED_KEY, OWNS_NESTED_KEY, SERVICE_KEY].into_iter().find_map(before);
+        let certain = [INCOMPLETE_KEY, RESTORED_KEY, OWNS_NESTED_KEY, SERVICE_KEY]
+            .into_iter()
+            .find_map(before);
         certain.or_else(|| before(NAMESPACE_KEY).filter(|prefix| !is_group(prefix)))
     }
 

@@ -11,11 +11,26 @@ impl Change {
     pub fn into_record(self, time_ms: u64) -> Record {
         // A key from a leader whose clock was ahead must not gain that lead.
         let time_ms = time_ms.max(self.time_ms);
-        let Self { key, value, revision, create_revision, version, expires_at_ms, .. } = self;
+        let Self {
+            key,
+            value,
+            revision,
+            create_revision,
+            version,
+            expires_at_ms,
+            ..
+        } = self;
         // A key that is overdue must still expire.
         let remaining_seconds = expires_at_ms.saturating_sub(time_ms).div_ceil(1000).max(1);
         let ttl_seconds = if expires_at_ms == 0 { 0 } else { remaining_seconds };
-        Record { key, value, create_revision, mod_revision: revision, version, ttl_seconds }
+        Record {
+            key,
+            value,
+            create_revision,
+            mod_revision: revision,
+            version,
+            ttl_seconds,
+        }
     }
 }
 
@@ -25,7 +40,11 @@ mod tests {
 
     #[test]
     fn a_key_never_gets_more_than_its_time_to_live() {
-        let change = Change { time_ms: 7_200_000, expires_at_ms: 7_260_000, ..Change::default() };
+        let change = Change {
+            time_ms: 7_200_000,
+            expires_at_ms: 7_260_000,
+            ..Change::default()
+        };
         for (time_ms, ttl_seconds) in [(1000, 60), (7_220_000, 40), (9_000_000, 1)] {
             assert_eq!(change.clone().into_record(time_ms).ttl_seconds, ttl_seconds);
         }

@@ -48,7 +48,12 @@ impl Release {
         let Some(level) = text(LEVEL_KEY).and_then(|level| level.parse().ok()) else {
             return Self::new(BASE_LEVEL, BASE_VERSION);
         };
-        Self::new(level, text(VERSION_KEY).filter(|version| version.len() <= VERSION_BYTES_MAX).unwrap_or("unknown"))
+        Self::new(
+            level,
+            text(VERSION_KEY)
+                .filter(|version| version.len() <= VERSION_BYTES_MAX)
+                .unwrap_or("unknown"),
+        )
     }
 
     /// Announces this release to the other end.

@@ -51,10 +51,16 @@ async fn start(id: NodeId, dir: &Path) -> Running {
         request.extensions_mut().insert(PeerIdentity { name: NAME.into() });
         Ok(request)
     });
-    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into()).expect("a port").with_nodelay(Some(true));
+    let incoming = TcpIncoming::bind(([127, 0, 0, 1], 0).into())
+        .expect("a port")
+        .with_nodelay(Some(true));
     let url = format!("http://{}", incoming.local_addr().expect("an address"));
     tokio::spawn(Server::builder().add_service(service).serve_with_incoming(incoming));
-    Running { node, log, member: Member { name: NAME.into(), peer_urls: vec![url], ..Member::default() } }
+    Running {
+        node,
+        log,
+        member: Member { name: NAME.into(), peer_urls: vec![url], ..Member::default() },
+    }
 }
 
 #[tokio::main]
@@ -65,7 +71,10 @@ async fn main() {
     let dir = tempfile::tempdir_in(dir).expect("a new directory");
     let cluster = [start(1, dir.path()).await, start(2, dir.path()).await, start(3, dir.path()).await];
     let [leader, follower, _] = &cluster;
-    let members: BTreeMap<_, _> = cluster.iter().map(|running| (running.node.id(), running.member.clone())).collect();
+    let members: BTreeMap<_, _> = cluster
+        .iter()
+        .map(|running| (running.node.id(), running.member.clone()))
+        .collect();
     leader.node.initialize(members).await.expect("a new cluster");
     until_some("the first member to lead", async || follower.node.read_index().await.ok()).await;
     println!(

@@ -124,9 +124,18 @@ mod tests {
         for invalid in [
             NodeConfig { id: 0, ..config.clone() },
             NodeConfig { cluster_id: 0, ..config.clone() },
-            NodeConfig { election_timeout_min: Duration::from_millis(100), ..config.clone() },
-            NodeConfig { election_timeout_max: Duration::from_millis(900), ..config.clone() },
-            NodeConfig { heartbeat_interval: Duration::from_millis(500), ..config.clone() },
+            NodeConfig {
+                election_timeout_min: Duration::from_millis(100),
+                ..config.clone()
+            },
+            NodeConfig {
+                election_timeout_max: Duration::from_millis(900),
+                ..config.clone()
+            },
+            NodeConfig {
+                heartbeat_interval: Duration::from_millis(500),
+                ..config.clone()
+            },
         ] {
             assert!(invalid.to_raft().is_err(), "{invalid:?}");
         }

@@ -246,10 +246,21 @@ impl LogReader {
         };
         let entries = crate::threads::blocking(|| self.disk.read(start, end.min(in_memory), bytes_max))?;
         let Some(first) = entries.first().map(|entry| entry.id.index) else {
-            return Ok(self.shared.state.read().tail.read(in_memory, end, bytes_max).unwrap_or_default());
+            return Ok(self
+                .shared
+                .state
+                .read()
+                .tail
+                .read(in_memory, end, bytes_max)
+                .unwrap_or_default());
         };
-        let contiguous = entries.into_iter().zip(first..).take_while(|(entry, index)| entry.id.index == *index);
-        contiguous.map(|(entry, _)| entry.try_into().map_err(io::Error::other)).collect()
+        let contiguous = entries
+            .into_iter()
+            .zip(first..)
+            .take_while(|(entry, index)| entry.id.index == *index);
+        contiguous
+            .map(|(entry, _)| entry.try_into().map_err(io::Error::other))
+            .collect()
     }
 }
 
@@ -301,7 +312,11 @@ impl RaftLogReader<TypeConfig> for LogReader {
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let appended_bytes = self.appended_bytes();
-        let bytes_max = if self.replicated_below == Some(start) { READ_BYTES_MAX } else { PROBE_BYTES_MAX };
+        let bytes_max = if self.replicated_below == Some(start) {
+            READ_BYTES_MAX
+        } else {
+            PROBE_BYTES_MAX
+        };
         let entries = self.read(start, end, bytes_max)?;
         self.replicated_below = Some(start + entries.len() as u64);
         if start >= end || entries.first().is_some_and(|entry| entry.log_id.index == start) {

@@ -49,7 +49,12 @@ impl Machine {
         applied_below: watch::Sender<u64>,
         peers: Arc<Peers>,
     ) -> Self {
-        Self { machine: Mutex::new(machine), snapshots, applied_below, peers }
+        Self {
+            machine: Mutex::new(machine),
+            snapshots,
+            applied_below,
+            peers,
+        }
     }
 
     fn state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
@@ -60,7 +65,9 @@ impl Machine {
     }
 
     fn publish_applied(&mut self, applied: Option<LogId>) {
-        self.peers.announcements.set_cluster_level(self.machine.get_mut().feature_level());
+        self.peers
+            .announcements
+            .set_cluster_level(self.machine.get_mut().feature_level());
         self.applied_below.send_replace(applied.map_or(0, |id| id.index + 1));
     }
 
@@ -103,7 +110,11 @@ impl RaftStateMachine<TypeConfig> for Machine {
                 }
             }
             let apply = || self.machine.get_mut().apply(&batch);
-            let responses = if bytes <= INLINE_BYTES_MAX { catch_panic(apply) } else { blocking(apply) }?;
+            let responses = if bytes <= INLINE_BYTES_MAX {
+                catch_panic(apply)
+            } else {
+                blocking(apply)
+            }?;
             if batch.iter().any(|entry| matches!(entry.payload, Payload::Membership(_))) {
                 self.peers.record_removals(&self.machine.get_mut().applied()?.removed);
             }
@@ -121,11 +132,19 @@ impl RaftStateMachine<TypeConfig> for Machine {
             tracing::warn!("raft snapshot could not be built; retrying: {error}");
             return None;
         }
-        Some(Builder { build: Mutex::new(Some(build)), force, snapshots: self.snapshots.clone() })
+        Some(Builder {
+            build: Mutex::new(Some(build)),
+            force,
+            snapshots: self.snapshots.clone(),
+        })
     }
 
     async fn get_snapshot_builder(&mut self) -> Builder {
-        Builder { build: Mutex::new(Some(self.start_build())), force: true, snapshots: self.snapshots.clone() }
+        Builder {
+            build: Mutex::new(Some(self.start_build())),
+            force: true,
+            snapshots: self.snapshots.clone(),
+        }
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Arc<SnapshotDir>) -> io::Result<()> {
@@ -160,9 +179,11 @@ fn send_responses(
     let mut responses = responses.into_iter();
     for (entry, responder) in batch.zip(responders) {
         let response = match entry.payload {
-            Payload::Command(_) => {
-                Some(responses.next().ok_or_else(|| io::Error::other("the state machine returned too few responses"))?)
-            }
+            Payload::Command(_) => Some(
+                responses
+                    .next()
+                    .ok_or_else(|| io::Error::other("the state machine returned too few responses"))?,
+            ),
             Payload::Blank | Payload::Membership(_) => None,
         };
         if let Some(responder) = responder {
@@ -202,11 +223,16 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
     type SnapshotData = Arc<SnapshotDir>;
 
     async fn build_snapshot(&mut self) -> io::Result<SmSnapshot> {
-        let build =
-            self.build.get_mut().take().ok_or_else(|| io::Error::other("snapshot builder was already used"))??;
+        let build = self
+            .build
+            .get_mut()
+            .take()
+            .ok_or_else(|| io::Error::other("snapshot builder was already used"))??;
         let snapshots = self.snapshots.clone();
         let finish = move || catch_panic(|| build.finish(&snapshots));
-        let built = crate::threads::spawn_blocking(finish).await.unwrap_or_else(|e| Err(io::Error::other(e)));
+        let built = crate::threads::spawn_blocking(finish)
+            .await
+            .unwrap_or_else(|e| Err(io::Error::other(e)));
         match built {
             Ok(snapshot) => Ok(snapshot),
             // A failed snapshot (a full disk, for example) should only delay log compaction. openraft shuts down on an

@@ -68,7 +68,9 @@ impl Monitor {
                     status.leader = Some(leader.node_id);
                     status.term = status.term.max(leader.term);
                 }
-                status.leader = status.leader.filter(|leader| self.is_leader_active(*leader, &metrics, voted_at));
+                status.leader = status
+                    .leader
+                    .filter(|leader| self.is_leader_active(*leader, &metrics, voted_at));
                 (status, metrics.running_state.clone())
             };
             if let Err(reason) = running {
@@ -125,7 +127,10 @@ impl Monitor {
                 .is_some_and(|last_response| last_response.elapsed() < self.contact_timeout);
             responded_recently && self.peers.error(id).is_none()
         };
-        let followers = status.replication.iter().filter(|(id, _)| **id != status.id && is_healthy(**id));
+        let followers = status
+            .replication
+            .iter()
+            .filter(|(id, _)| **id != status.id && is_healthy(**id));
         // openraft's metrics show an installed snapshot only after its transfer has ended. The transfers are read first,
         // so that one that ends meanwhile is not missed.
         let transfers = &self.peers.transfers;
@@ -148,7 +153,9 @@ impl Monitor {
         }
         let is_alone = metrics.membership_config.voter_ids().all(|id| id == leader);
         // A newly elected leader has no quorum acknowledgement yet, and gets none if its voters have stopped since.
-        let silence = metrics.last_quorum_acked.map_or_else(|| voted_at.elapsed(), |acked| acked.elapsed());
+        let silence = metrics
+            .last_quorum_acked
+            .map_or_else(|| voted_at.elapsed(), |acked| acked.elapsed());
         is_alone || silence < self.contact_timeout
     }
 
@@ -170,7 +177,12 @@ fn status_from_metrics(metrics: &RaftMetrics<TypeConfig>, previous: &Status) -> 
         true => previous.membership.clone(),
         false => Arc::new(ports::StoredMembership::from((**stored).clone())),
     };
-    let replication = metrics.replication.iter().flatten().map(|(id, matched)| (*id, matched.map(log_id))).collect();
+    let replication = metrics
+        .replication
+        .iter()
+        .flatten()
+        .map(|(id, matched)| (*id, matched.map(log_id)))
+        .collect();
     Status {
         id: metrics.id,
         term: metrics.current_term,

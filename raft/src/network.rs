@@ -37,7 +37,10 @@ const WINDOW_BYTES: u32 = 4 << 20;
 /// [`ports::Connector`] uses it.
 pub fn tune(endpoint: Endpoint) -> Endpoint {
     let endpoint = tune_without_pings(endpoint);
-    endpoint.http2_keep_alive_interval(KEEPALIVE).keep_alive_timeout(KEEPALIVE).keep_alive_while_idle(true)
+    endpoint
+        .http2_keep_alive_interval(KEEPALIVE)
+        .keep_alive_timeout(KEEPALIVE)
+        .keep_alive_while_idle(true)
 }
 
 /// Like [`tune`], for a snapshot, behind which a ping could wait for any time.

@@ -78,7 +78,11 @@ impl Node {
         let reads = reads.clone();
         let snapshots = snapshots.clone();
         let peers = peers.clone();
-        let local = LocalIds { cluster_id: config.cluster_id, id: config.id, directory_id: config.directory_id };
+        let local = LocalIds {
+            cluster_id: config.cluster_id,
+            id: config.id,
+            directory_id: config.directory_id,
+        };
         RaftService::new(
             raft.clone(),
             local,
@@ -125,7 +129,11 @@ impl Node {
     /// [`ReadError::Stopped`] when it never will.
     pub async fn wait_applied(&self, index: u64) -> Result<(), ReadError> {
         let mut applied = self.inner.applied_below.clone();
-        applied.wait_for(|below| *below > index).await.map(|_| ()).map_err(|_| ReadError::Stopped)
+        applied
+            .wait_for(|below| *below > index)
+            .await
+            .map(|_| ())
+            .map_err(|_| ReadError::Stopped)
     }
 
     /// The current status, and its changes. Term, leader and membership are published at once, log positions every
@@ -174,7 +182,14 @@ impl Node {
         let status = self.inner.status.borrow().clone();
         let peers = &self.inner.peers;
         let local = self.id();
-        let others = status.membership.membership.voters.iter().flatten().copied().filter(|id| *id != local);
+        let others = status
+            .membership
+            .membership
+            .voters
+            .iter()
+            .flatten()
+            .copied()
+            .filter(|id| *id != local);
         let candidates =
             others.filter(|id| peers.last_response_at(*id).is_some() && !peers.is_short_of_disk(*id, local));
         peers.best_successor(candidates.map(|id| (id, status.replication.get(&id).copied().flatten())))

@@ -112,7 +112,9 @@ impl Membership {
 
     /// Whether the voters for which `includes` is true are a majority of each voter set.
     pub fn is_quorum(&self, includes: impl Fn(NodeId) -> bool) -> bool {
-        self.voters.iter().all(|set| 2 * set.iter().filter(|id| includes(**id)).count() > set.len())
+        self.voters
+            .iter()
+            .all(|set| 2 * set.iter().filter(|id| includes(**id)).count() > set.len())
     }
 }
 
@@ -137,7 +139,11 @@ pub struct LogEntry {
 impl LogEntry {
     /// Returns the size of the command, or 0 for other entries.
     pub fn payload_bytes(&self) -> usize {
-        if let Payload::Command(command) = &self.payload { command.len() } else { 0 }
+        if let Payload::Command(command) = &self.payload {
+            command.len()
+        } else {
+            0
+        }
     }
 }
 
@@ -275,7 +281,13 @@ impl DiskStatus {
     /// For `log_blocked`, see [`LogDisk::blocked_flag`].
     pub(crate) fn new(log_blocked: Arc<AtomicBool>) -> Self {
         let [free_bytes, free_inodes] = [u64::MAX; 2].map(AtomicU64::new);
-        Self { short: AtomicBool::new(false), free_bytes, free_inodes, reserve_bytes: AtomicU64::new(0), log_blocked }
+        Self {
+            short: AtomicBool::new(false),
+            free_bytes,
+            free_inodes,
+            reserve_bytes: AtomicU64::new(0),
+            log_blocked,
+        }
     }
 
     /// Records the free space and the configured reserve.

@@ -47,7 +47,12 @@ impl ReadIndex {
     pub(crate) fn spawn(raft: Raft, transport: Arc<Transport>, lease: Duration) -> Self {
         let [any, local] = [true, false].map(|forwards| {
             let (queue, waiting) = mpsc::channel(WAITING_MAX);
-            let round = ReadRound { raft: raft.clone(), transport: transport.clone(), lease, forwards };
+            let round = ReadRound {
+                raft: raft.clone(),
+                transport: transport.clone(),
+                lease,
+                forwards,
+            };
             crate::threads::spawn(run_rounds(round, waiting));
             queue
         });
@@ -136,7 +141,10 @@ impl ReadRound {
             return Err(ReadError::Stopped);
         }
         if self.is_ready_leader(metrics) {
-            metrics.local_committed.iter().for_each(|id| self.transport.peers.record_commit(id.index));
+            metrics
+                .local_committed
+                .iter()
+                .for_each(|id| self.transport.peers.record_commit(id.index));
             let connect = || Confirmer::new(self.transport.clone(), vote, stored.clone());
             return Ok(Role::Leader(confirmer.get_or_insert_with(connect)));
         }
@@ -159,7 +167,9 @@ impl ReadRound {
         let is_alone = || metrics.membership_config.voter_ids().all(|voter| voter == id);
         metrics.state == ServerState::Leader
             && self.leader(metrics) == Some(id)
-            && metrics.local_committed.is_some_and(|committed| committed.leader_id == metrics.vote.leader_id)
+            && metrics
+                .local_committed
+                .is_some_and(|committed| committed.leader_id == metrics.vote.leader_id)
             && (metrics.last_quorum_acked.is_none_or(|acked| acked.elapsed() < self.lease) || is_alone())
     }
 
@@ -198,7 +208,13 @@ async fn forward_to_leader(transport: &Transport, id: NodeId, leader: &Member) -
     let mut client = transport.control(id, leader).map_err(|e| no_response(e.to_string()))?;
     let committed = transport.peers.commit_guard.committed();
     let response = client.read_index(transport.request(id, leader, v1::ReadIndexRequest {}));
-    let response = with_timeout(FORWARD_TIMEOUT, response).await.map_err(|e| no_response(e.message().to_owned()))?;
-    transport.peers.commit_guard.check_read_index(response.index, committed).map_err(|_| ReadError::Stopped)?;
+    let response = with_timeout(FORWARD_TIMEOUT, response)
+        .await
+        .map_err(|e| no_response(e.message().to_owned()))?;
+    transport
+        .peers
+        .commit_guard
+        .check_read_index(response.index, committed)
+        .map_err(|_| ReadError::Stopped)?;
     Ok(response.index)
 }

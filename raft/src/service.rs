@@ -70,7 +70,11 @@ impl RaftService {
     ) -> WithProgress<RaftServer<Self>> {
         let receiver = SnapshotReceiver::new(raft.clone(), snapshots, verifier, peers.clone());
         let server = RaftServer::new(Self { raft, local, release, reads, peers, receiver });
-        WithProgress(server.max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX))
+        WithProgress(
+            server
+                .max_decoding_message_size(MESSAGE_BYTES_MAX)
+                .max_encoding_message_size(MESSAGE_BYTES_MAX),
+        )
     }
 
     /// Accepts an append stream, and announces this member's release.
@@ -139,7 +143,10 @@ fn check_identity(membership: &crate::types::Membership, from: NodeId, peer: &Pe
 }
 
 fn metadata_u64(metadata: &MetadataMap, key: &str) -> Result<u64, Status> {
-    let value = metadata.get(key).and_then(|value| value.to_str().ok()).and_then(|value| value.parse().ok());
+    let value = metadata
+        .get(key)
+        .and_then(|value| value.to_str().ok())
+        .and_then(|value| value.parse().ok());
     value.ok_or_else(|| Status::invalid_argument(format!("metadata {key} is missing or not a number")))
 }
 
@@ -198,7 +205,11 @@ fn confirm_reads(
     peers: Arc<Peers>,
 ) -> impl Stream<Item = Result<v1::AppendResponse, Status>> {
     requests.take_until(peers.saved_vote.closed()).map(move |request| {
-        let result = match peers.saved_vote.newer_than(sender_vote(request?.vote, from)?).map_err(stopped)? {
+        let result = match peers
+            .saved_vote
+            .newer_than(sender_vote(request?.vote, from)?)
+            .map_err(stopped)?
+        {
             Some(newer) => AppendResult::HigherVote(vote_to_wire(newer)),
             None => AppendResult::Matched(v1::append_response::Matched::default()),
         };
@@ -217,7 +228,9 @@ struct IncomingAppends {
 
 impl IncomingAppends {
     async fn next(&mut self) -> Result<Option<AppendEntriesRequest<TypeConfig>>, Status> {
-        let Some(message) = self.input.try_next().await? else { return Ok(None) };
+        let Some(message) = self.input.try_next().await? else {
+            return Ok(None);
+        };
         let prev_digest = message.prev_digest;
         let request = append_from_wire(message, self.from)?;
         let checked = self.peers.commit_guard.check(&request, prev_digest, &self.peers.saved_vote);
@@ -244,8 +257,10 @@ impl v1::raft_server::Raft for RaftService {
         let arrivals = request.extensions().get::<Arrivals>().cloned();
         let is_for_reads = request.metadata().contains_key(header::READS);
         let counters = ByteCounters::new(from);
-        let input =
-            request.into_inner().inspect_ok(move |request| counters.record_received(request.encoded_len())).boxed();
+        let input = request
+            .into_inner()
+            .inspect_ok(move |request| counters.record_received(request.encoded_len()))
+            .boxed();
         if is_for_reads {
             return Ok(self.announce(from, confirm_reads(input, from, self.peers.clone())));
         }
@@ -294,7 +309,11 @@ impl v1::raft_server::Raft for RaftService {
             // needs that only to protect reads under a lease, so the transfer overrides the lease of any leader.
             rpc.leadership_transfer_from = core_state::read(&self.raft, |state| *state.vote_ref()).await;
         }
-        let response = if message.pre { self.raft.pre_vote(rpc).await } else { self.raft.vote(rpc).await };
+        let response = if message.pre {
+            self.raft.pre_vote(rpc).await
+        } else {
+            self.raft.vote(rpc).await
+        };
         let response = response.map_err(stopped)?;
         Ok(Response::new(v1::VoteResponse {
             vote: Some(vote_to_wire(response.vote)),
@@ -309,7 +328,10 @@ impl v1::raft_server::Raft for RaftService {
         request: Request<Streaming<v1::RaftSnapshotChunk>>,
     ) -> Result<Response<v1::VoteState>, Status> {
         let from = self.authenticate(&request)?;
-        let name = request.extensions().get::<PeerIdentity>().map_or_else(String::new, |peer| peer.name.clone());
+        let name = request
+            .extensions()
+            .get::<PeerIdentity>()
+            .map_or_else(String::new, |peer| peer.name.clone());
         let mut stream = request.into_inner();
         let snapshot_header = snapshot::SnapshotHeader::read(&mut stream).await?;
         let vote = sender_vote(Some(snapshot_header.vote), from)?;
@@ -372,7 +394,10 @@ mod tests {
     #[test]
     fn sender_certificate_must_match_claimed_member() {
         let member = |name: &str| Member { name: name.into(), ..Member::default() };
-        let nameless = Member { directory_id: ports::NO_DIRECTORY, ..member(&Member::placeholder_name(4)) };
+        let nameless = Member {
+            directory_id: ports::NO_DIRECTORY,
+            ..member(&Member::placeholder_name(4))
+        };
         let membership = crate::types::Membership::new(
             vec![[1, 2].into()],
             std::collections::BTreeMap::from([(1, member("a")), (2, member("b")), (4, nameless)]),
@@ -396,7 +421,12 @@ mod tests {
             payload: Some(v1::log_entry::Payload::Blank(v1::log_entry::Blank {})),
         };
         let prev = Some(v1::LogId { term: 1, node_id: 7, index: 4 });
-        let good = v1::AppendRequest { vote, prev, entries: vec![entry(5), entry(6)], ..Default::default() };
+        let good = v1::AppendRequest {
+            vote,
+            prev,
+            entries: vec![entry(5), entry(6)],
+            ..Default::default()
+        };
         let check = |request: v1::AppendRequest| append_from_wire(request, 7).map(|_| ());
         assert!(check(good.clone()).is_ok());
         assert!(check(v1::AppendRequest { vote: None, ..good.clone() }).is_err());

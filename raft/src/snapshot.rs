@@ -56,7 +56,10 @@ impl SnapshotDir {
         for path in walk(&self.path)?.files {
             let size_bytes = fs::metadata(&path)?.len();
             let name = path.strip_prefix(&self.path).map_err(io::Error::other)?;
-            let name = name.to_str().ok_or_else(|| io::Error::other("a file name is not UTF-8"))?.to_owned();
+            let name = name
+                .to_str()
+                .ok_or_else(|| io::Error::other("a file name is not UTF-8"))?
+                .to_owned();
             if name != META_FILE {
                 files.push(v1::SnapshotFile { name, size_bytes });
             }
@@ -117,7 +120,9 @@ impl SnapshotStore {
             let name = entry.file_name();
             let name = name.to_string_lossy();
             let meta = if name.starts_with(FINISHED_PREFIX) {
-                read_meta(&path).inspect_err(|e| tracing::warn!("removing {}: {e}", path.display())).ok()
+                read_meta(&path)
+                    .inspect_err(|e| tracing::warn!("removing {}: {e}", path.display()))
+                    .ok()
             } else if name.starts_with(PARTIAL_PREFIX) {
                 None
             } else {
@@ -156,7 +161,10 @@ impl SnapshotStore {
     pub(crate) fn publish(&self, dir: SnapshotDir, meta: SnapshotMeta) -> io::Result<Arc<SnapshotDir>> {
         write_meta(&dir.path, &meta)?;
         let DirListing { files, dirs } = walk(&dir.path)?;
-        files.iter().chain(dirs.iter().rev()).try_for_each(|path| File::open(path)?.sync_all())?;
+        files
+            .iter()
+            .chain(dirs.iter().rev())
+            .try_for_each(|path| File::open(path)?.sync_all())?;
 
         let mut current = self.current.lock();
         if let Some((old, dir)) = current.as_ref()
@@ -180,7 +188,10 @@ impl SnapshotStore {
 pub fn last_snapshot_entry(root: &Path) -> Option<ports::LogId> {
     let entries = fs::read_dir(root).ok()?.flatten();
     let finished = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(FINISHED_PREFIX));
-    finished.filter_map(|entry| read_meta(&entry.path()).ok()?.last_log_id).max().map(Into::into)
+    finished
+        .filter_map(|entry| read_meta(&entry.path()).ok()?.last_log_id)
+        .max()
+        .map(Into::into)
 }
 
 /// Validates a file list received from a peer.
@@ -203,7 +214,10 @@ pub(crate) fn check_files(files: &[v1::SnapshotFile]) -> Result<(), String> {
         }
     }
     let slash_offsets = |name: &'_ str| name.match_indices('/').map(|(offset, _)| offset).collect::<Vec<_>>();
-    match names.iter().find(|name| slash_offsets(name).into_iter().any(|offset| names.contains(&name[..offset]))) {
+    match names
+        .iter()
+        .find(|name| slash_offsets(name).into_iter().any(|offset| names.contains(&name[..offset])))
+    {
         Some(name) => Err(format!("file {name:?} is below another file")),
         None => Ok(()),
     }
@@ -232,7 +246,9 @@ pub(crate) fn meta_from_wire(meta: v1::SnapshotMeta) -> Result<SnapshotMeta, Str
     let membership = ports::StoredMembership::from(meta.membership.unwrap_or_default());
     Ok(SnapshotMeta {
         last_log_id: meta.last.map(|id| ports::LogId::from(id).into()),
-        last_membership: membership.try_into().map_err(|e: crate::types::InvalidMembership| e.to_string())?,
+        last_membership: membership
+            .try_into()
+            .map_err(|e: crate::types::InvalidMembership| e.to_string())?,
     })
 }
 

@@ -58,7 +58,11 @@ pub fn spawn_blocking<T: Send + 'static>(
 }
 
 fn spawn_blocking_boxed(call: Box<dyn FnOnce() -> Erased + Send>) -> JoinHandle<Erased> {
-    if CONFINED.get() { tokio::spawn(async { call() }) } else { tokio::task::spawn_blocking(call) }
+    if CONFINED.get() {
+        tokio::spawn(async { call() })
+    } else {
+        tokio::task::spawn_blocking(call)
+    }
 }
 
 /// Like [`spawn_blocking`], for work that also waits for other tasks.
@@ -108,7 +112,10 @@ pub fn may_block<T>(call: impl FnOnce() -> T) -> T {
 /// again afterwards.
 pub(crate) fn catch_panic<T>(call: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
     catch_unwind(AssertUnwindSafe(call)).unwrap_or_else(|panic| {
-        let message = panic.downcast_ref::<&str>().copied().or(panic.downcast_ref::<String>().map(String::as_str));
+        let message = panic
+            .downcast_ref::<&str>()
+            .copied()
+            .or(panic.downcast_ref::<String>().map(String::as_str));
         Err(io::Error::other(format!("panic: {}", message.unwrap_or("unknown cause"))))
     })
 }
@@ -127,7 +134,10 @@ impl Worker {
             return Ok(Self::Confined(spawn(work)));
         }
         let runtime = Handle::current();
-        thread::Builder::new().name(name.into()).spawn(move || runtime.block_on(work)).map(Self::Thread)
+        thread::Builder::new()
+            .name(name.into())
+            .spawn(move || runtime.block_on(work))
+            .map(Self::Thread)
     }
 
     /// Waits for the work to end. Returns false if it panicked.

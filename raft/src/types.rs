@@ -74,19 +74,30 @@ impl From<ports::LogId> for LogId {
 
 impl From<LogId> for ports::LogId {
     fn from(id: LogId) -> Self {
-        Self { term: id.leader_id.term, node_id: id.leader_id.node_id, index: id.index }
+        Self {
+            term: id.leader_id.term,
+            node_id: id.leader_id.node_id,
+            index: id.index,
+        }
     }
 }
 
 impl From<ports::Vote> for Vote {
     fn from(vote: ports::Vote) -> Self {
-        Self { leader_id: LeaderId { term: vote.term, node_id: vote.node_id }, committed: vote.committed }
+        Self {
+            leader_id: LeaderId { term: vote.term, node_id: vote.node_id },
+            committed: vote.committed,
+        }
     }
 }
 
 impl From<Vote> for ports::Vote {
     fn from(vote: Vote) -> Self {
-        Self { term: vote.leader_id.term, node_id: vote.leader_id.node_id, committed: vote.committed }
+        Self {
+            term: vote.leader_id.term,
+            node_id: vote.leader_id.node_id,
+            committed: vote.committed,
+        }
     }
 }
 
@@ -101,7 +112,10 @@ impl From<Membership> for ports::Membership {
 
 impl From<StoredMembership> for ports::StoredMembership {
     fn from(stored: StoredMembership) -> Self {
-        Self { log_id: stored.log_id().map(Into::into), membership: stored.membership().clone().into() }
+        Self {
+            log_id: stored.log_id().map(Into::into),
+            membership: stored.membership().clone().into(),
+        }
     }
 }
 

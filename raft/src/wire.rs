@@ -23,13 +23,21 @@ impl From<v1::LogId> for LogId {
 
 impl From<Vote> for v1::VoteState {
     fn from(vote: Vote) -> Self {
-        Self { term: vote.term, node_id: vote.node_id, committed: vote.committed }
+        Self {
+            term: vote.term,
+            node_id: vote.node_id,
+            committed: vote.committed,
+        }
     }
 }
 
 impl From<v1::VoteState> for Vote {
     fn from(vote: v1::VoteState) -> Self {
-        Self { term: vote.term, node_id: vote.node_id, committed: vote.committed }
+        Self {
+            term: vote.term,
+            node_id: vote.node_id,
+            committed: vote.committed,
+        }
     }
 }
 
@@ -69,7 +77,10 @@ impl From<v1::Membership> for Membership {
 
 impl From<StoredMembership> for v1::StoredMembership {
     fn from(stored: StoredMembership) -> Self {
-        Self { log_id: stored.log_id.map(Into::into), membership: Some(stored.membership.into()) }
+        Self {
+            log_id: stored.log_id.map(Into::into),
+            membership: Some(stored.membership.into()),
+        }
     }
 }
 
@@ -104,7 +115,10 @@ impl TryFrom<v1::LogEntry> for LogEntry {
             Wire::Command(bytes) => Payload::Command(bytes),
             Wire::Membership(membership) => Payload::Membership(membership.into()),
         };
-        Ok(Self { id: entry.id.ok_or(MissingField("entry id"))?.into(), payload })
+        Ok(Self {
+            id: entry.id.ok_or(MissingField("entry id"))?.into(),
+            payload,
+        })
     }
 }
 

@@ -61,7 +61,10 @@ pub async fn identify(
             server.close().await;
         }
         if called.is_cancelled() {
-            return Err(Error::FormerPeers { name: config.name.clone(), directory: directory.root().to_path_buf() });
+            return Err(Error::FormerPeers {
+                name: config.name.clone(),
+                directory: directory.root().to_path_buf(),
+            });
         }
         identity
     } else {

@@ -207,12 +207,20 @@ impl Config {
 
     pub fn advertised_peer_urls(&self) -> Vec<String> {
         let given = &self.initial_advertise_peer_urls;
-        if given.is_empty() { self.listen_peer_urls.clone() } else { given.clone() }
+        if given.is_empty() {
+            self.listen_peer_urls.clone()
+        } else {
+            given.clone()
+        }
     }
 
     pub fn advertised_client_urls(&self) -> Vec<String> {
         let given = &self.advertise_client_urls;
-        if given.is_empty() { self.listen_client_urls.clone() } else { given.clone() }
+        if given.is_empty() {
+            self.listen_client_urls.clone()
+        } else {
+            given.clone()
+        }
     }
 
     /// Returns the initial members' peer URLs by name.
@@ -287,7 +295,9 @@ fn hours(count: u32) -> Duration {
 }
 
 fn parse_retention(text: &str) -> Result<Retention, String> {
-    text.parse().map(Retention::Revisions).or_else(|_| parse_duration(text).map(Retention::Period))
+    text.parse()
+        .map(Retention::Revisions)
+        .or_else(|_| parse_duration(text).map(Retention::Period))
 }
 
 fn parse_quota(text: &str) -> Result<u64, ParseIntError> {
@@ -307,5 +317,6 @@ fn parse_request_limit(text: &str) -> Result<u64, String> {
 }
 
 fn parse_snapshot_count(text: &str) -> Result<u64, ParseIntError> {
-    text.parse().map(|count| if count == 0 { DEFAULT_SNAPSHOT_COUNT } else { count })
+    text.parse()
+        .map(|count| if count == 0 { DEFAULT_SNAPSHOT_COUNT } else { count })
 }

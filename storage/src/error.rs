@@ -55,7 +55,11 @@ impl Error {
     /// Adds the remedy to an error that reports damaged data. Raft passes such errors on as text.
     pub(crate) fn with_remedy(self, name: &str, directory: &std::path::Path) -> Self {
         match self.to_string().contains("data directory is corrupt") {
-            true => Self::Damaged { cause: Box::new(self), name: name.to_owned(), directory: directory.to_path_buf() },
+            true => Self::Damaged {
+                cause: Box::new(self),
+                name: name.to_owned(),
+                directory: directory.to_path_buf(),
+            },
             false => self,
         }
     }

@@ -76,7 +76,9 @@ impl History {
     /// # Errors
     /// As [`propose`].
     pub async fn raise_revision(&self, revision: u64) -> Result<(), ProposeError> {
-        propose(&self.node, command::Body::RaiseRevision(command::RaiseRevision { revision })).await.map(drop)
+        propose(&self.node, command::Body::RaiseRevision(command::RaiseRevision { revision }))
+            .await
+            .map(drop)
     }
 
     /// Begins a new history with the current data, above `seen` and every other revision that was ever in use.

@@ -54,8 +54,15 @@ impl Machine {
         check_state("the stored state", state.feature_level)?;
         engine.tune(state.used_bytes());
         let store = Arc::new(Store::new(engine.clone(), &state, progress(&state, &applied)));
-        let machine =
-            Self { location, engine, state, cache: KeyCache::default(), applied, store: store.clone(), format: None };
+        let machine = Self {
+            location,
+            engine,
+            state,
+            cache: KeyCache::default(),
+            applied,
+            store: store.clone(),
+            format: None,
+        };
         Ok((machine, store))
     }
 
@@ -79,7 +86,10 @@ impl Machine {
     /// # Errors
     /// Storage failures.
     pub(crate) fn track_prefix_quotas(&mut self, quotas: PrefixQuotas) -> engine::Result<()> {
-        self.store.prefix_quotas.get_or_init(|| Arc::new(quotas)).recount(self.engine.as_ref().as_ref())
+        self.store
+            .prefix_quotas
+            .get_or_init(|| Arc::new(quotas))
+            .recount(self.engine.as_ref().as_ref())
     }
 
     /// Prepares the data directory for a state at `level`, before that state is written.
@@ -182,7 +192,9 @@ impl StateMachine for Machine {
 
     fn apply(&mut self, entries: &[LogEntry]) -> io::Result<Vec<CommandResult>> {
         metrics::histogram!("kuorum_apply_entries").record(entries.len() as f64);
-        self.apply_entries(entries).inspect_err(|error| self.store.stop_if_corrupt(error)).map_err(io::Error::other)
+        self.apply_entries(entries)
+            .inspect_err(|error| self.store.stop_if_corrupt(error))
+            .map_err(io::Error::other)
     }
 
     fn snapshot(&mut self, directory: &Path) -> io::Result<Box<dyn SnapshotBuild>> {

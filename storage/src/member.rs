@@ -104,8 +104,10 @@ impl Member {
         let directory_id = directory.id()?;
         let restore_mark = directory.restore_mark();
         let leftovers = LeftoverCheck::new(store.clone(), identity.cluster_id, directory_id, restore_mark.read()?);
-        let node_config =
-            NodeConfig { metadata: Some(leftovers.clone()), ..node_config(config, &identity, &directory)? };
+        let node_config = NodeConfig {
+            metadata: Some(leftovers.clone()),
+            ..node_config(config, &identity, &directory)?
+        };
         let node = Arc::new(Node::start(node_config, log, Box::new(machine), connector.clone()).await?);
         let was_initialized = node.is_initialized().await?;
         let identity = initialize_cluster(config, &directory, identity, &node).await?;
@@ -158,7 +160,10 @@ impl Member {
             fences.clone(),
             proposer,
             history.clone(),
-            Peering { connector: connector.clone(), cluster_id: identity.cluster_id },
+            Peering {
+                connector: connector.clone(),
+                cluster_id: identity.cluster_id,
+            },
             streams.clone(),
         )
         .with_request_limit(config.max_request_bytes);
@@ -256,7 +261,10 @@ async fn initialize_cluster(config: &Config, directory: &DataDir, identity: Iden
     if (identity.founders.is_empty() && !is_alone) || node.is_initialized().await? {
         return Ok(identity);
     }
-    let local_founder = Founder { directory_id: directory.id()?, client_urls: config.advertised_client_urls() };
+    let local_founder = Founder {
+        directory_id: directory.id()?,
+        client_urls: config.advertised_client_urls(),
+    };
     let founders = match is_alone {
         true => BTreeMap::from([(identity.name.clone(), local_founder)]),
         false => identity.founders.clone(),

@@ -42,7 +42,10 @@ pub fn recorder() -> &'static PrometheusRecorder {
     RECORDER.get_or_init(|| {
         let builder = PrometheusBuilder::new();
         let builder = builder.set_buckets_for_metric(Matcher::Suffix("_seconds".into()), FSYNC_BUCKETS);
-        builder.and_then(|b| b.set_buckets(COUNT_BUCKETS)).unwrap_or_default().build_recorder()
+        builder
+            .and_then(|b| b.set_buckets(COUNT_BUCKETS))
+            .unwrap_or_default()
+            .build_recorder()
     })
 }
 
@@ -59,7 +62,9 @@ fn describe() {
 }
 
 fn description(name: &str) -> Option<&'static str> {
-    METRICS_TABLE.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')?.rsplit('\t').next())
+    METRICS_TABLE
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')?.rsplit('\t').next())
 }
 
 /// Installs the recorder, unless the process has one. Call before the first metric is recorded.
@@ -126,7 +131,9 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
     let counters = source.store.counters();
     let status = source.node.status().borrow().clone();
     let store = source.store.clone();
-    let size = kuorum_raft::threads::spawn_blocking(move || store.size_bytes()).await.unwrap_or_default();
+    let size = kuorum_raft::threads::spawn_blocking(move || store.size_bytes())
+        .await
+        .unwrap_or_default();
     let committed = status.committed.map_or(0, |id| id.index);
     let gauges: [(&'static str, u64); 14] = [
         ("etcd_server_has_leader", u64::from(status.leader.is_some())),
@@ -169,7 +176,9 @@ async fn render(State(source): State<MetricsSource>, extensions: Extensions) -> 
         return text;
     }
     // A confined certificate must not learn the names and sizes of the other clusters.
-    text.split_inclusive('\n').filter(|line| !line.contains("kuorum_prefix_")).collect()
+    text.split_inclusive('\n')
+        .filter(|line| !line.contains("kuorum_prefix_"))
+        .collect()
 }
 
 /// Updates the metrics for replication lag, snapshot transfers and disk space.
@@ -192,7 +201,9 @@ fn render_progress(node: &Node) {
     let transfers = node.transfers();
     let remaining = |direction: Direction| {
         let matching = transfers.iter().filter(move |transfer| transfer.direction == direction);
-        matching.map(|transfer| transfer.bytes_total.saturating_sub(transfer.bytes_done)).sum::<u64>()
+        matching
+            .map(|transfer| transfer.bytes_total.saturating_sub(transfer.bytes_done))
+            .sum::<u64>()
     };
     metrics::gauge!("kuorum_snapshot_send_left_bytes").set(remaining(Direction::Sending) as f64);
     metrics::gauge!("kuorum_snapshot_receive_left_bytes").set(remaining(Direction::Receiving) as f64);

@@ -89,8 +89,14 @@ impl Tenants {
 
     /// Counts a connection against its tenant, if it has one. Returns `None` if that has too many.
     pub fn admit(&self, connection: Connection) -> Option<Connection> {
-        let Some(tenant) = connection.prefix().map(|prefix| self.get(prefix)) else { return Some(connection) };
-        let slot = tenant.connections.clone().try_acquire_owned().inspect_err(|_| tenant.log_refusal("connections"));
+        let Some(tenant) = connection.prefix().map(|prefix| self.get(prefix)) else {
+            return Some(connection);
+        };
+        let slot = tenant
+            .connections
+            .clone()
+            .try_acquire_owned()
+            .inspect_err(|_| tenant.log_refusal("connections"));
         Some(connection.holding(slot.ok()?))
     }
 }

@@ -11,7 +11,9 @@ pub use self::throttle::Throttle;
 
 /// Returns the microseconds since the Unix epoch.
 pub fn wall_clock_us() -> u64 {
-    let now_us = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |since| since.as_micros());
+    let now_us = SystemTime::now()
+        .duration_since(UNIX_EPOCH)
+        .map_or(0, |since| since.as_micros());
     u64::try_from(now_us).unwrap_or(u64::MAX)
 }
 

@@ -80,10 +80,19 @@ impl Tls {
             roots: roots.clone(),
             identity: settings.client.load()?,
         };
-        let revocations =
-            settings.allowed.crl.as_ref().map(|path| load("revocation list", path, RevocationList::parse));
+        let revocations = settings
+            .allowed
+            .crl
+            .as_ref()
+            .map(|path| load("revocation list", path, RevocationList::parse));
 
-        Ok(Self { settings, roots, server, client, revocations: revocations.transpose()? })
+        Ok(Self {
+            settings,
+            roots,
+            server,
+            client,
+            revocations: revocations.transpose()?,
+        })
     }
 
     pub fn client(&self) -> &GrpcClient {
@@ -118,7 +127,8 @@ impl Tls {
     pub fn identify(&self, session: &CommonState, side: Purpose) -> io::Result<Remote> {
         let chain = session.peer_certificates().unwrap_or_default();
         let (leaf, intermediates) = chain.split_first().ok_or_else(|| io::Error::other("no certificate"))?;
-        self.verify(leaf, intermediates, side).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+        self.verify(leaf, intermediates, side)
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
     }
 
     fn verify(
@@ -132,7 +142,11 @@ impl Tls {
 
         let rejection = |reason| rustls::Error::General(format!("certificate {:?} {reason}", identity.name));
         self.settings.allowed.check_names(&identity.name, leaf).map_err(rejection)?;
-        if self.revocations.as_ref().is_some_and(|list| path.is_revoked_by(&list.current())) {
+        if self
+            .revocations
+            .as_ref()
+            .is_some_and(|list| path.is_revoked_by(&list.current()))
+        {
             return Err(rejection("is revoked"));
         }
         Ok(Remote { identity, path })

@@ -70,9 +70,16 @@ struct Ring {
 impl Ring {
     fn evict(&mut self) {
         let subscriptions = self.subscriptions.iter().filter_map(Weak::upgrade);
-        let first_unread = subscriptions.map(|s| s.first_unread.load(Ordering::Relaxed)).min().unwrap_or(u64::MAX);
+        let first_unread = subscriptions
+            .map(|s| s.first_unread.load(Ordering::Relaxed))
+            .min()
+            .unwrap_or(u64::MAX);
         while let Some(oldest) = self.txns.front() {
-            let bytes_max = if oldest.revision < first_unread { RING_BYTES_MIN } else { RING_BYTES_MAX };
+            let bytes_max = if oldest.revision < first_unread {
+                RING_BYTES_MIN
+            } else {
+                RING_BYTES_MAX
+            };
             if self.bytes <= bytes_max && self.txns.len() <= RING_TXNS_MAX {
                 break;
             }
@@ -91,8 +98,17 @@ impl Hub {
     pub fn new(progress: Progress) -> Self {
         let floor = progress.revision;
         let newest = progress.revision;
-        let ring = Ring { txns: VecDeque::new(), bytes: 0, floor, newest, subscriptions: Vec::new() };
-        Self { ring: RwLock::new(ring), progress: watch::Sender::new(progress) }
+        let ring = Ring {
+            txns: VecDeque::new(),
+            bytes: 0,
+            floor,
+            newest,
+            subscriptions: Vec::new(),
+        };
+        Self {
+            ring: RwLock::new(ring),
+            progress: watch::Sender::new(progress),
+        }
     }
 
     /// Subscribes to the events under `prefix`, until the result is dropped.
@@ -137,7 +153,10 @@ impl Hub {
         ring.bytes = 0;
         ring.floor = progress.revision;
         ring.newest = progress.revision;
-        ring.subscriptions.iter().filter_map(Weak::upgrade).for_each(|subscription| subscription.notify(0));
+        ring.subscriptions
+            .iter()
+            .filter_map(Weak::upgrade)
+            .for_each(|subscription| subscription.notify(0));
         drop(ring);
         self.progress.send_replace(progress);
     }
@@ -146,7 +165,13 @@ impl Hub {
     /// ones that have nothing for the subscription may be left out. `after` must not decrease between calls.
     pub fn read_after(&self, subscription: &Subscription, after: u64, bytes_max: usize) -> RingRead {
         let ring = self.ring.read();
-        let after = after.max(subscription.first_unread.load(Ordering::Relaxed).saturating_sub(1).min(ring.newest));
+        let after = after.max(
+            subscription
+                .first_unread
+                .load(Ordering::Relaxed)
+                .saturating_sub(1)
+                .min(ring.newest),
+        );
         if after < ring.floor {
             return RingRead::Behind;
         }
@@ -164,7 +189,9 @@ impl Hub {
         if let Some(last) = txns.last() {
             up_to = last.revision;
         }
-        subscription.first_unread.store(if up_to < ring.newest { up_to + 1 } else { u64::MAX }, Ordering::Relaxed);
+        subscription
+            .first_unread
+            .store(if up_to < ring.newest { up_to + 1 } else { u64::MAX }, Ordering::Relaxed);
         RingRead::Events { txns, up_to }
     }
 

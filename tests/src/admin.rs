@@ -47,9 +47,16 @@ impl Admin {
     fn curl(&self, path: &str, flags: &[&str], input: &str) -> Result<Response> {
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--noproxy", "*", "--max-time", &wait::TIMEOUT.as_secs().to_string()]);
-        curl.current_dir(&self.pki).args(["--cacert", "ca.crt", "--cert", "admin.crt", "--key", "admin.key"]);
-        curl.args(["--write-out", "\n%{http_code}"]).args(flags).arg(format!("{}{path}", self.url));
-        let mut curl = curl.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().context("start curl")?;
+        curl.current_dir(&self.pki)
+            .args(["--cacert", "ca.crt", "--cert", "admin.crt", "--key", "admin.key"]);
+        curl.args(["--write-out", "\n%{http_code}"])
+            .args(flags)
+            .arg(format!("{}{path}", self.url));
+        let mut curl = curl
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .spawn()
+            .context("start curl")?;
         curl.stdin.take().context("curl's input")?.write_all(input.as_bytes())?;
         let output = String::from_utf8(curl.wait_with_output()?.stdout)?;
         let (body, code) = output.rsplit_once('\n').context("a status code")?;

@@ -29,12 +29,21 @@ impl Backup {
     /// Describes a backup in `dir/backup`, without starting it.
     pub fn new(dir: &Path, endpoints: &[String]) -> Self {
         let location = dir.join("backup").display().to_string();
-        Self { location, env: Vec::new(), log: "backup.log", dir: dir.to_path_buf(), endpoints: endpoints.join(",") }
+        Self {
+            location,
+            env: Vec::new(),
+            log: "backup.log",
+            dir: dir.to_path_buf(),
+            endpoints: endpoints.join(","),
+        }
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut ctl = Command::new(paths::kuorum());
-        ctl.current_dir(&self.dir).env_clear().envs(self.env.iter().cloned()).stdin(Stdio::null());
+        ctl.current_dir(&self.dir)
+            .env_clear()
+            .envs(self.env.iter().cloned())
+            .stdin(Stdio::null());
         ctl.args(["ctl", "--cert=pki/store/backup.crt", "--key=pki/store/backup.key", "--write-out=json"]);
         ctl.args(["--endpoints", &self.endpoints]).args(arguments);
         ctl
@@ -99,7 +108,11 @@ pub fn expect_other_cluster_is_refused(location: &str) -> Result<()> {
          --trusted-ca-file=pki/store/ca.crt --cert-file=pki/store/default.crt --key-file=pki/store/default.key"
     ));
     let _member = Process::start("the other store", member, &dir.path().join("store.log"))?;
-    let mut process = Backup { location: location.into(), ..Backup::new(dir.path(), &[client_url]) }.start(&[])?;
+    let mut process = Backup {
+        location: location.into(),
+        ..Backup::new(dir.path(), &[client_url])
+    }
+    .start(&[])?;
     let is_refused = !process.wait()?.success() && process.output().contains("the backup of another cluster");
     ensure!(is_refused, "{}", process.output());
     Ok(())
@@ -113,7 +126,9 @@ pub fn lose_first_change(directory: &Path, range: &Value) -> Result<bool> {
     let mut has_later = false;
     for entry in directory.read_dir()? {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        let Some((kind, numbers)) = name.strip_prefix(&chain).and_then(|rest| rest.split_once('-')) else { continue };
+        let Some((kind, numbers)) = name.strip_prefix(&chain).and_then(|rest| rest.split_once('-')) else {
+            continue;
+        };
         let numbers: Vec<u64> = numbers.split(['-', '.']).filter_map(|word| word.parse().ok()).collect();
         match (kind, &numbers[..]) {
             ("changes", &[start, ..]) if start > first => has_later = true,
@@ -128,10 +143,17 @@ pub fn lose_first_change(directory: &Path, range: &Value) -> Result<bool> {
 
 /// Returns the last range in the output of `backup list`, or null.
 pub fn last_range(listed: &Value) -> Value {
-    listed["ranges"].as_array().and_then(|ranges| ranges.last()).cloned().unwrap_or_default()
+    listed["ranges"]
+        .as_array()
+        .and_then(|ranges| ranges.last())
+        .cloned()
+        .unwrap_or_default()
 }
 
 /// Creates a ConfigMap, and returns its revision.
 pub fn create(kubectl: &Kubectl, name: &str) -> Result<u64> {
-    Ok(kubectl.run(&["create", "configmap", name, "--output=jsonpath={.metadata.resourceVersion}"])?.trim().parse()?)
+    Ok(kubectl
+        .run(&["create", "configmap", name, "--output=jsonpath={.metadata.resourceVersion}"])?
+        .trim()
+        .parse()?)
 }

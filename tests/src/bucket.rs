@@ -53,7 +53,10 @@ fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
 impl MockBucket {
     /// Starts an empty bucket without restrictions.
     pub fn start() -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()?;
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0"))?;
         let state = Arc::<Mutex<State>>::default();
         let url = format!("http://{}", listener.local_addr()?);
@@ -71,7 +74,10 @@ impl MockBucket {
     /// Returns the `AWS_*` variables.
     pub fn env(&self) -> Vec<(&'static str, String)> {
         let credentials = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY"].map(|name| (name, "test".to_owned()));
-        credentials.into_iter().chain([("AWS_ENDPOINT_URL", self.url.clone())]).collect()
+        credentials
+            .into_iter()
+            .chain([("AWS_ENDPOINT_URL", self.url.clone())])
+            .collect()
     }
 
     /// Replaces the restrictions.
@@ -87,7 +93,9 @@ async fn serve(state: Arc<Mutex<State>>, request: Request<Incoming>) -> Result<R
         (status, format!("<Error><Code>{code}</Code><Message>mock</Message></Error>").into())
     });
     let response = Response::builder().status(status).header("etag", "\"0\"");
-    Ok(response.header("last-modified", "Thu, 01 Jan 2026 00:00:00 GMT").body(Full::new(body))?)
+    Ok(response
+        .header("last-modified", "Thu, 01 Jan 2026 00:00:00 GMT")
+        .body(Full::new(body))?)
 }
 
 impl State {

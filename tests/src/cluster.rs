@@ -49,8 +49,18 @@ impl Cluster {
 
     fn launch((stores, apiservers): (usize, usize), flags: &[String], env: &[(&str, &str)]) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("kuorum-cluster-").tempdir()?;
-        let env = env.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let cluster = Self { dir, stores, apiservers, ports: Ports::reserve()?, flags: flags.to_vec(), env };
+        let env = env
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        let cluster = Self {
+            dir,
+            stores,
+            apiservers,
+            ports: Ports::reserve()?,
+            flags: flags.to_vec(),
+            env,
+        };
         cluster.up()?;
         cluster.wait_for_histories()?;
         if cluster.runs_all_controllers() {
@@ -125,7 +135,8 @@ impl Cluster {
     pub fn issue_member_certificate(&self, name: &str) -> Result<Vec<String>> {
         let pki = self.dir.path().join("pki");
         let mut init = Command::new(paths::kuorum());
-        init.args(["pki", "init", &format!("--member={name}=127.0.0.1"), "--dir"]).arg(&pki);
+        init.args(["pki", "init", &format!("--member={name}=127.0.0.1"), "--dir"])
+            .arg(&pki);
         script::run("kuorum pki init", &mut init)?;
         let store = pki.join("store").display().to_string();
         let flags = [
@@ -133,7 +144,10 @@ impl Cluster {
             format!("key-file={store}/{name}.key"),
             format!("trusted-ca-file={store}/ca.crt"),
         ];
-        Ok(flags.iter().flat_map(|flag| [format!("--{flag}"), format!("--peer-{flag}")]).collect())
+        Ok(flags
+            .iter()
+            .flat_map(|flag| [format!("--{flag}"), format!("--peer-{flag}")])
+            .collect())
     }
 
     /// Runs `kuorum ctl -w json` against all members with the operator's certificate.
@@ -141,8 +155,12 @@ impl Cluster {
         let store = self.dir.path().join("pki/store");
         let mut ctl = Command::new(paths::kuorum());
         ctl.arg("ctl").arg("--cacert").arg(store.join("ca.crt"));
-        ctl.arg("--cert").arg(store.join("operator.crt")).arg("--key").arg(store.join("operator.key"));
-        ctl.args(["--endpoints", &self.endpoints().join(","), "--write-out", "json"]).args(arguments);
+        ctl.arg("--cert")
+            .arg(store.join("operator.crt"))
+            .arg("--key")
+            .arg(store.join("operator.key"));
+        ctl.args(["--endpoints", &self.endpoints().join(","), "--write-out", "json"])
+            .args(arguments);
         let output = ctl.stdin(Stdio::null()).output().context("start kuorum ctl")?;
         // The command fails if any member is down, but still prints the responses of the others.
         let stdout = String::from_utf8_lossy(&output.stdout);
@@ -153,7 +171,9 @@ impl Cluster {
 
     /// Client URLs of the members.
     pub fn endpoints(&self) -> Vec<String> {
-        (1..=self.stores).map(|i| format!("https://127.0.0.1:{}", usize::from(self.ports.base) + 100 + i)).collect()
+        (1..=self.stores)
+            .map(|i| format!("https://127.0.0.1:{}", usize::from(self.ports.base) + 100 + i))
+            .collect()
     }
 
     /// Peer URLs of the members.
@@ -184,7 +204,9 @@ impl Cluster {
     pub fn statuses(&self) -> BTreeMap<String, Value> {
         let responses = self.ctl(&["status"]).unwrap_or_default();
         let statuses = responses.as_array().into_iter().flatten().map(|entry| entry["Status"].clone());
-        statuses.filter_map(|status| Some((status["member"]["name"].as_str()?.to_owned(), status))).collect()
+        statuses
+            .filter_map(|status| Some((status["member"]["name"].as_str()?.to_owned(), status)))
+            .collect()
     }
 
     /// The process id of a member or front-end.

@@ -20,7 +20,10 @@ pub struct Compose {
 
 /// Returns the reason why Docker is unavailable, or `None` if it is available.
 pub fn unavailable_reason() -> Option<String> {
-    match Command::new("docker").args(["version", "--format", "{{.Server.Version}}"]).output() {
+    match Command::new("docker")
+        .args(["version", "--format", "{{.Server.Version}}"])
+        .output()
+    {
         Err(error) => Some(format!("no docker command ({error})")),
         Ok(output) if !output.status.success() => {
             let text = String::from_utf8_lossy(&output.stderr);
@@ -35,7 +38,10 @@ fn docker_config() -> Result<PathBuf> {
     let home = env::var_os("HOME").unwrap_or_default();
     let own = env::var_os("DOCKER_CONFIG").map_or_else(|| Path::new(&home).join(".docker"), PathBuf::from);
     let has_compose = |config: &PathBuf| {
-        let version = Command::new("docker").args(["compose", "version"]).env("DOCKER_CONFIG", config).output();
+        let version = Command::new("docker")
+            .args(["compose", "version"])
+            .env("DOCKER_CONFIG", config)
+            .output();
         version.is_ok_and(|output| output.status.success())
     };
     let found = [own, paths::tools().join("compose")].into_iter().find(has_compose);
@@ -47,7 +53,10 @@ impl Compose {
     pub fn prepare() -> Result<Self> {
         let deploy = paths::repository().join("deploy");
         // Pull the base images if possible. Without a registry, build them locally under the same names.
-        if !["debian:bookworm-slim", "haproxy:2.6"].iter().all(|image| find_or_pull_image(image)) {
+        if !["debian:bookworm-slim", "haproxy:2.6"]
+            .iter()
+            .all(|image| find_or_pull_image(image))
+        {
             script::run("make-base-images", &mut Command::new(deploy.join("docker/make-base-images")))?;
         }
         let mut build = Command::new(deploy.join("docker/build"));
@@ -123,9 +132,16 @@ impl Compose {
         wait::until("a leader", || {
             let status = self.ctl(&["status"]).unwrap_or_default();
             let members = status.as_array().into_iter().flatten().map(|entry| &entry["Status"]);
-            let leader = members.clone().map(|member| member["leader"].as_u64().unwrap_or(0)).max().unwrap_or(0);
+            let leader = members
+                .clone()
+                .map(|member| member["leader"].as_u64().unwrap_or(0))
+                .max()
+                .unwrap_or(0);
             let mut leading = members.filter(|member| leader != 0 && member["member"]["ID"] == leader);
-            Ok(leading.next().and_then(|member| member["member"]["name"].as_str()).map(str::to_owned))
+            Ok(leading
+                .next()
+                .and_then(|member| member["member"]["name"].as_str())
+                .map(str::to_owned))
         })
     }
 }
@@ -133,7 +149,10 @@ impl Compose {
 fn find_or_pull_image(image: &str) -> bool {
     let inspected = Command::new("docker").args(["image", "inspect", image]).output();
     inspected.is_ok_and(|output| output.status.success())
-        || Command::new("docker").args(["pull", "-q", image]).output().is_ok_and(|output| output.status.success())
+        || Command::new("docker")
+            .args(["pull", "-q", image])
+            .output()
+            .is_ok_and(|output| output.status.success())
 }
 
 impl Drop for Compose {

@@ -57,5 +57,10 @@ pub const DEPENDENTS: [Dependent; 7] = [
         body: None,
         expected: "ThingList",
     },
-    Dependent { dependency: "kubelet", path: "/api/v1/namespaces/default/pods/p/log", body: None, expected: "a line" },
+    Dependent {
+        dependency: "kubelet",
+        path: "/api/v1/namespaces/default/pods/p/log",
+        body: None,
+        expected: "a line",
+    },
 ];

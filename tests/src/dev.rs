@@ -28,8 +28,16 @@ impl Dev {
         let dir = tempfile::Builder::new().prefix("kuorum-dev-").tempdir()?;
         let flags: Vec<String> = flags.iter().map(|flag| flag.as_ref().to_owned()).collect();
         let server = Self::launch(dir, flags)?;
-        if !server.flags.iter().any(|flag| flag.starts_with("--controllers") || flag == "--from") {
-            Admin { url: server.endpoint.clone(), pki: server.data_dir().join("pki") }.wait_for_default_account()?;
+        if !server
+            .flags
+            .iter()
+            .any(|flag| flag.starts_with("--controllers") || flag == "--from")
+        {
+            Admin {
+                url: server.endpoint.clone(),
+                pki: server.data_dir().join("pki"),
+            }
+            .wait_for_default_account()?;
         }
         Ok(server)
     }
@@ -42,7 +50,11 @@ impl Dev {
 
     /// Like [`Self::restart`], with other flags.
     pub fn restart_with(self, flags: &[&str]) -> Result<Self> {
-        Self { flags: flags.iter().map(|flag| (*flag).to_owned()).collect(), ..self }.restart()
+        Self {
+            flags: flags.iter().map(|flag| (*flag).to_owned()).collect(),
+            ..self
+        }
+        .restart()
     }
 
     /// Kills the server and restarts it on the same data.
@@ -59,7 +71,9 @@ impl Dev {
         let endpoint = wait::until("the endpoint of kuorum dev", || {
             process.check_alive()?;
             let output = process.output();
-            let line = output[log_offset..].lines().find_map(|line| line.trim().strip_prefix("endpoint:"));
+            let line = output[log_offset..]
+                .lines()
+                .find_map(|line| line.trim().strip_prefix("endpoint:"));
             Ok(line.map(|endpoint| endpoint.trim().to_owned()))
         })
         .with_context(|| process.output())?;

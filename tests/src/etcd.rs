@@ -37,7 +37,9 @@ pub fn etcdutl() -> Command {
 pub fn program(name: &str) -> PathBuf {
     let package = if name == "etcd" { "debian-etcd" } else { "debian-etcdctl" };
     let directory = std::env::var_os("KUORUM_ETCD").map(PathBuf::from);
-    directory.unwrap_or_else(|| paths::tools().join(package).join("usr/bin")).join(name)
+    directory
+        .unwrap_or_else(|| paths::tools().join(package).join("usr/bin"))
+        .join(name)
 }
 
 /// Runs `command` and returns its standard output, which may be too long to print.
@@ -69,14 +71,21 @@ impl Etcd {
     pub fn restore(snapshot: &Path) -> Result<Self> {
         let directory = TempDir::new()?;
         let ports = Ports::reserve()?;
-        stdout(etcdutl().args(["snapshot", "restore"]).arg(snapshot).args(member_flags(&directory, &ports)))?;
+        stdout(
+            etcdutl()
+                .args(["snapshot", "restore"])
+                .arg(snapshot)
+                .args(member_flags(&directory, &ports)),
+        )?;
         Self::start_in(directory, ports)
     }
 
     fn start_in(directory: TempDir, ports: Ports) -> Result<Self> {
         let mut command = Command::new(program("etcd"));
         // etcd 3.4 calls this architecture experimental.
-        command.env_clear().envs(cfg!(target_arch = "aarch64").then_some(("ETCD_UNSUPPORTED_ARCH", "arm64")));
+        command
+            .env_clear()
+            .envs(cfg!(target_arch = "aarch64").then_some(("ETCD_UNSUPPORTED_ARCH", "arm64")));
         command.args(member_flags(&directory, &ports));
         command.args(["--listen-peer-urls", &peer_url(&ports)]);
         command.args(["--listen-client-urls", &client_url(&ports), "--advertise-client-urls", &client_url(&ports)]);
@@ -104,14 +113,20 @@ impl Etcd {
         let input = self.directory.path().join("value");
         std::fs::write(&input, value)?;
         let mut command = etcdctl();
-        command.args(["--endpoints", &self.endpoint(), "put", key]).args(lease.map(|id| format!("--lease={id}")));
+        command
+            .args(["--endpoints", &self.endpoint(), "put", key])
+            .args(lease.map(|id| format!("--lease={id}")));
         stdout(command.stdin(File::open(input)?)).map(drop)
     }
 
     /// Grants a lease, and returns its hexadecimal ID.
     pub fn grant(&self, ttl_seconds: u64) -> Result<String> {
         let output = self.ctl(&["lease", "grant", &ttl_seconds.to_string()])?;
-        output.split_whitespace().nth(1).map(str::to_owned).with_context(|| format!("no lease in {output:?}"))
+        output
+            .split_whitespace()
+            .nth(1)
+            .map(str::to_owned)
+            .with_context(|| format!("no lease in {output:?}"))
     }
 
     /// Runs `etcdctl snapshot save`.

@@ -52,7 +52,11 @@ impl FreezingProxy {
             }
         }
         drop(context);
-        Ok(Self { url: format!("https://{address}"), received, _runtime: runtime })
+        Ok(Self {
+            url: format!("https://{address}"),
+            received,
+            _runtime: runtime,
+        })
     }
 
     /// Returns how many bytes the server has sent, including those that were held back.

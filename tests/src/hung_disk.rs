@@ -32,7 +32,9 @@ impl HungDisks {
     /// # Errors
     /// If there is no C compiler or compilation fails.
     pub fn build() -> Result<Self> {
-        let disks = Self { directory: tempfile::Builder::new().prefix("kuorum-hung-disks-").tempdir()? };
+        let disks = Self {
+            directory: tempfile::Builder::new().prefix("kuorum-hung-disks-").tempdir()?,
+        };
         let source = disks.directory.path().join("hung_disk.c");
         fs::write(&source, include_str!("hung_disk.c"))?;
         let mut compile = Command::new("cc");
@@ -51,7 +53,10 @@ impl HungDisks {
 
     /// Gives `server` that environment, and keeps the libraries that it preloads already.
     pub fn attach(&self, server: &mut Command) {
-        let others = server.get_envs().find(|(name, _)| *name == "LD_PRELOAD").and_then(|(_, value)| value);
+        let others = server
+            .get_envs()
+            .find(|(name, _)| *name == "LD_PRELOAD")
+            .and_then(|(_, value)| value);
         let all = format!("{} {}", self.library().display(), others.unwrap_or_default().display());
         server.envs(self.env()).env("LD_PRELOAD", all);
     }

@@ -34,7 +34,13 @@ impl Informer {
     /// Lists the ConfigMaps of a namespace.
     pub async fn start(client: Client, namespace: &str) -> Result<Self> {
         let path = format!("/api/v1/namespaces/{namespace}/configmaps");
-        let mut informer = Informer { client, path, objects: BTreeMap::new(), version: String::new(), lists: 0 };
+        let mut informer = Informer {
+            client,
+            path,
+            objects: BTreeMap::new(),
+            version: String::new(),
+            lists: 0,
+        };
         informer.list().await?;
         Ok(informer)
     }
@@ -80,7 +86,11 @@ impl Informer {
 
     /// Applies an event. Returns `false` if the watch's resourceVersion has expired.
     fn apply_event(&mut self, event: &WatchEvent) -> Result<bool> {
-        let object = event.object.as_ref().and_then(|object| object.raw.as_deref()).context("an event's object")?;
+        let object = event
+            .object
+            .as_ref()
+            .and_then(|object| object.raw.as_deref())
+            .context("an event's object")?;
         let kind = event.r#type.as_deref().unwrap_or_default();
         if kind == "ERROR" {
             let status: Status = decode_envelope(object, "Status")?;

@@ -19,7 +19,11 @@ pub fn run(test: impl FnOnce() -> Result<()>) -> Result<()> {
     if std::env::var_os(INSIDE).is_some() {
         return test();
     }
-    if !unshare_command().arg("true").output().is_ok_and(|output| output.status.success()) {
+    if !unshare_command()
+        .arg("true")
+        .output()
+        .is_ok_and(|output| output.status.success())
+    {
         println!("SKIPPED: no network namespaces here");
         return Ok(());
     }
@@ -27,7 +31,9 @@ pub fn run(test: impl FnOnce() -> Result<()>) -> Result<()> {
     let thread = std::thread::current();
     let name = thread.name().context("a test's thread has the test's name")?;
     let mut command = unshare_command();
-    command.arg(std::env::current_exe()?).args(["--exact", name, "--include-ignored", "--nocapture"]);
+    command
+        .arg(std::env::current_exe()?)
+        .args(["--exact", name, "--include-ignored", "--nocapture"]);
     ensure!(script::run(name, &mut command)?.contains(" 1 passed"), "{name} did not run");
     Ok(())
 }
@@ -50,6 +56,8 @@ fn unshare_command() -> Command {
     let set_up =
         format!("PATH=$PATH:/usr/sbin:/sbin; ip link set lo up && ip addr add {ADDRESS}/24 dev lo && exec \"$@\"");
     let mut command = Command::new("unshare");
-    command.args(["--map-root-user", "--net", "sh", "-c", &set_up, "sh"]).env(INSIDE, "1");
+    command
+        .args(["--map-root-user", "--net", "sh", "-c", &set_up, "sh"])
+        .env(INSIDE, "1");
     command
 }

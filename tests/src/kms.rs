@@ -41,14 +41,20 @@ impl KmsState {
 impl Kms {
     /// Listens on `socket`, with one key.
     pub fn start(socket: &Path) -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()?;
         let state = Arc::<Mutex<KmsState>>::default();
         let service = KeyManagementServiceServer::new(Plugin(state.clone()));
         let _guard = runtime.enter();
         let listener = UnixListener::bind(socket).context("bind the KMS socket")?;
         runtime.spawn(async move {
             let incoming = UnixListenerStream::new(listener);
-            tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming).await
+            tonic::transport::Server::builder()
+                .add_service(service)
+                .serve_with_incoming(incoming)
+                .await
         });
         drop(_guard);
         let kms = Kms { state, socket: socket.to_path_buf(), _runtime: runtime };
@@ -102,7 +108,11 @@ impl KeyManagementService for Plugin {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
         let state = self.lock();
         let healthz = if state.unhealthy { "unhealthy" } else { "ok" }.to_owned();
-        Ok(Response::new(StatusResponse { version: "v2".to_owned(), healthz, key_id: state.key_id.clone() }))
+        Ok(Response::new(StatusResponse {
+            version: "v2".to_owned(),
+            healthz,
+            key_id: state.key_id.clone(),
+        }))
     }
 
     async fn encrypt(&self, request: Request<EncryptRequest>) -> Result<Response<EncryptResponse>, Status> {
@@ -112,9 +122,13 @@ impl KeyManagementService for Plugin {
         let cipher = state.cipher(&key_id).ok_or_else(|| Status::not_found("no key"))?;
         let mut ciphertext = Vec::new();
         let plaintext = request.into_inner().plaintext;
-        cipher.encrypt(&plaintext, b"kms", &mut ciphertext).map_err(|e| Status::internal(e.to_string()))?;
+        cipher
+            .encrypt(&plaintext, b"kms", &mut ciphertext)
+            .map_err(|e| Status::internal(e.to_string()))?;
         // Several annotations, so that tests notice if their order in a stored value varies.
-        let annotations = ["a", "b", "c", "d"].map(|name| (format!("{name}.kms.example.com"), name.into())).into();
+        let annotations = ["a", "b", "c", "d"]
+            .map(|name| (format!("{name}.kms.example.com"), name.into()))
+            .into();
         Ok(Response::new(EncryptResponse { ciphertext: ciphertext.into(), key_id, annotations }))
     }
 
@@ -130,8 +144,9 @@ impl KeyManagementService for Plugin {
         }
         let request = request.into_inner();
         let cipher = state.cipher(&request.key_id).ok_or_else(|| Status::not_found("no such key"))?;
-        let plaintext =
-            cipher.decrypt(&request.ciphertext, b"kms").map_err(|e| Status::invalid_argument(e.to_string()))?;
+        let plaintext = cipher
+            .decrypt(&request.ciphertext, b"kms")
+            .map_err(|e| Status::invalid_argument(e.to_string()))?;
         Ok(Response::new(DecryptResponse { plaintext: plaintext.into() }))
     }
 }

@@ -47,7 +47,12 @@ impl Kubectl {
         println!("kubectl {}.{}: {}", version.0, version.1, program.display());
         // Discovery is cached by host and port, and ports are reused, so every test needs its own cache.
         let cache = kubeconfig.with_extension(format!("cache-{}-{}", version.0, version.1));
-        Self { program, kubeconfig: kubeconfig.to_path_buf(), version, cache }
+        Self {
+            program,
+            kubeconfig: kubeconfig.to_path_buf(),
+            version,
+            cache,
+        }
     }
 
     /// Returns the same kubectl with another kubeconfig.
@@ -136,7 +141,12 @@ impl Kubectl {
     /// Starts kubectl in the background, with its output in `log`.
     pub fn spawn(&self, arguments: &[&str], log: &Path) -> Result<KubectlProcess> {
         let out = std::fs::File::create(log)?;
-        let child = self.command(arguments).stdout(out.try_clone()?).stderr(out).spawn().context("start kubectl")?;
+        let child = self
+            .command(arguments)
+            .stdout(out.try_clone()?)
+            .stderr(out)
+            .spawn()
+            .context("start kubectl")?;
         Ok(KubectlProcess { child, log: log.to_path_buf() })
     }
 }
@@ -189,14 +199,19 @@ fn find_installed() -> Vec<(PathBuf, (u32, u32))> {
 }
 
 fn version(program: &Path) -> Option<(u32, u32)> {
-    let output = Command::new(program).args(["version", "--client", "-o", "json"]).output().ok()?;
+    let output = Command::new(program)
+        .args(["version", "--client", "-o", "json"])
+        .output()
+        .ok()?;
     let report: Value = serde_json::from_slice(&output.stdout).ok()?;
     let number = |key: &str| {
         let text = report["clientVersion"][key].as_str()?;
         text.trim_end_matches(|c: char| !c.is_ascii_digit()).parse().ok()
     };
     // Skip the dispatcher, which runs a different version depending on the server.
-    let dispatcher = report["clientVersion"]["gitVersion"].as_str().is_some_and(|text| text.contains("dispatcher"));
+    let dispatcher = report["clientVersion"]["gitVersion"]
+        .as_str()
+        .is_some_and(|text| text.contains("dispatcher"));
     (!dispatcher).then_some(())?;
     Some((number("major")?, number("minor")?))
 }

@@ -48,20 +48,39 @@ impl Load {
             metadata: kube::api::ObjectMeta { name: Some(NAMESPACE.to_owned()), ..Default::default() },
             ..Default::default()
         };
-        Api::<Namespace>::all(first.clone()).create(&PostParams::default(), &namespace).await?;
+        Api::<Namespace>::all(first.clone())
+            .create(&PostParams::default(), &namespace)
+            .await?;
 
         let ledger = Arc::new(Ledger::default());
         let (stop, stopped) = watch::channel(false);
-        let mut load = Self { ledger, stop, writers: Vec::new(), watchers: Vec::new(), clients };
+        let mut load = Self {
+            ledger,
+            stop,
+            writers: Vec::new(),
+            watchers: Vec::new(),
+            clients,
+        };
         for (index, client) in load.clients.iter().enumerate() {
             let api = Api::<ConfigMap>::namespaced(client.clone(), NAMESPACE);
-            let from = api.list(&Default::default()).await?.metadata.resource_version.context("a list's version")?;
-            load.watchers.push(tokio::spawn(watcher::run(index, api, from, load.ledger.clone(), stopped.clone())));
+            let from = api
+                .list(&Default::default())
+                .await?
+                .metadata
+                .resource_version
+                .context("a list's version")?;
+            load.watchers
+                .push(tokio::spawn(watcher::run(index, api, from, load.ledger.clone(), stopped.clone())));
         }
         for id in 0..writers {
             // A writer switches front-ends after each failure, like a client behind a load balancer.
-            let apis = load.clients.iter().map(|client| Api::namespaced(client.clone(), NAMESPACE)).collect();
-            load.writers.push(tokio::spawn(writer::run(id, apis, load.ledger.clone(), stopped.clone())));
+            let apis = load
+                .clients
+                .iter()
+                .map(|client| Api::namespaced(client.clone(), NAMESPACE))
+                .collect();
+            load.writers
+                .push(tokio::spawn(writer::run(id, apis, load.ledger.clone(), stopped.clone())));
         }
         Ok(load)
     }
@@ -81,7 +100,10 @@ impl Load {
         }
         for (index, client) in self.clients.iter().enumerate() {
             let api = Api::<ConfigMap>::namespaced(client.clone(), NAMESPACE);
-            self.ledger.check_contents(&api).await.with_context(|| format!("front-end {}", index + 1))?;
+            self.ledger
+                .check_contents(&api)
+                .await
+                .with_context(|| format!("front-end {}", index + 1))?;
         }
         for watcher in self.watchers {
             watcher.await.context("a watcher panicked")??;
@@ -102,5 +124,7 @@ pub async fn client(kubeconfig: &std::path::Path) -> Result<kube::Client> {
 
 /// Checks on new connections that a front-end serves every write in `ledger`.
 pub async fn check(kubeconfig: &std::path::Path, ledger: &Ledger) -> Result<()> {
-    ledger.check_contents(&Api::namespaced(client(kubeconfig).await?, NAMESPACE)).await
+    ledger
+        .check_contents(&Api::namespaced(client(kubeconfig).await?, NAMESPACE))
+        .await
 }

@@ -7,7 +7,10 @@ pub use kuorum_test_support::tools::directory as tools;
 /// The repository's root.
 pub fn repository() -> PathBuf {
     // The manifest directory, tests/, is one level below the root.
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new(".")).to_path_buf()
+    Path::new(env!("CARGO_MANIFEST_DIR"))
+        .parent()
+        .unwrap_or(Path::new("."))
+        .to_path_buf()
 }
 
 /// Returns the binary under test: `KUORUM_BIN`, or the one built next to the tests.

@@ -56,9 +56,12 @@ impl Process {
         wait::until(format!("{} to handle SIGTERM", self.name), || {
             self.check_alive()?;
             let status = std::fs::read_to_string(format!("/proc/{}/status", self.id())).unwrap_or_default();
-            let caught =
-                status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
-            Ok(caught.is_none_or(|mask| mask & (1 << (Signal::SIGTERM as u64 - 1)) != 0).then_some(()))
+            let caught = status
+                .lines()
+                .find_map(|line| u64::from_str_radix(line.strip_prefix("SigCgt:")?.trim(), 16).ok());
+            Ok(caught
+                .is_none_or(|mask| mask & (1 << (Signal::SIGTERM as u64 - 1)) != 0)
+                .then_some(()))
         })
     }
 

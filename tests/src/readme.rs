@@ -48,7 +48,11 @@ impl Terminal {
         let path = format!("{}:{}", self.dir().join("bin").display(), env::var("PATH").unwrap_or_default());
         let mut shell = Command::new("bash");
         shell.args(["-euo", "pipefail", "-c", &format!("{}\n{line}", self.exports.join("\n"))]);
-        shell.current_dir(self.dir()).env_clear().env("PATH", path).env("HOME", self.dir());
+        shell
+            .current_dir(self.dir())
+            .env_clear()
+            .env("PATH", path)
+            .env("HOME", self.dir());
         shell
     }
 
@@ -63,7 +67,8 @@ impl Terminal {
         // The command asks, and only a terminal may answer.
         script::run(
             line,
-            self.command(r#"echo y | script --quiet --return --command "$LINE" /dev/null"#).env("LINE", line),
+            self.command(r#"echo y | script --quiet --return --command "$LINE" /dev/null"#)
+                .env("LINE", line),
         )
     }
 

@@ -25,13 +25,19 @@ pub fn steps<const N: usize>(page: &str, heading: &str) -> Result<[Step; N]> {
     let section = text.split("\n## ").find(|section| section.lines().next() == Some(heading));
     let section = section.with_context(|| format!("{page} has no section {heading:?}"))?;
     let blocks: Vec<Step> = section.split("```console\n").skip(1).map(commands).collect();
-    blocks.try_into().map_err(|blocks: Vec<Step>| anyhow!("{heading:?} has {} code blocks, not {N}", blocks.len()))
+    blocks
+        .try_into()
+        .map_err(|blocks: Vec<Step>| anyhow!("{heading:?} has {} code blocks, not {N}", blocks.len()))
 }
 
 /// Returns the lines with a prompt, up to the end of the block. The others are output.
 fn commands(block: &str) -> Step {
     let block = block.split("```").next().unwrap_or_default().replace("\\\n", " ");
-    block.lines().filter_map(|line| line.trim_start().strip_prefix("$ ")).map(str::to_owned).collect()
+    block
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix("$ "))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// An operator's shell. It has the runbooks' variables, and stands in for `systemctl`.
@@ -65,8 +71,12 @@ impl<'a> Operator<'a> {
         ] {
             operator.set(variable, cluster.dir().join(file).display());
         }
-        let peers: Vec<String> =
-            cluster.store_names().iter().zip(cluster.peer_urls()).map(|(name, url)| format!("{name}={url}")).collect();
+        let peers: Vec<String> = cluster
+            .store_names()
+            .iter()
+            .zip(cluster.peer_urls())
+            .map(|(name, url)| format!("{name}={url}"))
+            .collect();
         operator.set("INITIAL_CLUSTER", peers.join(","));
         operator.set("TOKEN", TOKEN);
         operator.set("KUORUM_ENDPOINTS", cluster.endpoints().join(","));
@@ -96,7 +106,10 @@ impl<'a> Operator<'a> {
 
     /// Runs a step for each member in turn.
     pub fn run_on_all(&self, step: &Step) -> Result<()> {
-        self.cluster.store_names().iter().try_for_each(|name| self.run(step, name).map(drop))
+        self.cluster
+            .store_names()
+            .iter()
+            .try_for_each(|name| self.run(step, name).map(drop))
     }
 
     fn execute(&self, command: &str, name: &str) -> Result<String> {
@@ -115,7 +128,10 @@ impl<'a> Operator<'a> {
     /// Runs a command once, and returns its output. A failure has the output in its message.
     pub fn shell(&self, command: &str, name: &str) -> Result<String> {
         let mut shell = Command::new("bash");
-        shell.args(["-euo", "pipefail", "-c", command]).current_dir(self.cluster.dir()).envs(&self.variables);
+        shell
+            .args(["-euo", "pipefail", "-c", command])
+            .current_dir(self.cluster.dir())
+            .envs(&self.variables);
         script::run(command, shell.env("NAME", name).env("DATA_DIR", self.cluster.dir().join(name)))
     }
 
@@ -146,7 +162,11 @@ impl<'a> Operator<'a> {
     /// Stops a process, and replaces text in the flags of its next start.
     pub fn reconfigure(&self, name: &str, old: &str, new: &str) -> Result<()> {
         self.systemctl("stop", name)?;
-        self.stopped.borrow_mut().get_mut(name).context("a stopped process")?.replace_in_arguments(old, new);
+        self.stopped
+            .borrow_mut()
+            .get_mut(name)
+            .context("a stopped process")?
+            .replace_in_arguments(old, new);
         Ok(())
     }
 }
@@ -154,6 +174,8 @@ impl<'a> Operator<'a> {
 /// Resolves a program name through `PATH`. A path is returned as it is.
 pub(crate) fn find_program(program: &Path) -> Result<std::path::PathBuf> {
     let path = env::var_os("PATH").unwrap_or_default();
-    let found = env::split_paths(&path).map(|directory| directory.join(program)).find(|candidate| candidate.is_file());
+    let found = env::split_paths(&path)
+        .map(|directory| directory.join(program))
+        .find(|candidate| candidate.is_file());
     found.with_context(|| format!("{} is not on PATH", program.display()))
 }

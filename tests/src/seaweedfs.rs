@@ -33,12 +33,16 @@ impl SeaweedFs {
             json!({"name": "test", "credentials": credentials, "actions": ["Admin", "Read", "Write", "List"]});
         std::fs::write(dir.path().join("s3.json"), json!({"identities": [identity]}).to_string())?;
         let mut weed = Command::new(program);
-        weed.current_dir(dir.path()).env_clear().env("HOME", dir.path()).env("TMPDIR", dir.path());
+        weed.current_dir(dir.path())
+            .env_clear()
+            .env("HOME", dir.path())
+            .env("TMPDIR", dir.path());
         weed.args(["server", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.telemetry=false", "-dir=."]);
         weed.args(["-master.peers=none", "-master.volumeSizeLimitMB=64", "-volume.max=100", "-volume.minFreeSpace=0"]);
         weed.args(["-s3", "-s3.config=s3.json", "-s3.port.iceberg=0"]);
         for (server, port) in ["s3", "master", "volume", "filer"].into_iter().zip(ports.base..) {
-            weed.arg(format!("-{server}.port={port}")).arg(format!("-{server}.port.grpc={}", port + 10));
+            weed.arg(format!("-{server}.port={port}"))
+                .arg(format!("-{server}.port.grpc={}", port + 10));
         }
         for server in ["s3", "filer"] {
             weed.arg(format!("-{server}.localSocket={}", dir.path().join(format!("{server}.sock")).display()));
@@ -50,7 +54,12 @@ impl SeaweedFs {
             let mut curl = Command::new("curl");
             curl.env_clear().args(["--fail", "--max-time", "10", "--request", "PUT"]);
             curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user", &format!("{KEY_ID}:{SECRET}")]);
-            Ok(curl.arg(format!("{}/{BUCKET}", server.endpoint())).output()?.status.success().then_some(()))
+            Ok(curl
+                .arg(format!("{}/{BUCKET}", server.endpoint()))
+                .output()?
+                .status
+                .success()
+                .then_some(()))
         })?;
         Ok(server)
     }

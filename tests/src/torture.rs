@@ -113,7 +113,12 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
     let recorder = Arc::new(Recorder::default());
     start_watchdog(settings.duration + settings.lasting + OVERTIME);
     // It is declared first so that it is removed after the members have stopped.
-    let disk = settings.disk.as_ref().map(tempfile::tempdir_in).transpose().context("use the directory of --disk")?;
+    let disk = settings
+        .disk
+        .as_ref()
+        .map(tempfile::tempdir_in)
+        .transpose()
+        .context("use the directory of --disk")?;
     let cluster = Arc::new(Cluster::new(settings.cluster_size, recorder.clone())?);
     let mut limits = PlanLimits {
         members: settings.cluster_size.members,
@@ -138,7 +143,10 @@ pub fn run(settings: &Settings) -> Result<Arc<Recorder>> {
     start_cluster(&cluster, settings, if loses_power { SHORT_LOG } else { &[] })?;
     recorder.log(format!("{} members and {} front-ends are ready", limits.members, limits.front_ends));
 
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     let outcome = run_plan(settings, &cluster, &recorder, &runtime, FaultPlan::new(settings.seed, limits));
     if let Err(error) = outcome {
         recorder.report_violation(format!("{error:#}"));
@@ -160,7 +168,9 @@ fn start_cluster(cluster: &Cluster, settings: &Settings, member_flags: &'static 
     let install = |name: &str, program| {
         cluster.set_program(name, program, if name.starts_with("storage") { member_flags } else { &[] });
     };
-    names.iter().for_each(|name| install(name, settings.previous.clone().unwrap_or_else(paths::kuorum)));
+    names
+        .iter()
+        .for_each(|name| install(name, settings.previous.clone().unwrap_or_else(paths::kuorum)));
     cluster.start()?;
     if settings.previous.is_none() {
         return Ok(());

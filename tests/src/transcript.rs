@@ -106,7 +106,11 @@ impl Normalizer {
     }
 
     fn normalize(&self, command: &str, line: &str) -> String {
-        let table_rules = if command.starts_with("kubectl get ") { &*self.table_rules } else { &[] };
+        let table_rules = if command.starts_with("kubectl get ") {
+            &*self.table_rules
+        } else {
+            &[]
+        };
         let normalized = self
             .rules
             .iter()

@@ -40,7 +40,10 @@ impl Chain {
                 &settings,
             )?,
         };
-        for plugin in settings.names().filter(|name| plugins.iter().all(|plugin| plugin.name() != *name)) {
+        for plugin in settings
+            .names()
+            .filter(|name| plugins.iter().all(|plugin| plugin.name() != *name))
+        {
             tracing::warn!(plugin, "admission plugin is disabled; its settings have no effect");
         }
         let metrics = AdmissionMetrics::new(plugins.iter().map(|plugin| plugin.name()));
@@ -49,12 +52,16 @@ impl Chain {
 
     /// Registers the cache observers of all plugins.
     pub fn observe(&self, app: &App) {
-        self.configuration.get_or_init(|| self.plugins.iter().flat_map(|plugin| plugin.observe(app)).collect());
+        self.configuration
+            .get_or_init(|| self.plugins.iter().flat_map(|plugin| plugin.observe(app)).collect());
     }
 
     /// Loads the manifest files of all plugins, and keeps reloading them.
     pub fn load_manifests(&self, app: &Arc<App>) -> Result<(), ConfigError> {
-        self.plugins.iter().filter_map(|plugin| plugin.manifests()).try_for_each(|manifests| manifests.start(app))
+        self.plugins
+            .iter()
+            .filter_map(|plugin| plugin.manifests())
+            .try_for_each(|manifests| manifests.start(app))
     }
 
     /// Rejects the request if a webhook configuration or policy cannot be decrypted, because it might match.
@@ -67,13 +74,17 @@ impl Chain {
         let holds_webhooks = |resource: &Resource| resource.spec().prefix.ends_with("webhookconfigurations/");
         let resources = self.configuration.get().into_iter().flatten();
         let mut resources = resources.filter(|resource| !(descriptor.configures_admission && holds_webhooks(resource)));
-        resources.try_for_each(|resource| resource.check_all_readable("")).map_err(store_error)
+        resources
+            .try_for_each(|resource| resource.check_all_readable(""))
+            .map_err(store_error)
     }
 
     /// Warns a client that writes a webhook configuration, policy or binding whose plugin is disabled.
     fn warn_if_unenforced(&self, review: &Review<'_>) {
         let kind = review.kind.descriptor.kind;
-        let plugin = kind.trim_end_matches("Binding").replace("WebhookConfiguration", "AdmissionWebhook");
+        let plugin = kind
+            .trim_end_matches("Binding")
+            .replace("WebhookConfiguration", "AdmissionWebhook");
         if self.plugins.iter().all(|enabled| enabled.name() != plugin) {
             review
                 .request
@@ -147,7 +158,15 @@ impl Chain {
         });
         let operation = review.operation;
         let now = Instant::now();
-        PhaseTimer { metrics: &self.metrics, phase, operation, started: now, last: now, rejected: false, span }
+        PhaseTimer {
+            metrics: &self.metrics,
+            phase,
+            operation,
+            started: now,
+            last: now,
+            rejected: false,
+            span,
+        }
     }
 
     /// Adds each plugin's writes and preconditions to the object's transaction.
@@ -186,7 +205,8 @@ struct PhaseTimer<'a> {
 impl PhaseTimer<'_> {
     fn record_plugin(&mut self, position: usize, rejected: bool) {
         let now = Instant::now();
-        self.metrics.record_plugin(position, self.phase, self.operation, rejected, now - self.last);
+        self.metrics
+            .record_plugin(position, self.phase, self.operation, rejected, now - self.last);
         self.last = now;
         self.rejected = rejected;
     }
@@ -194,7 +214,8 @@ impl PhaseTimer<'_> {
 
 impl Drop for PhaseTimer<'_> {
     fn drop(&mut self) {
-        self.metrics.record_step(self.phase, self.operation, self.rejected, self.last - self.started);
+        self.metrics
+            .record_step(self.phase, self.operation, self.rejected, self.last - self.started);
         if self.rejected {
             self.span.fail();
         }

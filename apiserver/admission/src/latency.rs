@@ -51,7 +51,9 @@ impl Series {
                 None => metrics::histogram!("apiserver_admission_step_admission_duration_seconds", labels),
             }
         };
-        self.0[Self::index(phase, operation, rejected)].get_or_init(register).record(elapsed);
+        self.0[Self::index(phase, operation, rejected)]
+            .get_or_init(register)
+            .record(elapsed);
     }
 }
 
@@ -64,7 +66,10 @@ pub struct AdmissionMetrics {
 
 impl AdmissionMetrics {
     pub fn new(plugins: impl Iterator<Item = &'static str>) -> Self {
-        AdmissionMetrics { steps: Series::new(), plugins: plugins.map(|name| (name, Series::new())).collect() }
+        AdmissionMetrics {
+            steps: Series::new(),
+            plugins: plugins.map(|name| (name, Series::new())).collect(),
+        }
     }
 
     pub fn record_plugin(

@@ -38,7 +38,10 @@ impl Lister {
     ) -> Result<Option<T>, ApiError> {
         let resource = self.resource(request)?;
         resource.check_readable(namespace, name).map_err(store_error)?;
-        resource.get(namespace, name).map(|object| parse(&object.json(), name)).transpose()
+        resource
+            .get(namespace, name)
+            .map(|object| parse(&object.json(), name))
+            .transpose()
     }
 
     /// Returns the cached objects of a namespace.
@@ -120,9 +123,17 @@ pub struct PartialObject {
 /// Returns the name of the newest class that one of `annotations` marks as the default. Ties are broken by name.
 pub fn default_class(classes: Vec<PartialObject>, annotations: &[&str]) -> Option<String> {
     let marked = |m: &Metadata| annotations.iter().any(|a| m.annotations.get(*a).is_some_and(|v| v == "true"));
-    let newer =
-        |a: &Metadata, b: &Metadata| a.creation_timestamp.cmp(&b.creation_timestamp).then_with(|| b.name.cmp(&a.name));
-    classes.into_iter().map(|c| c.metadata).filter(marked).max_by(newer).map(|m| m.name)
+    let newer = |a: &Metadata, b: &Metadata| {
+        a.creation_timestamp
+            .cmp(&b.creation_timestamp)
+            .then_with(|| b.name.cmp(&a.name))
+    };
+    classes
+        .into_iter()
+        .map(|c| c.metadata)
+        .filter(marked)
+        .max_by(newer)
+        .map(|m| m.name)
 }
 
 #[cfg(test)]

@@ -12,7 +12,12 @@ pub async fn is_authorized_for_signer(
 ) -> Result<bool, Undecided> {
     for name in signer_names(signer) {
         let signers = Attributes::for_resource(request.user, verb, "certificates.k8s.io", "signers");
-        if request.base.authorize(&Attributes { version: "*", name: &name, ..signers }).await?.is_allowed() {
+        if request
+            .base
+            .authorize(&Attributes { version: "*", name: &name, ..signers })
+            .await?
+            .is_allowed()
+        {
             return Ok(true);
         }
     }

@@ -10,7 +10,10 @@ use kuorum_schema::value::Name;
 pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
     let spec = pod.spec();
     let from_containers = all_containers(spec).flat_map(|(_, _, container)| {
-        let keys = container.env().iter().map(|variable| variable.value_from().secret_key_ref().name());
+        let keys = container
+            .env()
+            .iter()
+            .map(|variable| variable.value_from().secret_key_ref().name());
         keys.chain(container.env_from().iter().map(|source| source.secret_ref().name()))
     });
     let pull = spec.image_pull_secrets().iter().map(|secret| secret.name());
@@ -25,12 +28,18 @@ pub fn secrets(pod: &Pod) -> impl Iterator<Item = &str> {
 fn config_maps(pod: &Pod) -> impl Iterator<Item = &str> {
     let spec = pod.spec();
     let from_containers = all_containers(spec).flat_map(|(_, _, container)| {
-        let keys = container.env().iter().map(|variable| variable.value_from().config_map_key_ref().name());
+        let keys = container
+            .env()
+            .iter()
+            .map(|variable| variable.value_from().config_map_key_ref().name());
         keys.chain(container.env_from().iter().map(|source| source.config_map_ref().name()))
     });
     let from_volumes = spec.volumes().iter().map(|volume| volume.config_map().name());
     let projected = projections(spec).map(|source| source.config_map().name());
-    from_containers.chain(from_volumes).chain(projected).filter(|name| !name.is_empty())
+    from_containers
+        .chain(from_volumes)
+        .chain(projected)
+        .filter(|name| !name.is_empty())
 }
 
 pub fn projections(spec: &PodSpec) -> impl Iterator<Item = &VolumeProjection> {
@@ -59,7 +68,10 @@ const PROJECTION_REFERENCES: [(Name, &str); 5] = [
 /// Describes the first kind of object that a pod references, if any. Upstream: `HasAPIObjectReference`.
 pub fn first_reference(pod: &Pod) -> Option<&'static str> {
     let describe = |source: &Value, kinds: &[(Name, &'static str)]| {
-        kinds.iter().find(|(kind, _)| source[kind].is_object()).map(|(_, description)| *description)
+        kinds
+            .iter()
+            .find(|(kind, _)| source[kind].is_object())
+            .map(|(_, description)| *description)
     };
     if !pod.spec().service_account_name().is_empty() {
         return Some("serviceaccounts");

@@ -149,8 +149,11 @@ pub fn enabled_plugins(
 /// Returns exactly the plugins listed in `--admission-control`.
 pub fn listed_plugins(names: &[String], settings: &PluginSettings) -> Result<Vec<Box<dyn Plugin>>, ConfigError> {
     validate_names("admission-control", names)?;
-    let others: Vec<_> =
-        PLUGINS.iter().map(|(name, _)| (*name).to_owned()).filter(|name| !names.contains(name)).collect();
+    let others: Vec<_> = PLUGINS
+        .iter()
+        .map(|(name, _)| (*name).to_owned())
+        .filter(|name| !names.contains(name))
+        .collect();
     enabled_plugins(names, &others, settings)
 }
 
@@ -187,7 +190,11 @@ mod tests {
         };
         let off = constructible(every(|e| matches!(e, Off(_))));
         assert_eq!(names(&off, &[]).unwrap(), constructible(every(|e| matches!(e, On(_) | Off(_)))));
-        assert!(names(&["ImagePolicyWebhook"], &[]).unwrap_err().ends_with("no config specified"));
+        assert!(
+            names(&["ImagePolicyWebhook"], &[])
+                .unwrap_err()
+                .ends_with("no config specified")
+        );
     }
 
     #[test]

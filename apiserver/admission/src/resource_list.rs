@@ -18,19 +18,29 @@ pub const LIMITS: Name = ResourceRequirements::LIMITS;
 /// Parses a resource list. The decoder has already rejected invalid quantities.
 pub fn parse(list: &Value) -> ResourceList {
     let entries = list.as_object().into_iter().flatten();
-    entries.filter_map(|(name, value)| Some((name.to_string(), quantity(value)?))).collect()
+    entries
+        .filter_map(|(name, value)| Some((name.to_string(), quantity(value)?)))
+        .collect()
 }
 
 /// Converts a resource list to the JSON form in which it is stored.
 pub fn to_json(quantities: &ResourceList) -> Value {
     // A binary sum that is printed without a suffix is decimal when it is read, and may then get a suffix.
     let stored = |sum: &Quantity| Value::from(quantity(&sum.to_string().into()).unwrap_or(*sum).to_string());
-    quantities.iter().map(|(name, sum)| (name.clone(), stored(sum))).collect::<Map>().into()
+    quantities
+        .iter()
+        .map(|(name, sum)| (name.clone(), stored(sum)))
+        .collect::<Map>()
+        .into()
 }
 
 /// Formats a resource list as `cpu=1,memory=2Gi`.
 pub fn format(quantities: &ResourceList) -> String {
-    quantities.iter().map(|(name, quantity)| format!("{name}={quantity}")).collect::<Vec<_>>().join(",")
+    quantities
+        .iter()
+        .map(|(name, quantity)| format!("{name}={quantity}"))
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 pub fn add(total: &mut ResourceList, more: &ResourceList) {
@@ -51,13 +61,21 @@ pub fn positive_difference(a: &ResourceList, b: &ResourceList) -> ResourceList {
 
 /// Returns the entries whose name satisfies `keep`.
 pub fn filter_by_name(quantities: &ResourceList, keep: impl Fn(&str) -> bool) -> ResourceList {
-    quantities.iter().filter(|(name, _)| keep(name)).map(|(name, quantity)| (name.clone(), *quantity)).collect()
+    quantities
+        .iter()
+        .filter(|(name, _)| keep(name))
+        .map(|(name, quantity)| (name.clone(), *quantity))
+        .collect()
 }
 
 /// Returns the `requests` or `limits` of a pod spec: the pod-level value if set, otherwise the sum over its containers.
 pub fn pod_spec_total(spec: &PodSpec, field: Name) -> ResourceList {
     let mut total = aggregate(spec, field.as_str());
-    total.extend(parse(&spec.resources()[field]).into_iter().filter(|(name, _)| is_pod_level(name)));
+    total.extend(
+        parse(&spec.resources()[field])
+            .into_iter()
+            .filter(|(name, _)| is_pod_level(name)),
+    );
     total
 }
 

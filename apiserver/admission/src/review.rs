@@ -130,7 +130,11 @@ impl<'a> Review<'a> {
 
     /// Returns the name as kube-apiserver's admission knows it, which is empty in a deletecollection.
     pub(super) fn requested_name(&self) -> &'a str {
-        if self.request.info.verb == kuorum_schema::Verb::DeleteCollection { "" } else { self.attributes.name }
+        if self.request.info.verb == kuorum_schema::Verb::DeleteCollection {
+            ""
+        } else {
+            self.attributes.name
+        }
     }
 
     pub(super) fn name_for_errors<'o>(&self, object: &'o Value) -> &'o str
@@ -145,7 +149,10 @@ impl<'a> Review<'a> {
     /// one.
     pub fn with_name(self, name: &'a str) -> Self {
         let namespace = if self.kind.descriptor.is_namespace { name } else { self.namespace };
-        Review { attributes: Attributes { name, namespace, ..self.attributes }, ..self }
+        Review {
+            attributes: Attributes { name, namespace, ..self.attributes },
+            ..self
+        }
     }
 
     /// Sets the object kind, for a subresource whose body has a different kind.

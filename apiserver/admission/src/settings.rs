@@ -44,7 +44,9 @@ struct PluginConfiguration {
 impl PluginSettings {
     /// Reads the file named by the flag and the files that it references. Without the flag there is no configuration.
     pub fn load(config: &Config) -> Result<Self, ConfigError> {
-        let Some(path) = &config.admission_control_config_file else { return Ok(PluginSettings::default()) };
+        let Some(path) = &config.admission_control_config_file else {
+            return Ok(PluginSettings::default());
+        };
         Self::from_file(path).map_err(ConfigError::load(FLAG))
     }
 
@@ -148,7 +150,11 @@ fn warn_duplicates(plugin: &str, duplicates: &[StrictError]) {
     let is_lenient = ["EventRateLimit", "PodTolerationRestriction"].contains(&plugin)
         || LEGACY_FORMATS.iter().any(|(legacy, _)| *legacy == plugin);
     let error = format!("all but the last value are ignored: {}", StrictError::join(duplicates));
-    if is_lenient { tracing::warn!(plugin, "{error}") } else { warn_refused(plugin, &error) }
+    if is_lenient {
+        tracing::warn!(plugin, "{error}")
+    } else {
+        warn_refused(plugin, &error)
+    }
 }
 
 fn check_registered(version: &str, kind: &str) {
@@ -160,7 +166,9 @@ fn check_registered(version: &str, kind: &str) {
 /// Checks `apiVersion` and `kind`, and returns the configuration without them.
 fn strip_type_meta(settings: &Value, versions: &[(&str, &str)]) -> anyhow::Result<configuration::File> {
     let mut settings = settings.clone();
-    let Value::Object(fields) = &mut settings else { bail!("must be an object") };
+    let Value::Object(fields) = &mut settings else {
+        bail!("must be an object")
+    };
     let mut take = |key| match fields.remove(key) {
         Some(Value::String(text)) => text,
         _ => Default::default(),
@@ -259,7 +267,10 @@ mod tests {
         std::fs::write(directory.path().join("b.yaml"), "b: 1").unwrap();
         let example = "{apiVersion: apiserver.config.k8s.io/v1, kind: AdmissionConfiguration,
             plugins: [{name: A, configuration: {a: 1}}, {name: B, path: b.yaml}]}";
-        let config = Config { admission_control_config_file: Some(path.clone()), ..Config::default() };
+        let config = Config {
+            admission_control_config_file: Some(path.clone()),
+            ..Config::default()
+        };
         assert_fields_have_effects(&shape::<AdmissionConfiguration>(), &[example], |document| {
             std::fs::write(&path, document.to_string()).unwrap();
             Some(format!("{:?}", PluginSettings::load(&config).ok()?))

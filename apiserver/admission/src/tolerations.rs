@@ -13,7 +13,11 @@ const COMPARED_MAX: usize = 256;
 /// Upstream: `MergeTolerations`.
 pub fn merge(existing: &[Value], added: &[Value]) -> Vec<Value> {
     let mut seen = HashSet::new();
-    let all: Vec<&Value> = existing.iter().chain(added).filter(|toleration| seen.insert(*toleration)).collect();
+    let all: Vec<&Value> = existing
+        .iter()
+        .chain(added)
+        .filter(|toleration| seen.insert(*toleration))
+        .collect();
     if all.len() > COMPARED_MAX {
         return all.into_iter().cloned().collect();
     }

@@ -168,7 +168,10 @@ pub(crate) fn timestamp(time: SystemTime, digits: usize) -> String {
 
 fn to_timestamp(time: SystemTime) -> Timestamp {
     let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Timestamp { seconds: i64::try_from(since.as_secs()).unwrap_or(i64::MAX), nanos: since.subsec_nanos() }
+    Timestamp {
+        seconds: i64::try_from(since.as_secs()).unwrap_or(i64::MAX),
+        nanos: since.subsec_nanos(),
+    }
 }
 
 impl Event {
@@ -201,15 +204,21 @@ impl Event {
         let groups = |groups: &[String]| groups.iter().map(|g| quoted(g)).collect::<Vec<_>>().join(",");
         let or = |text: &str, none: &str| quoted(if text.is_empty() { none } else { text });
         let user = &self.user;
-        let user_groups =
-            if user.username.is_empty() || user.groups.is_empty() { String::new() } else { groups(&user.groups) };
+        let user_groups = if user.username.is_empty() || user.groups.is_empty() {
+            String::new()
+        } else {
+            groups(&user.groups)
+        };
         let (impersonated, impersonated_groups) = match &self.impersonated_user {
             None => ("<self>".to_owned(), "<lookup>".to_owned()),
             Some(user) if user.groups.is_empty() => (user.username.clone(), "<lookup>".to_owned()),
             Some(user) => (user.username.clone(), groups(&user.groups)),
         };
         let namespace = self.object_ref.as_ref().map_or("", |object| object.namespace.as_str());
-        let response = self.response_status.as_ref().map_or("<deferred>".to_owned(), |s| s.code.to_string());
+        let response = self
+            .response_status
+            .as_ref()
+            .map_or("<deferred>".to_owned(), |s| s.code.to_string());
         let line = format!(
             "{} AUDIT: id={} stage={} ip={} method={} user={} groups={} as={} asgroups={} user-agent={} namespace={} uri={} response=\"{response}\"\n",
             timestamp(self.request_received_timestamp, 9),

@@ -12,7 +12,11 @@ pub fn to_recorded_json(json: &[u8], omit_managed_fields: bool) -> Option<Box<Ra
         drop_managed_fields(&mut value);
         return serde_json::value::to_raw_value(&value).ok();
     }
-    let line = if text.contains('\n') { String::from_utf8(compact(json)).ok()? } else { text.to_owned() };
+    let line = if text.contains('\n') {
+        String::from_utf8(compact(json)).ok()?
+    } else {
+        text.to_owned()
+    };
     RawValue::from_string(line).ok()
 }
 

@@ -272,7 +272,9 @@ impl GroupResources {
         if !self.resource_names.is_empty() && !has(&self.resource_names, request.name) {
             return false;
         }
-        self.resources.iter().any(|spec| resource_matches(spec, request.resource, request.subresource))
+        self.resources
+            .iter()
+            .any(|spec| resource_matches(spec, request.resource, request.subresource))
     }
 }
 
@@ -308,7 +310,8 @@ impl ValidationErrors {
             }
             None => {
                 let supported = levels.map(|level| format!("{:?}", level.as_str())).join(", ");
-                self.0.push(format!("{field}: Unsupported value: {text:?}: supported values: {supported}"));
+                self.0
+                    .push(format!("{field}: Unsupported value: {text:?}: supported values: {supported}"));
                 Level::None
             }
         }

@@ -54,7 +54,12 @@ impl<'a> Jwt<'a> {
         if header.crit.is_some() {
             return None;
         }
-        Some(Jwt { signed, header, payload: decode(payload)?, signature: decode(signature)? })
+        Some(Jwt {
+            signed,
+            header,
+            payload: decode(payload)?,
+            signature: decode(signature)?,
+        })
     }
 
     pub fn algorithm(&self) -> &str {

@@ -77,7 +77,9 @@ impl Resource {
                 v1::event::Kind::Delete => None,
             };
             let readable = after.is_some() || event.kind() == v1::event::Kind::Delete;
-            name.filter(|_| readable).into_iter().for_each(|name| self.shared.unreadable.remove(name));
+            name.filter(|_| readable)
+                .into_iter()
+                .for_each(|name| self.shared.unreadable.remove(name));
             let whole = after.clone().filter(|_| self.drops_bodies());
             let after = after.map(|object| self.kept_part(object));
             let before = match &after {
@@ -108,12 +110,19 @@ mod tests {
     #[tokio::test]
     async fn bookmark_is_not_older_than_event_of_partially_applied_batch() {
         let context = Arc::new(Context::default());
-        let spec = ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() };
+        let spec = ResourceSpec {
+            prefix: "/registry/core/things/".into(),
+            namespaced: false,
+            fields: Vec::new(),
+        };
         let resource = Resource::new(spec, CachePolicy::Always, &context);
         resource.replace(Vec::new(), 0);
         let start = WatchStart::After(0);
         let revision = 1;
-        let mut watcher = resource.watch(start, Scope::default(), None, tokio::time::Instant::now()).await.unwrap();
+        let mut watcher = resource
+            .watch(start, Scope::default(), None, tokio::time::Instant::now())
+            .await
+            .unwrap();
         let value = value::pack(br#"{"metadata":{"name":"a"}}"#, r#"{"metadata":{"#.len() as u32);
         let kind = v1::event::Kind::Put.into();
         let key = "/registry/core/things/a".into();

@@ -49,7 +49,10 @@ impl Resource {
     async fn join_read(&self, run: Run, revision: u64) -> Result<Run, SnapshotError> {
         // The same versions have the same bodies at any revision. `run` keeps their addresses from being reused.
         let versions = run.iter().map(|object| Arc::as_ptr(object).addr()).collect();
-        let read = self.shared.body_reads.join(versions, self.clone().read_run(run.clone(), revision));
+        let read = self
+            .shared
+            .body_reads
+            .join(versions, self.clone().read_run(run.clone(), revision));
         read.await.ok_or(StoreError::Deadline)?
     }
 
@@ -63,7 +66,9 @@ impl Resource {
         let mut loaded = Vec::with_capacity(run.len());
         while let missing @ ([first, .., last] | [first @ last]) = &run[loaded.len()..] {
             let keys = Bytes::from(format!("{prefix}{}", first.key()))..format!("{prefix}{}\0", last.key()).into();
-            let past = store.range_at(keys, revision, missing.len(), Instant::now() + BATCH_TIMEOUT).await?;
+            let past = store
+                .range_at(keys, revision, missing.len(), Instant::now() + BATCH_TIMEOUT)
+                .await?;
             SlowPath::StoreRead.count_all(past.kvs.len());
 
             // The range also has the keys of unreadable values.

@@ -156,11 +156,15 @@ impl Context {
         outcome: Result<CommitOutcome, StoreError>,
         absent: &[(usize, Bytes)],
     ) -> Result<CommitOutcome, StoreError> {
-        let Err(StoreError::Unreadable { key, .. }) = &outcome else { return outcome };
+        let Err(StoreError::Unreadable { key, .. }) = &outcome else {
+            return outcome;
+        };
         match absent.iter().find(|(_, expected)| expected == key.as_bytes()) {
-            Some((index, _)) => {
-                Ok(CommitOutcome::Conflict { index: *index, current: None, revision: self.progress.revision() })
-            }
+            Some((index, _)) => Ok(CommitOutcome::Conflict {
+                index: *index,
+                current: None,
+                revision: self.progress.revision(),
+            }),
             None => outcome,
         }
     }
@@ -171,7 +175,9 @@ impl Context {
         values: impl Iterator<Item = (&'a Bytes, &'a Bytes)>,
         timeout: Duration,
     ) -> Vec<BoxFuture<'static, ()>> {
-        let Some(transformer) = self.transformer.get() else { return Vec::new() };
+        let Some(transformer) = self.transformer.get() else {
+            return Vec::new();
+        };
         let fetch = |(key, stored): (&Bytes, &Bytes)| {
             let prefix = resource_prefix(key).filter(|_| stored.starts_with(ENCRYPTED_PREFIX))?;
             transformer.prepare(prefix, stored, timeout)
@@ -185,7 +191,9 @@ impl Context {
     }
 
     pub async fn prepare_events(&self, events: &[v1::Event], timeout: Duration) {
-        let values = events.iter().flat_map(|event| [(&event.key, &event.value), (&event.key, &event.prev_value)]);
+        let values = events
+            .iter()
+            .flat_map(|event| [(&event.key, &event.value), (&event.key, &event.prev_value)]);
         let fetches = self.prepare(values, timeout);
         join_all(fetches).await;
     }
@@ -200,7 +208,11 @@ pub(crate) struct Progress {
 
 impl Default for Progress {
     fn default() -> Self {
-        Progress { revision: watch::Sender::new(0), compacted: watch::Sender::new(0), ready: watch::Sender::new(false) }
+        Progress {
+            revision: watch::Sender::new(0),
+            compacted: watch::Sender::new(0),
+            ready: watch::Sender::new(false),
+        }
     }
 }
 

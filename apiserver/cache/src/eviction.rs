@@ -101,7 +101,9 @@ impl Resource {
         let mut start = Some(String::new());
         while let Some(from) = start.filter(|_| !self.drops_bodies()) {
             let step = self.next_step(&from, |object| !object.has_body());
-            let whole = self.load_bodies(&step.snapshot, step.objects.clone(), Instant::now() + BATCH_TIMEOUT).await?;
+            let whole = self
+                .load_bodies(&step.snapshot, step.objects.clone(), Instant::now() + BATCH_TIMEOUT)
+                .await?;
             self.exchange(step.objects, whole);
 
             start = step.next_key;

@@ -16,19 +16,33 @@ impl Resource {
     pub(crate) fn initial_from_cache(&self, mut objects: SnapshotCursor, selection: &Selection) -> Initial {
         let snapshot = objects.snapshot();
         if snapshot.has_bodies() {
-            return Initial { pinned: self.pin_cursor(&mut objects), objects: Some(objects), later_batches: None };
+            return Initial {
+                pinned: self.pin_cursor(&mut objects),
+                objects: Some(objects),
+                later_batches: None,
+            };
         }
 
         let revision = snapshot.revision;
         // A single object is read at once, which releases the snapshot.
         let pinned = (objects.remaining() > 1).then(|| self.pin(snapshot));
-        let unsent = Unsent { resource: self.clone(), objects, selection: selection.clone() };
-        Initial { pinned, ..in_batches(revision, Box::pin(stream::try_unfold(unsent, Unsent::next_batch))) }
+        let unsent = Unsent {
+            resource: self.clone(),
+            objects,
+            selection: selection.clone(),
+        };
+        Initial {
+            pinned,
+            ..in_batches(revision, Box::pin(stream::try_unfold(unsent, Unsent::next_batch)))
+        }
     }
 
     pub(crate) fn initial_from_store(&self, revision: u64, scope: &Scope) -> Initial {
         let read = async |mut range: PastRange| {
-            let batch = range.next_batch(usize::MAX, Instant::now() + BATCH_TIMEOUT).await.map_err(watch_error)?;
+            let batch = range
+                .next_batch(usize::MAX, Instant::now() + BATCH_TIMEOUT)
+                .await
+                .map_err(watch_error)?;
             Ok(batch.map(|batch| (batch, range)))
         };
         // Each read has its own task, so that a client that stops reading cannot keep its turn.
@@ -58,7 +72,10 @@ impl Unsent {
         }
 
         let snapshot = self.objects.snapshot();
-        let loaded = self.resource.load_bodies(snapshot, wanted, Instant::now() + BATCH_TIMEOUT).await;
+        let loaded = self
+            .resource
+            .load_bodies(snapshot, wanted, Instant::now() + BATCH_TIMEOUT)
+            .await;
         let batch = Snapshot::from_sorted(loaded.map_err(watch_error)?, snapshot.revision);
         if self.objects.remaining() == 0 {
             self.objects = no_objects(batch.revision);
@@ -68,7 +85,11 @@ impl Unsent {
 }
 
 fn in_batches(revision: u64, batches: Batches) -> Initial {
-    Initial { objects: Some(no_objects(revision)), later_batches: Some(batches), pinned: None }
+    Initial {
+        objects: Some(no_objects(revision)),
+        later_batches: Some(batches),
+        pinned: None,
+    }
 }
 
 fn no_objects(revision: u64) -> SnapshotCursor {

@@ -48,7 +48,10 @@ impl StoreInner {
     /// Whether `resource` is left out of the initial load, and has not been loaded since.
     pub fn is_deferred(&self, resource: &Resource) -> bool {
         !resource.is_loaded()
-            && self.deferred.get().is_some_and(|deferred| deferred.contains(&&*resource.spec().prefix))
+            && self
+                .deferred
+                .get()
+                .is_some_and(|deferred| deferred.contains(&&*resource.spec().prefix))
     }
 
     /// Returns the deferred resource to load next.
@@ -61,7 +64,9 @@ impl StoreInner {
     /// Returns the next one to load of the resources that were registered after the initial load.
     pub fn next_registered(&self) -> Option<Resource> {
         let resources = self.resources.read();
-        let due = resources.values().filter(|resource| !resource.is_loaded() && !self.is_deferred(resource));
+        let due = resources
+            .values()
+            .filter(|resource| !resource.is_loaded() && !self.is_deferred(resource));
         due.min_by_key(|resource| &resource.spec().prefix).cloned()
     }
 

@@ -4,7 +4,11 @@ use bytes::Bytes;
 
 /// Returns the `/registry/<group>/<plural>/` prefix of a key.
 pub(crate) fn resource_prefix(key: &[u8]) -> Option<&str> {
-    let mut slashes = key.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(offset, _)| offset);
+    let mut slashes = key
+        .iter()
+        .enumerate()
+        .filter(|(_, byte)| **byte == b'/')
+        .map(|(offset, _)| offset);
     let end = slashes.nth(3)?;
     std::str::from_utf8(&key[..=end]).ok()
 }

@@ -24,9 +24,14 @@ pub struct ClusterVersion {
 impl ClusterVersion {
     /// Parses the key's object. A cluster without the key serves the baseline.
     pub fn parse(object: Option<&Value>) -> Result<Self, UnsupportedRelease> {
-        let Some(object) = object else { return Ok(Self { release: Release::BASELINE, is_inferred: false }) };
+        let Some(object) = object else {
+            return Ok(Self { release: Release::BASELINE, is_inferred: false });
+        };
         let release = object[FIELD].as_str().unwrap_or_default().parse()?;
-        Ok(Self { release, is_inferred: object[INFERRED_FIELD].as_bool() == Some(true) })
+        Ok(Self {
+            release,
+            is_inferred: object[INFERRED_FIELD].as_bool() == Some(true),
+        })
     }
 
     /// Checks that a raise to `requested` skips no release. From an inferred one it may, and gets a warning.
@@ -46,10 +51,19 @@ impl ClusterVersion {
 /// Parses a release, which may follow the name of the component as in `kube=1.36`. Upstream's flag is a list with an
 /// item per component, and there is only one.
 pub fn parse_flag(text: &str) -> Result<Release, UnsupportedRelease> {
-    let parse = |item: &str| item.trim().trim_start_matches("kube=").trim_start_matches('v').parse::<Release>();
+    let parse = |item: &str| {
+        item.trim()
+            .trim_start_matches("kube=")
+            .trim_start_matches('v')
+            .parse::<Release>()
+    };
     let mut items = text.split(',').filter(|item| !item.trim().is_empty()).map(parse);
     let first = items.next().unwrap_or_else(|| text.parse())?;
-    if items.all(|item| item == Ok(first)) { Ok(first) } else { text.parse() }
+    if items.all(|item| item == Ok(first)) {
+        Ok(first)
+    } else {
+        text.parse()
+    }
 }
 
 /// Returns the value of one of the keys that name a release.
@@ -108,7 +122,11 @@ mod tests {
 
     /// A member with one front-end, which serves `/registry/` and announces `kubernetes_minor`.
     fn member(guards: bool, kubernetes_minor: u32) -> MemberState {
-        let mut member = MemberState { name: "a".to_owned(), is_voter: true, status: Ok(Default::default()) };
+        let mut member = MemberState {
+            name: "a".to_owned(),
+            is_voter: true,
+            status: Ok(Default::default()),
+        };
         let status = member.status.as_mut().unwrap();
         status.guards_kubernetes_version = guards;
         status.front_ends.push(Default::default());

@@ -103,7 +103,9 @@ pub struct DataSize {
 impl DataSize {
     /// Returns the memory that these objects would take in the cache.
     pub fn cached_bytes(self) -> u64 {
-        self.objects.saturating_mul(OBJECT_OVERHEAD_BYTES as u64).saturating_add(self.bytes)
+        self.objects
+            .saturating_mul(OBJECT_OVERHEAD_BYTES as u64)
+            .saturating_add(self.bytes)
     }
 }
 
@@ -147,7 +149,10 @@ impl MemoryBudget {
 
     /// Returns the size of the heap. That takes too long to do it for each request.
     pub fn measure(&self) -> usize {
-        let bytes = self.meter.get().map_or_else(|| self.objects.bytes() + self.history.bytes(), |meter| meter());
+        let bytes = self
+            .meter
+            .get()
+            .map_or_else(|| self.objects.bytes() + self.history.bytes(), |meter| meter());
         self.measured.store(bytes, Ordering::Relaxed);
         bytes
     }
@@ -166,7 +171,11 @@ impl MemoryBudget {
     }
 
     pub fn usage(&self) -> MemoryUsage {
-        MemoryUsage { heap: self.heap(), objects: self.objects.bytes(), history: self.history.bytes() }
+        MemoryUsage {
+            heap: self.heap(),
+            objects: self.objects.bytes(),
+            history: self.history.bytes(),
+        }
     }
 }
 

@@ -124,7 +124,11 @@ impl Object {
         let (head, rest) = original.text()[..self.json_len()].split_at(self.revision_offset as usize);
         let tail = &rest[value::revision_member(self.revision).len()..];
         let (document, json_len) = json_line(head, revision, tail);
-        Object { json_len, revision, ..self.with_json(JsonLine::Whole(document)) }
+        Object {
+            json_len,
+            revision,
+            ..self.with_json(JsonLine::Whole(document))
+        }
     }
 
     /// Returns a copy with other JSON, and without the encodings of this one.
@@ -207,7 +211,8 @@ impl Object {
     pub fn json_starts_with(&self, prefix: &[u8]) -> bool {
         let mut rest = Some(prefix);
         let compared = 0..prefix.len().min(self.json_len());
-        self.json_line.for_each_piece(compared, |piece| rest = rest.and_then(|rest| rest.strip_prefix(piece.bytes)));
+        self.json_line
+            .for_each_piece(compared, |piece| rest = rest.and_then(|rest| rest.strip_prefix(piece.bytes)));
         rest.is_some_and(<[u8]>::is_empty)
     }
 

@@ -124,7 +124,11 @@ impl ObjectTree {
                 }
                 let is_shared =
                     |object: &Arc<Object>| other.get(object.key()).is_some_and(|held| Arc::ptr_eq(held, object));
-                objects.iter().filter(|object| !is_shared(object)).map(|object| object.memory_bytes()).sum()
+                objects
+                    .iter()
+                    .filter(|object| !is_shared(object))
+                    .map(|object| object.memory_bytes())
+                    .sum()
             }
         }
     }
@@ -225,14 +229,18 @@ impl ObjectTree {
 
 /// Returns the child that contains or should contain `key`: the last one whose first key is not greater.
 fn child_for(children: &[ObjectTree], key: &str) -> usize {
-    children.partition_point(|child| child.at(0).is_some_and(|first| first.key() <= key)).saturating_sub(1)
+    children
+        .partition_point(|child| child.at(0).is_some_and(|first| first.key() <= key))
+        .saturating_sub(1)
 }
 
 /// Groups `entries` into the nodes of the next higher level, for a bulk load.
 fn build_level<T>(entries: Vec<T>, node: fn(Vec<T>) -> Node) -> Vec<ObjectTree> {
     let count = entries.len().div_ceil(WIDTH_LOADED);
     let mut entries = entries.into_iter();
-    (0..count).map(|_| node(entries.by_ref().take(WIDTH_LOADED).collect()).into()).collect()
+    (0..count)
+        .map(|_| node(entries.by_ref().take(WIDTH_LOADED).collect()).into())
+        .collect()
 }
 
 #[cfg(test)]

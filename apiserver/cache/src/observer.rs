@@ -55,7 +55,9 @@ impl Observers {
 
     pub fn changed(&self, changes: &[Change]) {
         for observer in &*self.0.read() {
-            changes.iter().for_each(|change| observer.changed(change.before.as_ref(), change.after.as_ref()));
+            changes
+                .iter()
+                .for_each(|change| observer.changed(change.before.as_ref(), change.after.as_ref()));
         }
     }
 }

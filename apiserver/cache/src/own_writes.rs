@@ -30,7 +30,11 @@ impl OwnWrites {
         }
         let key = key();
         let reached = reached();
-        let latest = writes.iter().filter(|(_, written)| *written == key).map(|(revision, _)| *revision).max();
+        let latest = writes
+            .iter()
+            .filter(|(_, written)| *written == key)
+            .map(|(revision, _)| *revision)
+            .max();
         writes.retain(|(revision, _)| *revision > reached);
         latest
     }

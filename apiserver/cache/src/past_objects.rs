@@ -28,9 +28,13 @@ impl Resource {
 
     /// Returns all objects at `revision`, from the store unless that snapshot exists. Concurrent callers share a read.
     pub async fn snapshot_at(&self, revision: u64, deadline: Instant) -> Result<Snapshot, SnapshotError> {
-        let _one_at_a_time =
-            timeout_at(deadline, self.shared.loading.lock()).await.map_err(|_| StoreError::Deadline)?;
-        if let Some(snapshot) = self.if_cached(|resource| resource.existing_snapshot(revision)).unwrap_or(Ok(None))? {
+        let _one_at_a_time = timeout_at(deadline, self.shared.loading.lock())
+            .await
+            .map_err(|_| StoreError::Deadline)?;
+        if let Some(snapshot) = self
+            .if_cached(|resource| resource.existing_snapshot(revision))
+            .unwrap_or(Ok(None))?
+        {
             return Ok(snapshot);
         }
         let mut range = self.range_at(revision, &Scope::default(), "");
@@ -56,7 +60,12 @@ impl Resource {
             (None, Some(namespace)) => (format!("{prefix}{namespace}/"), format!("{prefix}{namespace}0").into()),
             (None, None) => (prefix.clone(), prefix_end(prefix.as_bytes())),
         };
-        PastRange { resource: self.clone(), revision, next: first.max(format!("{prefix}{start}")).into(), end }
+        PastRange {
+            resource: self.clone(),
+            revision,
+            next: first.max(format!("{prefix}{start}")).into(),
+            end,
+        }
     }
 
     /// Returns the current snapshot if nothing has changed since `revision`, or the one that a paged list retains.
@@ -89,7 +98,10 @@ impl Resource {
                 None => state.remove(event.after()?.key()),
             };
         }
-        Some(Snapshot { state: Arc::new(ResourceState { changed: revision, ..state }), revision })
+        Some(Snapshot {
+            state: Arc::new(ResourceState { changed: revision, ..state }),
+            revision,
+        })
     }
 }
 
@@ -109,16 +121,22 @@ impl PastRange {
             return Ok(None);
         }
         let store = self.resource.shared.store.upgrade().ok_or(StoreError::Deadline)?;
-        let _turn = timeout_at(deadline, store.reads.for_lists.acquire()).await.map_err(|_| StoreError::Deadline)?;
+        let _turn = timeout_at(deadline, store.reads.for_lists.acquire())
+            .await
+            .map_err(|_| StoreError::Deadline)?;
         let count = count.clamp(1, BATCH_OBJECTS_MAX);
-        let PastKeys { kvs, is_cut } =
-            store.range_at(self.next.clone()..self.end.clone(), self.revision, count, deadline).await?;
+        let PastKeys { kvs, is_cut } = store
+            .range_at(self.next.clone()..self.end.clone(), self.revision, count, deadline)
+            .await?;
         let after_last = kvs.last().filter(|_| is_cut).map(|kv| [&kv.key, &b"\0"[..]].concat().into());
         self.next = after_last.unwrap_or_else(|| self.end.clone());
         SlowPath::StoreRead.count_all(kvs.len());
         let mut objects = Vec::with_capacity(kvs.len());
         for kv in &kvs {
-            objects.extend(self.resource.decode_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?);
+            objects.extend(
+                self.resource
+                    .decode_past(&kv.key, &kv.value, kv.create_revision, kv.mod_revision)?,
+            );
         }
         Ok(Some(Snapshot::from_sorted(objects, self.revision)))
     }

@@ -152,7 +152,11 @@ impl Budget {
 
     pub fn stats(&self) -> PinnedStats {
         let ledger = self.0.lock();
-        PinnedStats { bytes: ledger.pinned_bytes, budget_bytes: ledger.budget_bytes(), evictions: ledger.evictions }
+        PinnedStats {
+            bytes: ledger.pinned_bytes,
+            budget_bytes: ledger.budget_bytes(),
+            evictions: ledger.evictions,
+        }
     }
 
     pub fn cap(&self, bytes: usize) {
@@ -170,7 +174,10 @@ impl Account {
     pub fn retain(&self, snapshot: &Snapshot, current: &ResourceState) {
         self.with_entry(snapshot, current, |_, entry| {
             entry.retained_since = Some(Instant::now());
-            entry.snapshot.iter_mut().for_each(|held| held.revision = held.revision.max(snapshot.revision));
+            entry
+                .snapshot
+                .iter_mut()
+                .for_each(|held| held.revision = held.revision.max(snapshot.revision));
         });
         if self.entry_count() > RETAINED_MAX {
             self.release_expired();
@@ -179,7 +186,12 @@ impl Account {
 
     /// Whether a response that is being sent holds a snapshot.
     pub fn has_readers(&self) -> bool {
-        self.budget.0.lock().entries.range(account_keys(self.id)).any(|(_, entry)| entry.readers > 0)
+        self.budget
+            .0
+            .lock()
+            .entries
+            .range(account_keys(self.id))
+            .any(|(_, entry)| entry.readers > 0)
     }
 
     fn entry_count(&self) -> usize {
@@ -193,7 +205,11 @@ impl Account {
         hold: impl FnOnce(PinKey, &mut PinEntry) -> T,
     ) -> T {
         let state = &snapshot.state;
-        let key = PinKey { account: self.id, changed: state.changed, address: Arc::as_ptr(state).addr() };
+        let key = PinKey {
+            account: self.id,
+            changed: state.changed,
+            address: Arc::as_ptr(state).addr(),
+        };
         let is_free = std::ptr::eq(&**state, current) || self.budget.0.lock().entries.contains_key(&key);
         let bytes = if is_free { 0 } else { state.objects.bytes_not_in(&current.objects) };
         let mut ledger = self.budget.0.lock();
@@ -208,7 +224,11 @@ impl Account {
     pub fn retained(&self, revision: u64) -> Option<Snapshot> {
         let ledger = self.budget.0.lock();
         let (first, last) = account_keys(self.id).into_inner();
-        let entries = ledger.entries.range(first..=PinKey { changed: revision, ..last }).rev().map(|(_, entry)| entry);
+        let entries = ledger
+            .entries
+            .range(first..=PinKey { changed: revision, ..last })
+            .rev()
+            .map(|(_, entry)| entry);
         let mut snapshots = entries.filter_map(|entry| entry.retained_since.and(entry.snapshot.as_ref()));
         let snapshot = snapshots.find(|held| (held.state.changed..=held.revision).contains(&revision))?;
         Some(Snapshot { state: snapshot.state.clone(), revision })
@@ -245,7 +265,8 @@ impl Account {
         let removed_bytes: usize = removed.clone().map(|object| object.json_len()).sum();
         let update = |bytes: usize| (bytes + added_bytes).saturating_sub(removed_bytes);
         let (Ok(before) | Err(before)) =
-            self.current_bytes.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| Some(update(bytes)));
+            self.current_bytes
+                .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| Some(update(bytes)));
         scale_message_budget(update(before));
         if self.entry_count() > 0 {
             let mut ledger = self.budget.0.lock();
@@ -301,7 +322,11 @@ impl Ledger {
     fn release(&mut self, key: PinKey, drop_holder: impl FnOnce(&mut PinEntry)) -> Option<PinEntry> {
         let entry = self.entries.get_mut(&key)?;
         drop_holder(entry);
-        if entry.readers > 0 || entry.retained_since.is_some() { None } else { self.remove(key) }
+        if entry.readers > 0 || entry.retained_since.is_some() {
+            None
+        } else {
+            self.remove(key)
+        }
     }
 
     fn remove(&mut self, key: PinKey) -> Option<PinEntry> {
@@ -318,6 +343,8 @@ impl Ledger {
         }
         // Of equal entries, `max_by_key` returns the last, which is the oldest here.
         let charged = self.entries.iter().rev().filter(|(_, entry)| entry.bytes > 0);
-        charged.max_by_key(|(_, entry)| (entry.readers == 0, entry.bytes)).map(|(key, _)| *key)
+        charged
+            .max_by_key(|(_, entry)| (entry.readers == 0, entry.bytes))
+            .map(|(key, _)| *key)
     }
 }

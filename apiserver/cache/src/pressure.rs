@@ -25,7 +25,10 @@ impl StoreInner {
     pub fn limit_history(&self) {
         let memory = &self.context.memory;
         while memory.history.bytes() > memory.shares().history() {
-            let hubs = self.resources().into_iter().map(|resource| (resource.shared.hub.ring_bytes(), resource));
+            let hubs = self
+                .resources()
+                .into_iter()
+                .map(|resource| (resource.shared.hub.ring_bytes(), resource));
             let Some((bytes, resource)) = hubs.filter(|(bytes, _)| *bytes > 0).max_by_key(|(bytes, _)| *bytes) else {
                 break;
             };
@@ -66,11 +69,18 @@ impl StoreInner {
     /// Returns the resources that are worth evicting.
     fn evictable(&self) -> Vec<Resource> {
         let memory = &self.context.memory;
-        let bytes_min = if memory.is_full() { EVICTED_BYTES_MIN } else { memory.shares().significant_resource() };
+        let bytes_min = if memory.is_full() {
+            EVICTED_BYTES_MIN
+        } else {
+            memory.shares().significant_resource()
+        };
 
         let resources = self.resources.read();
         let large = resources.values().filter(|resource| resource.cached_bytes() > bytes_min);
-        large.filter(|resource| resource.is_cached() && resource.is_evictable()).cloned().collect()
+        large
+            .filter(|resource| resource.is_cached() && resource.is_evictable())
+            .cloned()
+            .collect()
     }
 
     /// Reads the evicted bodies of those resources back that fit, the smallest first.
@@ -96,7 +106,11 @@ impl StoreInner {
 
         // The allocator rounds sizes up, and an object has an index of its JSON.
         let room = shares.heap_for_return().saturating_sub(heap) / 4 * 3;
-        if heap <= shares.heap_for_eviction() { room.max(shares.significant_resource() / 2) } else { 0 }
+        if heap <= shares.heap_for_eviction() {
+            room.max(shares.significant_resource() / 2)
+        } else {
+            0
+        }
     }
 
     /// Returns whether a load that has read `bytes` of `resource` may go on.
@@ -142,11 +156,17 @@ impl StoreInner {
 
         for op in &txn.ops {
             let Some(Op::Put(put)) = &op.op else { continue };
-            let Some(resource) = self.resource_for_key(&put.key).filter(Resource::is_cached) else { continue };
+            let Some(resource) = self.resource_for_key(&put.key).filter(Resource::is_cached) else {
+                continue;
+            };
 
             let current = resource.relative_key(&put.key).and_then(|key| resource.peek_key(key));
             let is_terminating = current.as_ref().is_some_and(|current| current.deleting());
-            let allowance = if is_critical && !is_terminating { DELETION_BYTES_MAX } else { STATUS_BYTES_MAX };
+            let allowance = if is_critical && !is_terminating {
+                DELETION_BYTES_MAX
+            } else {
+                STATUS_BYTES_MAX
+            };
             let grows = current.is_none_or(|current| put.value.len() > current.json_len() + allowance);
             let is_large = resource.cached_bytes() > shares.significant_resource();
             if grows && (is_large || (is_critical && resource.cached_bytes() > EVICTED_BYTES_MIN)) {

@@ -27,7 +27,8 @@ impl Resource {
 
     /// Returns what [`Resource::read`] would, or `None` if that needs the store.
     pub fn look_up(&self, namespace: &str, name: &str) -> Option<Option<Arc<Object>>> {
-        self.look_up_metadata(namespace, name).filter(|found| found.as_deref().is_none_or(Object::has_body))
+        self.look_up_metadata(namespace, name)
+            .filter(|found| found.as_deref().is_none_or(Object::has_body))
     }
 
     fn look_up_metadata(&self, namespace: &str, name: &str) -> Option<Option<Arc<Object>>> {
@@ -112,7 +113,10 @@ impl Resource {
         }
         let mut range = self.range_at(self.current_revision(), &Scope::of_namespace(namespace), start);
         let mut count = FIRST_BATCH_OBJECTS;
-        while let Some(batch) = range.next_batch(count, Instant::now() + BATCH_TIMEOUT).await.map_err(transient)?
+        while let Some(batch) = range
+            .next_batch(count, Instant::now() + BATCH_TIMEOUT)
+            .await
+            .map_err(transient)?
             && visit_all(batch).is_continue()
         {
             count = count.saturating_mul(2);
@@ -130,7 +134,11 @@ impl Resource {
         let mut found = Vec::new();
         let collect = |object: &Arc<Object>| {
             found.extend(is_wanted(object).then(|| object.clone()));
-            if found.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+            if found.len() < limit {
+                ControlFlow::Continue(())
+            } else {
+                ControlFlow::Break(())
+            }
         };
         self.for_each(namespace, start, collect).await?;
         Ok(found)
@@ -219,7 +227,10 @@ impl Resource {
         SlowPath::StoreRead.count();
         let store = self.shared.store.upgrade().ok_or(StoreError::Deadline)?;
         let end = Bytes::from(format!("{key}\0"));
-        let past = store.range_at(key.into()..end, self.snapshot().revision, 1, deadline).await.map_err(transient)?;
+        let past = store
+            .range_at(key.into()..end, self.snapshot().revision, 1, deadline)
+            .await
+            .map_err(transient)?;
         Ok(past.kvs.into_iter().next())
     }
 }

@@ -91,7 +91,11 @@ impl Backend for Remote {
         );
         let writes = write::stream::run(self.writer.clone(), self.members.clone());
         // A transaction's event and result arrive together. Waking two tasks at once would wake a second thread.
-        tokio::spawn(self.stop.clone().run_until_cancelled_owned(futures_util::future::join(session, writes)));
+        tokio::spawn(
+            self.stop
+                .clone()
+                .run_until_cancelled_owned(futures_util::future::join(session, writes)),
+        );
         let survey = survey::run(self.members.clone(), self.fences.clone(), self.contact.clone(), self.writer.clone());
         tokio::spawn(self.stop.clone().run_until_cancelled_owned(survey));
     }

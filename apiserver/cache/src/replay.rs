@@ -28,10 +28,15 @@ impl Resource {
     pub(crate) async fn replay(self, bucket: BucketKey, range: Revisions) -> Result<Batch, WatchError> {
         let store = self.shared.store.upgrade().ok_or(WatchError::Closed)?;
         let is_long = range.up_to - range.after > 1;
-        let read_ahead = is_long.then(|| store.reads.read_ahead.clone().try_acquire_owned().ok()).flatten();
+        let read_ahead = is_long
+            .then(|| store.reads.read_ahead.clone().try_acquire_owned().ok())
+            .flatten();
         let bytes = if read_ahead.is_some() { READ_AHEAD_BYTES } else { BATCH_BYTES };
 
-        let read = self.shared.event_reads.join((range, bytes), self.clone().read_batch(store, range, bytes));
+        let read = self
+            .shared
+            .event_reads
+            .join((range, bytes), self.clone().read_batch(store, range, bytes));
         let batch = read.await.ok_or(WatchError::Closed)??;
 
         let events = batch.events.iter().filter(|event| bucket.matches(event)).cloned().collect();
@@ -54,7 +59,9 @@ impl Resource {
     /// Extends the hub's index and ring back to `after`. Watchers that resume together share each pass.
     pub(crate) async fn index_since(self, after: u64) -> Result<(), WatchError> {
         let indexing = self.shared.indexing.clone().lock_owned().await;
-        let Some(range) = self.shared.hub.recent(|recent| recent.unindexed(after)) else { return Ok(()) };
+        let Some(range) = self.shared.hub.recent(|recent| recent.unindexed(after)) else {
+            return Ok(());
+        };
         // The pass has its own task, because others need its result even if this watcher leaves.
         let pass = tokio::spawn(async move {
             let _indexing = indexing;

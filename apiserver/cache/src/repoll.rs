@@ -94,7 +94,12 @@ mod tests {
             waker = Some(cx.waker().clone());
             Poll::<()>::Pending
         }));
-        assert!(Box::pin(future).as_mut().poll(&mut Context::from_waker(&task.clone().into())).is_pending());
+        assert!(
+            Box::pin(future)
+                .as_mut()
+                .poll(&mut Context::from_waker(&task.clone().into()))
+                .is_pending()
+        );
         (polls, task, waker.unwrap())
     }
 

@@ -161,7 +161,12 @@ impl Resource {
     /// Like [`Resource::wait_loaded`], without a deadline.
     pub async fn loaded(&self) {
         // The sender lives as long as `self`.
-        let _ = self.shared.residence.subscribe().wait_for(|residence| *residence != Residence::Loading).await;
+        let _ = self
+            .shared
+            .residence
+            .subscribe()
+            .wait_for(|residence| *residence != Residence::Loading)
+            .await;
     }
 
     /// Adds an observer that is notified before readers see a change, starting with the current objects. For indexes,
@@ -238,7 +243,9 @@ impl Resource {
     pub fn node_cursor(&self, snapshot: &Snapshot, scope: &Scope, start: &str) -> Option<SnapshotCursor> {
         let (field, node) = scope.field.as_ref()?;
         let nodes = self.shared.nodes.read();
-        let objects = nodes.get(*field, node).filter(|_| Arc::ptr_eq(&snapshot.state, &self.shared.state.load()))?;
+        let objects = nodes
+            .get(*field, node)
+            .filter(|_| Arc::ptr_eq(&snapshot.state, &self.shared.state.load()))?;
         Some(snapshot.cursor_in(&objects, scope.namespace.as_deref().unwrap_or(""), start))
     }
 
@@ -255,7 +262,9 @@ impl Resource {
 
     /// Like [`Resource::pin`], but a cursor over little data lets go of its snapshot instead.
     pub fn pin_cursor(&self, cursor: &mut SnapshotCursor) -> Option<Pinned> {
-        let Some(detached) = cursor.detached(UNPINNED_BYTES_MAX) else { return Some(self.pin(cursor.snapshot())) };
+        let Some(detached) = cursor.detached(UNPINNED_BYTES_MAX) else {
+            return Some(self.pin(cursor.snapshot()));
+        };
         *cursor = detached;
         None
     }

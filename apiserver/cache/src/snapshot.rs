@@ -33,17 +33,25 @@ impl ResourceState {
     /// `objects` must be in key order.
     pub fn new(objects: Vec<Arc<Object>>, changed: u64) -> Self {
         let evicted_bytes = objects.iter().map(|object| object.evicted_bytes()).sum();
-        ResourceState { objects: ObjectTree::from_sorted(objects), changed, evicted_bytes }
+        ResourceState {
+            objects: ObjectTree::from_sorted(objects),
+            changed,
+            evicted_bytes,
+        }
     }
 
     /// Returns the previous version.
     pub fn insert(&mut self, object: Arc<Object>) -> Option<Arc<Object>> {
         self.evicted_bytes += object.evicted_bytes();
-        self.objects.insert(object).inspect(|before| self.evicted_bytes -= before.evicted_bytes())
+        self.objects
+            .insert(object)
+            .inspect(|before| self.evicted_bytes -= before.evicted_bytes())
     }
 
     pub fn remove(&mut self, key: &str) -> Option<Arc<Object>> {
-        self.objects.remove(key).inspect(|before| self.evicted_bytes -= before.evicted_bytes())
+        self.objects
+            .remove(key)
+            .inspect(|before| self.evicted_bytes -= before.evicted_bytes())
     }
 }
 
@@ -58,7 +66,10 @@ impl Snapshot {
     /// Builds a snapshot of just these objects, which are in key order.
     pub(crate) fn from_sorted(objects: Vec<Arc<Object>>, revision: u64) -> Self {
         // The objects' revisions do not show since when this state holds, because the last change may be a deletion.
-        Snapshot { state: Arc::new(ResourceState::new(objects, revision)), revision }
+        Snapshot {
+            state: Arc::new(ResourceState::new(objects, revision)),
+            revision,
+        }
     }
 
     /// Whether [`Object::has_body`] holds for all objects.

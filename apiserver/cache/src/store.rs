@@ -57,7 +57,10 @@ impl Store {
             let resource = Resource::new(spec, policy, &self.inner.context);
             let handlers = factories.iter().filter_map(|factory| factory(&resource));
             handlers.for_each(|handler| resource.add_event_handler(handler));
-            self.inner.resources.write().insert(resource.spec().prefix.clone(), resource.clone());
+            self.inner
+                .resources
+                .write()
+                .insert(resource.spec().prefix.clone(), resource.clone());
             resource
         });
         drop(factories);
@@ -286,14 +289,23 @@ impl Store {
     pub async fn out_of_memory(&self) -> DataSize {
         let mut size = self.inner.out_of_memory.subscribe();
         // The sender lives as long as `self`.
-        size.wait_for(Option::is_some).await.ok().and_then(|size| *size).unwrap_or_default()
+        size.wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|size| *size)
+            .unwrap_or_default()
     }
 
     /// Resolves with an explanation if the first load is denied, because the certificate is confined to another prefix.
     pub async fn wrong_prefix(&self) -> String {
         let mut reason = self.inner.wrong_prefix.subscribe();
         // The sender lives as long as `self`.
-        reason.wait_for(Option::is_some).await.ok().and_then(|reason| reason.clone()).unwrap_or_default()
+        reason
+            .wait_for(Option::is_some)
+            .await
+            .ok()
+            .and_then(|reason| reason.clone())
+            .unwrap_or_default()
     }
 
     /// Tries the unreadable values again. Call after the transformer's keys have changed.
@@ -322,18 +334,28 @@ struct RequestTimer {
 
 impl RequestTimer {
     fn start(txn: &Txn, store: &StoreInner) -> Self {
-        let creates = txn.compares.first().is_some_and(|compare| compare.mod_revision == Expect::Absent.to_wire());
+        let creates = txn
+            .compares
+            .first()
+            .is_some_and(|compare| compare.mod_revision == Expect::Absent.to_wire());
         let (key, operation) = match txn.ops.last().and_then(|op| op.op.as_ref()) {
             Some(Op::Put(put)) => (&put.key[..], usize::from(!creates)),
             Some(Op::Delete(key)) => (&key[..], 2),
             None => (&[][..], 1),
         };
-        RequestTimer { resource: store.resource_for_key(key), operation, since: std::time::Instant::now() }
+        RequestTimer {
+            resource: store.resource_for_key(key),
+            operation,
+            since: std::time::Instant::now(),
+        }
     }
 
     fn finish(self, outcome: &Result<CommitOutcome, StoreError>) {
         if let Some(resource) = &self.resource {
-            resource.shared.metrics.record_request(self.operation, self.since, outcome.is_err());
+            resource
+                .shared
+                .metrics
+                .record_request(self.operation, self.since, outcome.is_err());
         }
     }
 }

@@ -56,7 +56,10 @@ pub struct Unreadable {
 
 impl Unreadable {
     pub(crate) fn error(&self, prefix: &str) -> StoreError {
-        StoreError::Unreadable { key: format!("{prefix}{}", self.key), reason: self.reason.clone() }
+        StoreError::Unreadable {
+            key: format!("{prefix}{}", self.key),
+            reason: self.reason.clone(),
+        }
     }
 }
 

@@ -47,7 +47,8 @@ impl Txn {
 
     /// Adds a precondition. Preconditions are checked in the order in which they were added.
     pub fn expect(mut self, key: impl Into<Bytes>, expect: Expect) -> Self {
-        self.compares.push(v1::Compare { key: key.into(), mod_revision: expect.to_wire() });
+        self.compares
+            .push(v1::Compare { key: key.into(), mod_revision: expect.to_wire() });
         self
     }
 
@@ -100,7 +101,9 @@ impl Txn {
     /// Returns a transaction that puts `key` if it is still at `mod_revision`.
     pub fn update(key: impl Into<Bytes>, mod_revision: u64, value: impl Into<Bytes>) -> Self {
         let key = key.into();
-        Self::new().expect(key.clone(), Expect::ModRevision(mod_revision)).put(key, value)
+        Self::new()
+            .expect(key.clone(), Expect::ModRevision(mod_revision))
+            .put(key, value)
     }
 
     /// Returns a transaction that deletes `key` if it is still at `mod_revision`.

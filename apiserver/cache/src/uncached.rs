@@ -45,21 +45,33 @@ impl Resource {
         let new_events = events.iter().filter(|event| event.revision > newest);
         let changes: Vec<Change> = new_events.filter_map(|event| self.change_of(event)).collect();
 
-        self.shared.hub.publish(&changes, || self.shared.event_handlers.changed(&changes));
+        self.shared
+            .hub
+            .publish(&changes, || self.shared.event_handlers.changed(&changes));
         self.shared.metrics.received(changes.len());
     }
 
     /// An unreadable value passes as a deletion, for which each watcher reads the store, and finds the error there.
     fn change_of(&self, event: &v1::Event) -> Option<Change> {
         let whole = match event.kind() {
-            v1::event::Kind::Put => {
-                self.decode_uncached(&event.key, &event.value, event.create_revision, event.revision).ok().flatten()
-            }
+            v1::event::Kind::Put => self
+                .decode_uncached(&event.key, &event.value, event.create_revision, event.revision)
+                .ok()
+                .flatten(),
             v1::event::Kind::Delete => None,
         };
 
         let is_creation = whole.is_some() && event.create_revision == event.revision;
-        let before = if is_creation { None } else { Some(Object::unknown(self.relative_key(&event.key)?)) };
-        Some(Change { revision: event.revision, before: before.map(Arc::new), after: whole.clone(), whole })
+        let before = if is_creation {
+            None
+        } else {
+            Some(Object::unknown(self.relative_key(&event.key)?))
+        };
+        Some(Change {
+            revision: event.revision,
+            before: before.map(Arc::new),
+            after: whole.clone(),
+            whole,
+        })
     }
 }

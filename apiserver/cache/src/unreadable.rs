@@ -26,8 +26,13 @@ impl Resource {
         if set.is_empty() {
             return Ok(());
         }
-        let key = if self.spec().namespaced { [namespace, "/", name].concat() } else { name.to_owned() };
-        set.get(&*key).map_or(Ok(()), |unreadable| Err(unreadable.error(&self.spec().prefix)))
+        let key = if self.spec().namespaced {
+            [namespace, "/", name].concat()
+        } else {
+            name.to_owned()
+        };
+        set.get(&*key)
+            .map_or(Ok(()), |unreadable| Err(unreadable.error(&self.spec().prefix)))
     }
 
     /// Like [`Resource::check_readable`], for all keys of a namespace, or of all namespaces if it is empty.
@@ -39,7 +44,11 @@ impl Resource {
         if set.is_empty() {
             return Ok(());
         }
-        let prefix = if namespace.is_empty() { String::new() } else { format!("{namespace}/") };
+        let prefix = if namespace.is_empty() {
+            String::new()
+        } else {
+            format!("{namespace}/")
+        };
         let mut from = set.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         match from.next() {
             Some((key, unreadable)) if key.starts_with(&prefix) => Err(unreadable.error(&self.spec().prefix)),
@@ -53,14 +62,21 @@ impl Resource {
         if set.is_empty() {
             return None;
         }
-        let key = if self.spec().namespaced { [namespace, "/", name].concat() } else { name.to_owned() };
+        let key = if self.spec().namespaced {
+            [namespace, "/", name].concat()
+        } else {
+            name.to_owned()
+        };
         set.get(&*key).cloned()
     }
 
     /// Returns whether the object would be encrypted differently if it were written now.
     pub fn is_stale(&self, object: &Object) -> bool {
         let Some(store) = self.shared.store.upgrade() else { return false };
-        store.transformer.get().is_some_and(|t| t.is_stale(&self.spec().prefix, object.key_tag()))
+        store
+            .transformer
+            .get()
+            .is_some_and(|t| t.is_stale(&self.spec().prefix, object.key_tag()))
     }
 
     /// Asks for [`Resource::retry_unreadable`], also for a value that is just being decoded or loaded.
@@ -78,13 +94,20 @@ impl Resource {
         if values.iter().any(|value| value.stored.is_none()) {
             tokio::spawn(self.clone().retry_from_store(values));
         } else {
-            self.repair(values.iter().filter_map(|value| self.decode_again(value, value.stored.as_ref()?)).collect());
+            self.repair(
+                values
+                    .iter()
+                    .filter_map(|value| self.decode_again(value, value.stored.as_ref()?))
+                    .collect(),
+            );
         }
     }
 
     /// A pass that cannot run or finish is left to the next call of [`Resource::retry_unreadable`].
     async fn retry_from_store(self, values: Vec<Unreadable>) {
-        let Ok(_only_pass) = self.shared.unreadable.retrying.try_lock() else { return self.mark_for_retry() };
+        let Ok(_only_pass) = self.shared.unreadable.retrying.try_lock() else {
+            return self.mark_for_retry();
+        };
 
         let mut repaired = Vec::new();
         for value in values {
@@ -102,7 +125,9 @@ impl Resource {
     fn decode_again(&self, value: &Unreadable, stored: &Bytes) -> Option<Arc<Object>> {
         self.begin_to_fetch_key(stored);
         let key = [&self.spec().prefix, &*value.key].concat();
-        let object = self.decode(&value.key, key.as_bytes(), stored, (value.create_revision, value.revision)).ok()?;
+        let object = self
+            .decode(&value.key, key.as_bytes(), stored, (value.create_revision, value.revision))
+            .ok()?;
         Some(self.kept_part(object))
     }
 
@@ -110,7 +135,10 @@ impl Resource {
     fn repair(&self, objects: Vec<Arc<Object>>) {
         let _writer = self.shared.writer.lock();
         let current = self.snapshot();
-        let mut state = ResourceState { changed: current.revision, ..ResourceState::clone(&current.state) };
+        let mut state = ResourceState {
+            changed: current.revision,
+            ..ResourceState::clone(&current.state)
+        };
 
         let mut changes = Vec::new();
         for object in objects {
@@ -128,11 +156,21 @@ impl Resource {
     }
 
     pub(crate) fn drop_unreadable_values(&self) {
-        self.shared.unreadable.current.write().values_mut().for_each(|value| value.stored = None);
+        self.shared
+            .unreadable
+            .current
+            .write()
+            .values_mut()
+            .for_each(|value| value.stored = None);
     }
 
     fn begin_to_fetch_key(&self, stored: &Bytes) {
         let Some(store) = self.shared.store.upgrade() else { return };
-        drop(store.transformer.get().map(|keys| keys.prepare(&self.spec().prefix, stored, Duration::ZERO)));
+        drop(
+            store
+                .transformer
+                .get()
+                .map(|keys| keys.prepare(&self.spec().prefix, stored, Duration::ZERO)),
+        );
     }
 }

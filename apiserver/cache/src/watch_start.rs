@@ -31,8 +31,10 @@ impl Resource {
 
         let namespaced = self.spec().namespaced;
         let mut selection = Selection::new(scope, filter, namespaced);
-        let (subscription, origin) =
-            self.shared.hub.subscribe(selection.bucket_key(namespaced), || self.origin(start, &selection.scope));
+        let (subscription, origin) = self
+            .shared
+            .hub
+            .subscribe(selection.bucket_key(namespaced), || self.origin(start, &selection.scope));
         let Origin { current, is_cached, objects } = origin;
 
         let (after, initial) = match (start, objects) {
@@ -48,7 +50,11 @@ impl Resource {
 
     fn origin(&self, start: WatchStart, scope: &Scope) -> Origin {
         let Some(snapshot) = self.if_cached(Resource::snapshot) else {
-            return Origin { current: self.current_revision(), is_cached: false, objects: None };
+            return Origin {
+                current: self.current_revision(),
+                is_cached: false,
+                objects: None,
+            };
         };
         let objects = matches!(start, WatchStart::State).then(|| self.scope_cursor(&snapshot, scope));
         Origin { current: snapshot.revision(), is_cached: true, objects }

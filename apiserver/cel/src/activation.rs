@@ -39,7 +39,11 @@ impl<'a> Activation<'a> {
     ) -> Self {
         let builtins = [("variables", Value::Variables), ("authorizer", Value::Authorizer(Default::default()))];
         Activation {
-            inputs: inputs.iter().map(|(name, json)| (*name, Value::dynamic(json))).chain(builtins).collect(),
+            inputs: inputs
+                .iter()
+                .map(|(name, json)| (*name, Value::dynamic(json)))
+                .chain(builtins)
+                .collect(),
             variables,
             computed: vec![OnceCell::new(); variables.len()],
             decisions,
@@ -64,14 +68,17 @@ impl<'a> Activation<'a> {
     }
 
     fn evaluate_at(&self, program: &'a Program, depth: usize) -> EvalResult<'a> {
-        self.units_left.update(|left| left.filter(|left| *left >= self.units_pending.get()));
+        self.units_left
+            .update(|left| left.filter(|left| *left >= self.units_pending.get()));
         if self.is_over_budget() || self.pending_check.get().is_some() {
             return Err(Error::OverBudget);
         }
         let budget = Budget::new(Budget::PER_CALL);
-        let result =
-            Evaluator::new(&program.plan, &self.inputs, &budget).with_resolver(self, depth).eval(&program.plan.root);
-        self.units_left.update(|left| left?.checked_sub(Budget::PER_CALL - budget.remaining()));
+        let result = Evaluator::new(&program.plan, &self.inputs, &budget)
+            .with_resolver(self, depth)
+            .eval(&program.plan.root);
+        self.units_left
+            .update(|left| left?.checked_sub(Budget::PER_CALL - budget.remaining()));
         result
     }
 }
@@ -129,14 +136,25 @@ mod tests {
 
     #[test]
     fn variables_are_memoized_and_depth_limited() {
-        let doubled =
-            |i: usize| if i == 0 { "1".to_owned() } else { format!("variables.v{0} + variables.v{0}", i - 1) };
+        let doubled = |i: usize| {
+            if i == 0 {
+                "1".to_owned()
+            } else {
+                format!("variables.v{0} + variables.v{0}", i - 1)
+            }
+        };
         let variables: Vec<_> = (0..5000).map(|i| (format!("v{i}"), program(&doubled(i)))).collect();
         let near = program("variables.v40 == 1099511627776");
         let far = program("variables.v4999");
         let activation = Activation::new(&[], &variables, &[], 10_000);
         assert_eq!(activation.evaluate(&near).unwrap().as_bool(), Some(true));
-        assert!(activation.evaluate(&far).unwrap_err().to_string().ends_with("nested too deeply"));
+        assert!(
+            activation
+                .evaluate(&far)
+                .unwrap_err()
+                .to_string()
+                .ends_with("nested too deeply")
+        );
     }
 
     #[test]

@@ -36,7 +36,9 @@ impl Budget {
     }
 
     pub(crate) fn used(&self) -> u64 {
-        self.units.get().max(self.steps.get().saturating_sub(FREE_STEPS) / STEPS_PER_UNIT)
+        self.units
+            .get()
+            .max(self.steps.get().saturating_sub(FREE_STEPS) / STEPS_PER_UNIT)
     }
 
     /// Charges units of cel-go's model.
@@ -54,7 +56,11 @@ impl Budget {
 
     /// Returns a list length that is sure to exceed the budget, so that callers need not build a longer list.
     pub(crate) fn item_limit(&self) -> usize {
-        let steps = self.limit.saturating_add(1).saturating_mul(STEPS_PER_UNIT).saturating_add(FREE_STEPS);
+        let steps = self
+            .limit
+            .saturating_add(1)
+            .saturating_mul(STEPS_PER_UNIT)
+            .saturating_add(FREE_STEPS);
         usize::try_from(steps / ITEM_STEPS + 1).unwrap_or(usize::MAX)
     }
 

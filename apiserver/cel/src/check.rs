@@ -42,7 +42,9 @@ impl Scope<'_> {
         let mut all: Vec<(&str, Ty)> = self.names.iter().map(|name| (*name, Ty::Dyn)).collect();
         all.extend(self.typed.iter().map(|(name, kind)| (*name, Ty::from_declared(kind))));
         all.extend(
-            self.kinds.iter().map(|(name, kind, schema)| (*name, Ty::from_schema(schema, &|| (*kind).to_owned()))),
+            self.kinds
+                .iter()
+                .map(|(name, kind, schema)| (*name, Ty::from_schema(schema, &|| (*kind).to_owned()))),
         );
         if let Some(Variables(fields)) = self.variables {
             all.push(("variables", Ty::Fields("kubernetes.variables", fields.clone())));
@@ -72,7 +74,11 @@ pub fn check_type(source: &str, scope: &Scope, expected: &[Type]) -> Result<Type
         }
     };
     // These two stand for several inferred types.
-    let actual = if matches!(actual, Type::Dyn | Type::Map) { inferred.to_string() } else { actual.to_string() };
+    let actual = if matches!(actual, Type::Dyn | Type::Map) {
+        inferred.to_string()
+    } else {
+        actual.to_string()
+    };
     Err(format!("must evaluate to {formatted} but got {actual}"))
 }
 
@@ -89,10 +95,18 @@ pub(crate) fn compile(
     let parsed = parse::parse(source, extensions).map_err(failed)?;
     let (checked, mut errors) = Checker::new(parsed.node_count, variables, extensions).run(&parsed.root);
     if errors.is_empty() {
-        let units = if extensions.is_for_devices() { DEVICE_PATTERNS_COST_MAX } else { Budget::PER_CALL };
+        let units = if extensions.is_for_devices() {
+            DEVICE_PATTERNS_COST_MAX
+        } else {
+            Budget::PER_CALL
+        };
         errors = literals::validate(&parsed.root, &checked, &Budget::new(units));
     }
-    if errors.is_empty() { Ok((parsed, checked)) } else { Err(failed(format_errors(source, errors))) }
+    if errors.is_empty() {
+        Ok((parsed, checked))
+    } else {
+        Err(failed(format_errors(source, errors)))
+    }
 }
 
 /// The cost limit for compiling a device selector's patterns. Any user may write selectors, and a thousand fit into one
@@ -106,8 +120,10 @@ fn format_errors(source: &str, mut errors: Vec<CheckError>) -> String {
     let more = errors.len().saturating_sub(ERRORS_MAX);
     errors.truncate(ERRORS_MAX);
     errors.sort_by_key(|(offset, _)| *offset);
-    let mut lines: Vec<String> =
-        errors.iter().map(|(offset, message)| parse::format_error(source, *offset, message)).collect();
+    let mut lines: Vec<String> = errors
+        .iter()
+        .map(|(offset, message)| parse::format_error(source, *offset, message))
+        .collect();
     if more > 0 {
         lines.push(format!("{more} more errors were truncated"));
     }

@@ -32,7 +32,15 @@ pub(crate) fn estimate(root: &Node, checked: &CheckedTypes, limits: SizeLimits<'
     let paths = vec![None; node_count];
     let sizes = vec![None; node_count];
     let entries = vec![None; node_count];
-    Estimator { checked, limits, variables: HashMap::new(), paths, sizes, entries }.estimate_node(root)
+    Estimator {
+        checked,
+        limits,
+        variables: HashMap::new(),
+        paths,
+        sizes,
+        entries,
+    }
+    .estimate_node(root)
 }
 
 /// The path and size estimates of a comprehension variable.
@@ -72,8 +80,9 @@ impl<'a> Estimator<'a> {
         match &node.expr {
             Expr::Literal(_) => 0,
             Expr::Ident(name) => {
-                let path =
-                    self.variable(name).map_or_else(|| Some(ValuePath::root(name)), |variable| variable.path.clone());
+                let path = self
+                    .variable(name)
+                    .map_or_else(|| Some(ValuePath::root(name)), |variable| variable.path.clone());
                 self.paths[node.id] = path;
                 1
             }
@@ -119,12 +128,14 @@ impl<'a> Estimator<'a> {
                 self.entries[node.id] = Some(EntrySizes { in_list: false, key, value });
                 cost
             }
-            Expr::Struct(message) => {
-                message.fields.iter().fold(STRUCT_COST, |cost, field| cost.saturating_add(self.estimate_node(field)))
-            }
+            Expr::Struct(message) => message
+                .fields
+                .iter()
+                .fold(STRUCT_COST, |cost, field| cost.saturating_add(self.estimate_node(field))),
             Expr::Comprehension(comprehension) if comprehension.is_binding() => {
-                let cost =
-                    self.estimate_node(&comprehension.range).saturating_add(self.estimate_node(&comprehension.init));
+                let cost = self
+                    .estimate_node(&comprehension.range)
+                    .saturating_add(self.estimate_node(&comprehension.init));
                 self.enter_accumulator(comprehension);
                 let cost = cost.saturating_add(self.estimate_node(&comprehension.result));
                 // Compute the sizes while the name is still in scope.
@@ -139,10 +150,14 @@ impl<'a> Estimator<'a> {
     }
 
     fn estimate_comprehension(&mut self, node: &'a Node, comprehension: &'a Comprehension) -> u64 {
-        let before = self.estimate_node(&comprehension.range).saturating_add(self.estimate_node(&comprehension.init));
+        let before = self
+            .estimate_node(&comprehension.range)
+            .saturating_add(self.estimate_node(&comprehension.init));
         self.enter_accumulator(comprehension);
         self.enter_iteration_variables(comprehension);
-        let step = self.estimate_node(&comprehension.condition).saturating_add(self.estimate_node(&comprehension.step));
+        let step = self
+            .estimate_node(&comprehension.condition)
+            .saturating_add(self.estimate_node(&comprehension.step));
         self.leave(&comprehension.variable);
         if let Some(second) = &comprehension.second_variable {
             self.leave(second);
@@ -186,7 +201,14 @@ impl<'a> Estimator<'a> {
                 (false, false) => "@values",
             };
             let size = entry.map(|entry| if of_key { entry.key } else { entry.value });
-            self.enter(name, LocalVariable { path: Some(ValuePath::append(path.as_ref(), step)), size, entry: None });
+            self.enter(
+                name,
+                LocalVariable {
+                    path: Some(ValuePath::append(path.as_ref(), step)),
+                    size,
+                    entry: None,
+                },
+            );
         };
         match &comprehension.second_variable {
             Some(second) => {
@@ -210,7 +232,11 @@ impl<'a> Estimator<'a> {
     }
 
     fn variable_of(&self, node: &Node) -> Option<&LocalVariable<'a>> {
-        if let Expr::Ident(name) = &node.expr { self.variable(name) } else { None }
+        if let Expr::Ident(name) = &node.expr {
+            self.variable(name)
+        } else {
+            None
+        }
     }
 
     fn type_of(&self, node: &Node) -> &'a Ty {
@@ -247,7 +273,11 @@ impl<'a> Estimator<'a> {
             self.sizes[node.id] = Some(size);
             return Some(size);
         }
-        if is_scalar(self.type_of(node)) { Some(SizeEstimate::exactly(1)) } else { self.variable_of(node)?.size }
+        if is_scalar(self.type_of(node)) {
+            Some(SizeEstimate::exactly(1))
+        } else {
+            self.variable_of(node)?.size
+        }
     }
 
     fn operand(&mut self, node: &'a Node) -> Operand<'a> {

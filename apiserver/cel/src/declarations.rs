@@ -339,7 +339,13 @@ impl Overload {
             parser.skip(",");
         }
         let result = parser.parse_type();
-        Overload { method: target.is_some(), args, result, params: parser.params, cost }
+        Overload {
+            method: target.is_some(),
+            args,
+            result,
+            params: parser.params,
+            cost,
+        }
     }
 }
 
@@ -366,7 +372,9 @@ impl SignatureParser {
 
     fn parse_type(&mut self) -> Ty {
         let rest = self.rest.trim_start();
-        let end = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
+        let end = rest
+            .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
+            .unwrap_or(rest.len());
         let name = &rest[..end];
         self.rest = &rest[end..];
         match name {
@@ -429,7 +437,9 @@ mod tests {
                 assert!(!overloads(name, Extensions::Stored).is_empty(), "{name}");
             }
         }
-        let [of_list, ..] = overloads("indexOf", Extensions::None) else { panic!("indexOf") };
+        let [of_list, ..] = overloads("indexOf", Extensions::None) else {
+            panic!("indexOf")
+        };
         assert_eq!((of_list.method, of_list.args.len(), of_list.params), (true, 2, 1));
         assert_eq!(of_list.result.to_string(), "int");
     }

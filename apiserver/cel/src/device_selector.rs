@@ -144,7 +144,11 @@ mod tests {
             }
         }
         assert_eq!(check("device.attributes['d'].ports.includes(1)", with_lists(36, true)), Ok(52));
-        assert!(check("quantity('1')", with_lists(37, true)).unwrap_err().ends_with("not kubernetes.Quantity"));
+        assert!(
+            check("quantity('1')", with_lists(37, true))
+                .unwrap_err()
+                .ends_with("not kubernetes.Quantity")
+        );
     }
 
     #[test]

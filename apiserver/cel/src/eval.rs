@@ -65,7 +65,16 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         let variables = variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect();
         let constants = HashMap::new();
         let patterns = Patterns::new(&plan.patterns);
-        Evaluator { plan, variables, budget, resolver: None, depth: 0, in_constant: false, constants, patterns }
+        Evaluator {
+            plan,
+            variables,
+            budget,
+            resolver: None,
+            depth: 0,
+            in_constant: false,
+            constants,
+            patterns,
+        }
     }
 
     pub fn with_resolver(self, resolver: &'e dyn Resolver<'a>, depth: usize) -> Self {
@@ -136,7 +145,8 @@ impl<'a, 'e> Evaluator<'a, 'e> {
         match &node.expr {
             Expr::Ident(name) => {
                 self.spend(u64::from(charged))?;
-                self.resolve_name(name).unwrap_or_else(|| Err(Error::new(format!("undeclared reference to '{name}'"))))
+                self.resolve_name(name)
+                    .unwrap_or_else(|| Err(Error::new(format!("undeclared reference to '{name}'"))))
             }
             Expr::Select(select) => {
                 let operand = self.eval_operand(&select.operand, charged)?;
@@ -253,9 +263,17 @@ impl<'a, 'e> Evaluator<'a, 'e> {
     }
 
     fn eval_conditional(&mut self, condition: &'a Node, yes: &'a Node, no: &'a Node) -> EvalResult<'a> {
-        let chosen = if self.eval(condition)?.as_bool().ok_or_else(Error::no_overload)? { yes } else { no };
+        let chosen = if self.eval(condition)?.as_bool().ok_or_else(Error::no_overload)? {
+            yes
+        } else {
+            no
+        };
         // The conditional counts as the attribute's root, so the chosen variable is not charged.
-        if self.is_dynamic_attribute(chosen) { self.eval_nested_attribute(chosen, false) } else { self.eval(chosen) }
+        if self.is_dynamic_attribute(chosen) {
+            self.eval_nested_attribute(chosen, false)
+        } else {
+            self.eval(chosen)
+        }
     }
 
     fn eval_call(&mut self, node: &'a Node, call: &'a Call) -> EvalResult<'a> {
@@ -324,8 +342,13 @@ impl<'a, 'e> Evaluator<'a, 'e> {
             }),
         };
         self.spend(result.as_ref().map_or(0, |result| cost::result_cost(cost, result)))?;
-        result
-            .map_err(|error| if error == Error::no_overload() { mismatch::no_overload(function, &all) } else { error })
+        result.map_err(|error| {
+            if error == Error::no_overload() {
+                mismatch::no_overload(function, &all)
+            } else {
+                error
+            }
+        })
     }
 
     /// Evaluates `&&` or `||`. A decisive operand wins, even over an error in the other.

@@ -48,7 +48,11 @@ pub(crate) fn call<'a>(call: &FunctionCall<'_, 'a>) -> EvalResult<'a> {
     let bytes: u64 = call.target.into_iter().chain(call.arguments).map(Value::bytes).sum();
     call.budget.spend_steps(bytes / PARSED_BYTES_PER_STEP)?;
     let result = dispatch(call)?;
-    let items = if matches!(result, Value::List(_) | Value::Map(_)) { result.size() } else { 0 };
+    let items = if matches!(result, Value::List(_) | Value::Map(_)) {
+        result.size()
+    } else {
+        0
+    };
     call.budget.spend_steps(result.bytes() + items * ITEM_STEPS)?;
     Ok(result)
 }
@@ -147,6 +151,8 @@ pub(crate) fn format_double(value: f64) -> String {
 
 /// Escapes a key as a JSON pointer segment.
 fn escape_key<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
-    let ("jsonpatch.escapeKey", [Value::String(key)]) = (call.function, call.arguments) else { return None };
+    let ("jsonpatch.escapeKey", [Value::String(key)]) = (call.function, call.arguments) else {
+        return None;
+    };
     Some(Ok(Value::text(key.replace('~', "~0").replace('/', "~1"))))
 }

@@ -127,7 +127,9 @@ impl Program {
     /// Evaluates the expression and returns its result as JSON.
     pub fn evaluate(&self, variable: &Value) -> Result<Value, CelError> {
         let budget = Budget::new(Budget::PER_CALL);
-        let value = self.program.evaluate(&[(self.variable.name(), Cel::dynamic(variable))], &budget);
+        let value = self
+            .program
+            .evaluate(&[(self.variable.name(), Cel::dynamic(variable))], &budget);
         let value = value.map_err(|error| CelError::Evaluate(error.to_string()))?;
         value.to_json().map_err(CelError::Evaluate)
     }
@@ -218,6 +220,11 @@ mod tests {
         ] {
             assert_eq!(Program::condition(source, variable).is_ok(), is_valid, "{source}");
         }
-        assert_eq!(Program::condition("1 == 1", Variable::User).unwrap().evaluate_condition(&json!({})), Ok(true));
+        assert_eq!(
+            Program::condition("1 == 1", Variable::User)
+                .unwrap()
+                .evaluate_condition(&json!({})),
+            Ok(true)
+        );
     }
 }

@@ -38,9 +38,10 @@ impl Value<'_> {
             Value::Bytes(bytes) => STANDARD.encode(bytes).into(),
             Value::Time(..) | Value::Duration(_) => crate::functions::format_value(self).into(),
             Value::Optional(Some(value)) => value.json_at(expected_type, bytes, depth + 1)?,
-            Value::List(items) => {
-                items.iter().map(|item| item.json_at(expected_type, bytes, depth + 1)).collect::<Result<_, _>>()?
-            }
+            Value::List(items) => items
+                .iter()
+                .map(|item| item.json_at(expected_type, bytes, depth + 1))
+                .collect::<Result<_, _>>()?,
             Value::Struct(name, _) if expected_type.is_some_and(|expected_type| expected_type != *name) => {
                 let expected_type = expected_type.unwrap_or_default();
                 return Err(format!(
@@ -50,7 +51,9 @@ impl Value<'_> {
             Value::Map(map) | Value::Struct(_, map) => {
                 let mut members = kuorum_schema::Map::new();
                 for (key, value) in map.entries() {
-                    let Json::String(key) = key.json_at(None, bytes, depth + 1)? else { return Err(no_json()) };
+                    let Json::String(key) = key.json_at(None, bytes, depth + 1)? else {
+                        return Err(no_json());
+                    };
                     let inner = match self {
                         Value::Struct("JSONPatch", _) => None,
                         Value::Struct(name, _) => Some(format!("{name}.{key}")),

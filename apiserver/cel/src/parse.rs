@@ -56,7 +56,11 @@ impl Errors {
 
     fn format(mut self, source: &str) -> String {
         self.0.sort_by_key(|(offset, _)| *offset);
-        self.0.iter().map(|(offset, message)| format_error(source, *offset, message)).collect::<Vec<_>>().join("\n")
+        self.0
+            .iter()
+            .map(|(offset, message)| format_error(source, *offset, message))
+            .collect::<Vec<_>>()
+            .join("\n")
     }
 }
 
@@ -80,7 +84,9 @@ pub fn parse(source: &str, extensions: Extensions) -> Result<Parsed, String> {
     let mut errors = Errors::default();
     let tokens = lexer::tokenize(source, &mut errors);
     let tokens = tokens::Tokens::new(source, tokens, errors);
-    tree::Parser::new(tokens, extensions).run().map_err(|errors| errors.format(source))
+    tree::Parser::new(tokens, extensions)
+        .run()
+        .map_err(|errors| errors.format(source))
 }
 
 /// Formats `ERROR: <input>:1:5: …` with the source line and a caret under the position.
@@ -98,7 +104,11 @@ pub fn format_error(source: &str, offset: usize, message: &str) -> String {
         return head;
     }
     let wide = |c: Option<char>| c.is_some_and(|c| !c.is_ascii());
-    let dots: String = snippet.chars().take(column).map(|c| if wide(Some(c)) { '\u{ff0e}' } else { '.' }).collect();
+    let dots: String = snippet
+        .chars()
+        .take(column)
+        .map(|c| if wide(Some(c)) { '\u{ff0e}' } else { '.' })
+        .collect();
     let caret = if wide(snippet.chars().nth(column)) { '\u{ff3e}' } else { '^' };
     format!("{head}\n | {snippet}\n | {dots}{caret}")
 }

@@ -20,8 +20,9 @@ const CLASS_STEPS: usize = 16_384;
 /// Compiles a regular expression; a syntax error has Go's text.
 pub(crate) fn compile(source: &str, budget: &Budget) -> Result<Pattern, Error> {
     // `(?i)` folds each character of a range.
-    let wide_ranges =
-        source.split('-').filter(|end| end.starts_with("\\x{") || end.starts_with(|c: char| !c.is_ascii()));
+    let wide_ranges = source
+        .split('-')
+        .filter(|end| end.starts_with("\\x{") || end.starts_with(|c: char| !c.is_ascii()));
     let classes = source.matches("\\p").chain(source.matches("\\P")).chain(wide_ranges).count();
     for size in SIZES {
         budget.spend_steps((size / 4 + source.len() * BYTE_STEPS + classes * CLASS_STEPS) as u64)?;
@@ -66,7 +67,9 @@ impl LiteralPatterns {
 
     /// Compiles all patterns and returns the first error.
     pub fn first_error(&self) -> Option<Error> {
-        self.by_source.keys().find_map(|source| check_syntax(source).err().or_else(|| self.get(source)?.clone().err()))
+        self.by_source
+            .keys()
+            .find_map(|source| check_syntax(source).err().or_else(|| self.get(source)?.clone().err()))
     }
 
     fn get(&self, source: &str) -> Option<&Result<Pattern, Error>> {

@@ -75,7 +75,9 @@ impl Program {
     /// Returns whether the expression references the variable `name`.
     pub fn uses(&self, name: &str) -> bool {
         let mut found = false;
-        self.plan.root.visit(&mut |node| found |= matches!(&node.expr, Expr::Ident(ident) if ident == name));
+        self.plan
+            .root
+            .visit(&mut |node| found |= matches!(&node.expr, Expr::Ident(ident) if ident == name));
         found
     }
 
@@ -108,7 +110,11 @@ impl Program {
 /// Returns the variables that are in scope in a CRD validation rule.
 pub(crate) fn rule_variables(schema: &Arc<Schema>, old_is_optional: bool) -> Vec<(&'static str, Ty)> {
     let value = Ty::from_schema(schema, &|| "selfType".to_owned());
-    let old = if old_is_optional { Ty::optional(value.clone()) } else { value.clone() };
+    let old = if old_is_optional {
+        Ty::optional(value.clone())
+    } else {
+        value.clone()
+    };
     vec![("self", value), (OLD_SELF, old)]
 }
 

@@ -69,8 +69,13 @@ pub enum ListKind {
 pub(crate) static DYNAMIC: Schema = Schema { kind: Kind::Dynamic, size_max: 0, bytes_min: 1 };
 
 /// An unbounded string, as used for the names in metadata.
-static STRING: LazyLock<Arc<Schema>> =
-    LazyLock::new(|| Arc::new(Schema { kind: Kind::String, size_max: CONTENT_BYTES_MAX, bytes_min: 2 }));
+static STRING: LazyLock<Arc<Schema>> = LazyLock::new(|| {
+    Arc::new(Schema {
+        kind: Kind::String,
+        size_max: CONTENT_BYTES_MAX,
+        bytes_min: 2,
+    })
+});
 
 impl Schema {
     /// Converts a CRD's structural schema. Returns `None` if the schema has no type that CEL can use. `root` is set for
@@ -153,9 +158,16 @@ fn string_bytes_max(schema: &Json) -> u64 {
     if let Some(max) = schema["maxLength"].as_i64() {
         return u64::try_from(max).unwrap_or(0).saturating_mul(4);
     }
-    let values = schema["enum"].as_array().filter(|values| !values.is_empty() && schema["type"] == "string");
+    let values = schema["enum"]
+        .as_array()
+        .filter(|values| !values.is_empty() && schema["type"] == "string");
     match values {
-        Some(values) => values.iter().filter_map(Json::as_str).map(|value| value.len() as u64).max().unwrap_or(0),
+        Some(values) => values
+            .iter()
+            .filter_map(Json::as_str)
+            .map(|value| value.len() as u64)
+            .max()
+            .unwrap_or(0),
         None => CONTENT_BYTES_MAX,
     }
 }
@@ -177,7 +189,9 @@ fn fields(schema: &Json, is_resource: bool, bounded_names: bool) -> (BTreeMap<St
     let mut bytes_min = 2;
     let required = schema["required"].as_array();
     for (name, property) in schema["properties"].as_object().into_iter().flatten() {
-        let Some(field_schema) = Schema::convert(property, false, bounded_names) else { continue };
+        let Some(field_schema) = Schema::convert(property, false, bounded_names) else {
+            continue;
+        };
         let is_required = required.is_some_and(|required| required.iter().any(|required| required == name.as_str()));
         if is_required && property.get("default").is_none_or(Json::is_null) {
             // Quotes, a colon and a comma around each name.
@@ -195,7 +209,11 @@ fn fields(schema: &Json, is_resource: bool, bounded_names: bool) -> (BTreeMap<St
         add("kind", STRING.clone());
         add(
             "metadata",
-            if bounded_names { bounded_metadata(&schema["properties"]["metadata"]) } else { METADATA.clone() },
+            if bounded_names {
+                bounded_metadata(&schema["properties"]["metadata"])
+            } else {
+                METADATA.clone()
+            },
         );
     }
     (fields, bytes_min)
@@ -212,7 +230,9 @@ static METADATA: LazyLock<Arc<Schema>> = LazyLock::new(|| {
 /// `cappedLengthStringType`.
 fn bounded_metadata(declared: &Json) -> Arc<Schema> {
     let named = |name: &str, limit: u64| {
-        let length = declared["properties"][name]["maxLength"].as_u64().map_or(limit, |length| length.min(limit));
+        let length = declared["properties"][name]["maxLength"]
+            .as_u64()
+            .map_or(limit, |length| length.min(limit));
         let schema = Arc::new(Schema { kind: Kind::String, size_max: 4 * length, bytes_min: 2 });
         (name.to_owned(), Field { name: name.to_owned(), schema })
     };
@@ -254,7 +274,9 @@ const RESERVED: [&str; 21] = [
 
 /// Looks up a field by its name in an expression. Reserved words may be unescaped: `self.namespace`.
 pub(crate) fn field_by_cel_name<'a>(fields: &'a BTreeMap<String, Field>, name: &str) -> Option<&'a Field> {
-    fields.get(name).or_else(|| RESERVED.contains(&name).then(|| fields.get(&escape(name)?))?)
+    fields
+        .get(name)
+        .or_else(|| RESERVED.contains(&name).then(|| fields.get(&escape(name)?))?)
 }
 
 /// Looks up a field by its JSON name, and also returns its CEL name.

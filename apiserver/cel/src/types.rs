@@ -223,7 +223,11 @@ impl Ty {
 
     /// Instantiates a declared type with fresh parameters, numbered from `first`.
     pub fn instantiate(&self, first: usize) -> Ty {
-        if self.has_params() { self.replace(&mut |param| Ty::Param(first + param)) } else { self.clone() }
+        if self.has_params() {
+            self.replace(&mut |param| Ty::Param(first + param))
+        } else {
+            self.clone()
+        }
     }
 }
 
@@ -310,7 +314,13 @@ impl Unifier {
     /// Counts a visit of a type node. Returns false if a limit is exceeded.
     fn visit(&self) -> bool {
         self.visits.update(|visits| visits + 1);
-        self.total_visits.update(|total| if self.visits.get() > VISITS_MAX { TOTAL_VISITS_MAX + 1 } else { total + 1 });
+        self.total_visits.update(|total| {
+            if self.visits.get() > VISITS_MAX {
+                TOTAL_VISITS_MAX + 1
+            } else {
+                total + 1
+            }
+        });
         !self.is_exhausted()
     }
 
@@ -375,7 +385,9 @@ impl Unifier {
         match ty {
             _ if !self.visit() => true,
             Ty::Param(same) if *same == param => true,
-            Ty::Param(other) => self.substitutions[*other].as_ref().is_some_and(|bound| self.occurs(bound, param)),
+            Ty::Param(other) => self.substitutions[*other]
+                .as_ref()
+                .is_some_and(|bound| self.occurs(bound, param)),
             Ty::List(part) | Ty::Optional(part) | Ty::TypeOf(part) => self.occurs(part, param),
             Ty::Map(types) => self.occurs(&types.0, param) || self.occurs(&types.1, param),
             _ => false,
@@ -391,7 +403,11 @@ impl Unifier {
 
     /// Applies all substitutions. If `unbound_as_dyn` is set, unbound parameters become `dyn`.
     pub fn resolve(&self, ty: &Ty, unbound_as_dyn: bool) -> Ty {
-        if self.is_bounded(ty) { self.substitute(ty, unbound_as_dyn) } else { Ty::Error }
+        if self.is_bounded(ty) {
+            self.substitute(ty, unbound_as_dyn)
+        } else {
+            Ty::Error
+        }
     }
 
     fn substitute(&self, ty: &Ty, unbound_as_dyn: bool) -> Ty {

@@ -222,7 +222,11 @@ impl<'a> Value<'a> {
 
     /// Turns [`Value::Invalid`] into its error.
     pub(crate) fn valid(self) -> EvalResult<'a> {
-        if let Value::Invalid(reason) = &self { Err(Error::new(&**reason)) } else { Ok(self) }
+        if let Value::Invalid(reason) = &self {
+            Err(Error::new(&**reason))
+        } else {
+            Ok(self)
+        }
     }
 
     pub(crate) fn as_text(&self) -> Result<&str, Error> {
@@ -250,7 +254,11 @@ impl<'a> Value<'a> {
 
 impl<'a> List<'a> {
     fn built(items: Rc<[Value<'a>]>, kind: &'a ListKind) -> Self {
-        List::Built { depth: items.iter().map(Value::depth).max().unwrap_or(0), items, kind }
+        List::Built {
+            depth: items.iter().map(Value::depth).max().unwrap_or(0),
+            items,
+            kind,
+        }
     }
 
     pub fn len(&self) -> usize {

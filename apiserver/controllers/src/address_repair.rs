@@ -26,8 +26,12 @@ struct AddressRepair {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.resource_named("", "v1", "services") else { return };
-    let Ok((_, addresses)) = app.resource_named("networking.k8s.io", "v1", "ipaddresses") else { return };
+    let Ok((_, services)) = app.resource_named("", "v1", "services") else {
+        return;
+    };
+    let Ok((_, addresses)) = app.resource_named("networking.k8s.io", "v1", "ipaddresses") else {
+        return;
+    };
 
     let queue = Queue::new("ipaddresses");
     queue.watch(&services, |change| Some(change.created()?.key().to_owned()));
@@ -56,23 +60,35 @@ fn service_key(address: &Object) -> Option<String> {
 
 impl Controller for AddressRepair {
     async fn reconcile(&self, key: &str) -> Outcome {
-        if self.services.get_key(key).is_none_or(|service| self.missing_addresses(&service).is_empty()) {
+        if self
+            .services
+            .get_key(key)
+            .is_none_or(|service| self.missing_addresses(&service).is_empty())
+        {
             return Ok(Action::Done);
         }
 
         // A Service and its IPAddress change in one transaction, but their caches are updated one after the other.
         caches::catch_up(&self.app).await?;
-        let Some(object) = self.services.get_key(key) else { return Ok(Action::Done) };
+        let Some(object) = self.services.get_key(key) else {
+            return Ok(Action::Done);
+        };
         let service = object.value();
 
         let client = Client::new(self.app.clone()).requiring(Precondition::unchanged(&self.services, &object));
         for address in self.missing_addresses(&object) {
-            client.post(PATH, &allocations::ip_address_object(address, allocations::parent_ref(&service))).await?;
+            client
+                .post(PATH, &allocations::ip_address_object(address, allocations::parent_ref(&service)))
+                .await?;
             tracing::info!(%address, "IPAddress of a live Service was deleted; recreated it");
 
             let family = if address.is_ipv6() { "IPv6" } else { "IPv4" };
             let message = &format!("Cluster IP [{family}]: {address} is not allocated; repairing");
-            let warning = Warning { component: COMPONENT, reason: "ClusterIPNotAllocated", message };
+            let warning = Warning {
+                component: COMPONENT,
+                reason: "ClusterIPNotAllocated",
+                message,
+            };
             warning.record(&client, &service).await;
         }
         Ok(Action::Done)

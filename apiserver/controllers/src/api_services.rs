@@ -28,7 +28,9 @@ const AUTOMANAGED_LABEL: &str = "kube-aggregator.kubernetes.io/automanaged";
 /// Creates the missing APIServices of the built-in groups, and deletes those of versions that are turned off.
 pub async fn ensure_built_in(app: &App, client: &Client) -> Result<(), LoopbackError> {
     let served = app.kinds.load_full();
-    let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return Ok(()) };
+    let Ok((_, existing)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
+        return Ok(());
+    };
     let built_in = served.registry.groups().iter().filter(|group| !group.custom);
     // The aggregator's own group has no APIService.
     for group in built_in.filter(|group| group.name != "apiregistration.k8s.io") {
@@ -81,7 +83,9 @@ async fn create(
 
 /// Runs until the front-end drains.
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };
+    let Ok((_, services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
+        return;
+    };
 
     let queue = Queue::new("autoregister");
     queue.watch(&services, |change| change.key());
@@ -94,7 +98,9 @@ pub async fn run(app: Arc<App>) {
 fn custom_versions(app: &App) -> BTreeSet<String> {
     let served = app.kinds.load();
     let kinds = served.registry.iter().filter(|kind| kind.custom.is_some());
-    kinds.map(|kind| format!("{}.{}", kind.descriptor.version, kind.descriptor.group)).collect()
+    kinds
+        .map(|kind| format!("{}.{}", kind.descriptor.version, kind.descriptor.group))
+        .collect()
 }
 
 struct ApiServices {
@@ -150,7 +156,9 @@ impl ApiServices {
 
     /// Whether custom resources are served under this APIService name.
     fn is_custom(&self, name: &str) -> bool {
-        let Some((version, group)) = name.split_once('.') else { return false };
+        let Some((version, group)) = name.split_once('.') else {
+            return false;
+        };
         let served = self.app.kinds.load();
         let group = served.registry.group(group);
         group.is_some_and(|group| group.version_kinds(version).any(|kind| kind.custom.is_some()))
@@ -165,11 +173,16 @@ pub async fn update_availability(
 ) -> Result<(), LoopbackError> {
     let Availability { status, reason, message } = availability;
     let conditions = APIService::of(&service).status().conditions();
-    let current = conditions.iter().find(|c| c.r#type() == "Available").filter(|current| current.status() == status);
+    let current = conditions
+        .iter()
+        .find(|c| c.r#type() == "Available")
+        .filter(|current| current.status() == status);
     if current.is_some_and(|current| current.reason() == reason && current.message() == message) {
         return Ok(());
     }
-    let since = current.map(|current| current.last_transition_time()).filter(|time| !time.is_empty());
+    let since = current
+        .map(|current| current.last_transition_time())
+        .filter(|time| !time.is_empty());
     let since = since.map_or_else(now, str::to_owned);
     let condition = object!(APIServiceCondition {
         TYPE: "Available",
@@ -180,8 +193,15 @@ pub async fn update_availability(
     });
     let others = conditions.iter().filter(|c| c.r#type() != "Available").map(ToValue::to_value);
     let conditions: Value = others.chain([condition]).collect();
-    APIService::of_mut(&mut service).status_mut().or_insert().conditions_mut().set(conditions);
-    client.put(&format!("{PATH}/{}/status", escape_segment(object_meta(&service).name())), &service).await.map(drop)
+    APIService::of_mut(&mut service)
+        .status_mut()
+        .or_insert()
+        .conditions_mut()
+        .set(conditions);
+    client
+        .put(&format!("{PATH}/{}/status", escape_segment(object_meta(&service).name())), &service)
+        .await
+        .map(drop)
 }
 
 /// The content of the `Available` condition.
@@ -194,7 +214,11 @@ pub struct Availability {
 
 impl Availability {
     pub fn passed() -> Self {
-        Availability { status: "True", reason: "Passed", message: "all checks passed".to_owned() }
+        Availability {
+            status: "True",
+            reason: "Passed",
+            message: "all checks passed".to_owned(),
+        }
     }
 
     pub fn unavailable(reason: &'static str, message: String) -> Self {

@@ -66,5 +66,9 @@ async fn run(tasks: Background, port: u16, selection: Selection, token_uses: mps
 /// one, because its predecessor still leads.
 fn election_identity(app: &App, port: u16) -> String {
     let identity = format!("{}_{port}", app.config.advertised_address());
-    if app.shares_port.load(Ordering::Acquire) { format!("{identity}_{}", uuid::Uuid::new_v4()) } else { identity }
+    if app.shares_port.load(Ordering::Acquire) {
+        format!("{identity}_{}", uuid::Uuid::new_v4())
+    } else {
+        identity
+    }
 }

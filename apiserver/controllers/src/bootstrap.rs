@@ -83,14 +83,19 @@ async fn retry_until(app: &Arc<App>, port: u16, may_give_up: impl Fn() -> bool) 
 /// Whether an object exists that the first start creates after the namespaces and the RBAC policy.
 fn was_bootstrapped(app: &App) -> bool {
     let exists = |plural, namespace, name| {
-        app.resource_named("", "v1", plural).is_ok_and(|(_, objects)| objects.peek(namespace, name).is_some())
+        app.resource_named("", "v1", plural)
+            .is_ok_and(|(_, objects)| objects.peek(namespace, name).is_some())
     };
     exists("services", "default", "kubernetes") || exists("configmaps", "kube-system", TOKEN_TRACKING)
 }
 
 async fn ensure_namespaces(client: &Client) -> Result<(), LoopbackError> {
     for name in NAMESPACES {
-        let object = object!(Namespace { API_VERSION: "v1", KIND: "Namespace", METADATA: ObjectMeta { NAME: name } });
+        let object = object!(Namespace {
+            API_VERSION: "v1",
+            KIND: "Namespace",
+            METADATA: ObjectMeta { NAME: name }
+        });
         ensure(client, "/api/v1/namespaces", name, &object).await?;
     }
     Ok(())
@@ -143,7 +148,11 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
     let mut current = client.get(&path).await?;
     let [stored, desired] = [&current, &object].map(|cidr| ServiceCIDR::of(cidr).spec().cidrs().as_slice());
     if matches!((stored, desired), ([only], [first, _]) if only == first) {
-        ServiceCIDR::of_mut(&mut current).spec_mut().or_insert().cidrs_mut().set(cidrs.clone());
+        ServiceCIDR::of_mut(&mut current)
+            .spec_mut()
+            .or_insert()
+            .cidrs_mut()
+            .set(cidrs.clone());
         let result = client.put(&path, &current).await;
         current = report_cidr_failure(client, &current, "can not be upgraded to dual stack", result).await?;
     }
@@ -161,9 +170,12 @@ async fn ensure_service_cidr(app: &App, client: &Client) -> Result<(), LoopbackE
             MESSAGE: "Kubernetes default Service CIDR is ready",
         }]
     }));
-    let result =
-        client.apply(&format!("{path}/status?fieldManager={SERVICE_CIDR_CONTROLLER}&force=true"), &object).await;
-    report_cidr_failure(client, &current, "Status can not be set to Ready=True", result).await.map(drop)
+    let result = client
+        .apply(&format!("{path}/status?fieldManager={SERVICE_CIDR_CONTROLLER}&force=true"), &object)
+        .await;
+    report_cidr_failure(client, &current, "Status can not be set to Ready=True", result)
+        .await
+        .map(drop)
 }
 
 /// Passes on the result of a write to the default ServiceCIDR, and records an Event if it has failed.
@@ -177,8 +189,11 @@ async fn report_cidr_failure(
     if result.as_ref().is_err_and(|error| error.code != 409) {
         // The cause is left to the log: if its text varied, each retry would add an Event.
         let message = &format!("The default ServiceCIDR {failure}");
-        let warning =
-            Warning { component: SERVICE_CIDR_CONTROLLER, reason: "KubernetesDefaultServiceCIDRError", message };
+        let warning = Warning {
+            component: SERVICE_CIDR_CONTROLLER,
+            reason: "KubernetesDefaultServiceCIDRError",
+            message,
+        };
         warning.record(client, cidr).await;
     }
     result

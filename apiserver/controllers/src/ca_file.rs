@@ -30,7 +30,10 @@ impl CaFile {
         };
         let bundle =
             LOADED.get_or_load(path.clone(), || Reloading::load(WatchedFiles::new("root CA", [path]), load_bundle));
-        Ok(Some(Self { path: path.clone(), bundle: bundle.map_err(ApiError::internal)? }))
+        Ok(Some(Self {
+            path: path.clone(),
+            bundle: bundle.map_err(ApiError::internal)?,
+        }))
     }
 
     /// Returns the bundle, and fails until the file has had one.

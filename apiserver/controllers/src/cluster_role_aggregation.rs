@@ -70,8 +70,11 @@ impl Controller for Aggregator {
         self.selectors.lock().insert(name.to_owned(), selectors.clone());
 
         let snapshot = self.roles.snapshot();
-        let others: Vec<Value> =
-            snapshot.iter().filter(|other| other.name() != name).map(|other| other.value()).collect();
+        let others: Vec<Value> = snapshot
+            .iter()
+            .filter(|other| other.name() != name)
+            .map(|other| other.value())
+            .collect();
         let rules = aggregated_rules(&selectors, &others);
 
         if !same_rules(ClusterRole::of(&role).rules().as_slice(), &rules) {
@@ -88,8 +91,10 @@ impl Aggregator {
         let path = format!("/apis/{GROUP}/v1/clusterroles/{}?fieldManager={NAME}", escape_segment(meta.name()));
 
         // Releases up to 0.4 wrote the rules with an update, so that an apply would leave their permissions in force.
-        let was_updated =
-            meta.managed_fields().iter().any(|entry| entry.manager() == NAME && entry.operation() == "Update");
+        let was_updated = meta
+            .managed_fields()
+            .iter()
+            .any(|entry| entry.manager() == NAME && entry.operation() == "Update");
         if rules.is_empty() && was_updated {
             ClusterRole::of_mut(&mut role).rules_mut().remove();
             self.client.put(&path, &role).await?;
@@ -99,7 +104,11 @@ impl Aggregator {
         let mut applied = object!(ClusterRole {
             API_VERSION: format!("{GROUP}/v1"),
             KIND: "ClusterRole",
-            METADATA: ObjectMeta { NAME: meta.name(), UID: meta.uid(), RESOURCE_VERSION: meta.resource_version() },
+            METADATA: ObjectMeta {
+                NAME: meta.name(),
+                UID: meta.uid(),
+                RESOURCE_VERSION: meta.resource_version()
+            },
         });
         if !rules.is_empty() {
             ClusterRole::of_mut(&mut applied).rules_mut().set(rules);
@@ -121,7 +130,9 @@ fn selects(selector: &Selector, role: &Value) -> bool {
 
 /// Returns the rules of the selected roles without duplicates, in the order of the selectors and then of the roles.
 fn aggregated_rules(selectors: &[Selector], roles: &[Value]) -> Vec<Value> {
-    let selected = selectors.iter().flat_map(|selector| roles.iter().filter(|role| selects(selector, role)));
+    let selected = selectors
+        .iter()
+        .flat_map(|selector| roles.iter().filter(|role| selects(selector, role)));
     let rules = selected.flat_map(|role| ClusterRole::of(role).rules().as_slice());
 
     let mut seen = HashSet::new();
@@ -129,7 +140,10 @@ fn aggregated_rules(selectors: &[Selector], roles: &[Value]) -> Vec<Value> {
 }
 
 fn same_rules(a: &[Value], b: &[Value]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).all(|(x, y)| equality::equal(PolicyRule::of(x), PolicyRule::of(y)))
+    a.len() == b.len()
+        && a.iter()
+            .zip(b)
+            .all(|(x, y)| equality::equal(PolicyRule::of(x), PolicyRule::of(y)))
 }
 
 #[cfg(test)]
@@ -139,8 +153,10 @@ mod tests {
     use super::*;
 
     fn role(name: &str, labels: Value, resources: &[&str]) -> Value {
-        let rules: Vec<Value> =
-            resources.iter().map(|r| json!({"verbs": ["get"], "apiGroups": [""], "resources": [r]})).collect();
+        let rules: Vec<Value> = resources
+            .iter()
+            .map(|r| json!({"verbs": ["get"], "apiGroups": [""], "resources": [r]}))
+            .collect();
         json!({"metadata": {"name": name, "labels": labels}, "rules": rules})
     }
 

@@ -65,7 +65,16 @@ fn build(app: &Arc<App>, term: Term) -> Option<Runner> {
     });
 
     let client = Client::new(app.clone()).in_term(term);
-    Some(Runner::new(queue, Elections { client, candidate_kind, candidates, leases, observed: Mutex::default() }))
+    Some(Runner::new(
+        queue,
+        Elections {
+            client,
+            candidate_kind,
+            candidates,
+            leases,
+            observed: Mutex::default(),
+        },
+    ))
 }
 
 impl Controller for Elections {
@@ -135,7 +144,9 @@ impl Elections {
         for candidate in candidates {
             let metadata = json!({"resourceVersion": candidate.resource_version.as_str()});
             let ping = json!({"metadata": metadata, "spec": {"pingTime": format_time(candidate.ping_time(now))}});
-            self.client.patch(&format!("{collection}/{}", escape_segment(&candidate.name)), &ping).await?;
+            self.client
+                .patch(&format!("{collection}/{}", escape_segment(&candidate.name)), &ping)
+                .await?;
         }
         Ok(())
     }
@@ -149,10 +160,16 @@ impl Elections {
     ) -> Result<(), LoopbackError> {
         let collection = format!("/apis/{GROUP}/v1/namespaces/{}/leases", escape_segment(namespace));
         let written = match existing {
-            None => self.client.post(&collection, &json!({"metadata": {"name": name}, "spec": spec})).await?,
+            None => {
+                self.client
+                    .post(&collection, &json!({"metadata": {"name": name}, "spec": spec}))
+                    .await?
+            }
             Some(mut lease) => {
                 lease["spec"] = spec;
-                self.client.put(&format!("{collection}/{}", escape_segment(name)), &lease).await?
+                self.client
+                    .put(&format!("{collection}/{}", escape_segment(name)), &lease)
+                    .await?
             }
         };
 

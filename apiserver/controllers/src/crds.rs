@@ -45,13 +45,20 @@ pub async fn run(app: Arc<App>) {
     crds.add_event_handler(names.clone());
     queue.watch(&crds, |change| change.key());
 
-    let controller = CrdController { app: app.clone(), client: Client::new(app.clone()), crds, names };
+    let controller = CrdController {
+        app: app.clone(),
+        client: Client::new(app.clone()),
+        crds,
+        names,
+    };
     Runner::new(queue, controller).run(&app).await;
 }
 
 impl Controller for CrdController {
     async fn reconcile(&self, name: &str) -> Outcome {
-        let Some(object) = self.crds.get("", name) else { return Ok(Action::Done) };
+        let Some(object) = self.crds.get("", name) else {
+            return Ok(Action::Done);
+        };
         if object.deleting() {
             return self.finalize(name).await;
         }
@@ -73,7 +80,9 @@ impl CrdController {
         let now = now();
 
         for _ in 0..STEPS_MAX {
-            let Some(status) = conditions::next_status(&crd, others.iter(), &now) else { break };
+            let Some(status) = conditions::next_status(&crd, others.iter(), &now) else {
+                break;
+            };
             CustomResourceDefinition::of_mut(&mut crd).status_mut().set(status);
         }
 
@@ -88,12 +97,16 @@ impl CrdController {
         // A front-end that has just started may not serve the CRD yet. Nothing can be created under a terminating CRD,
         // so the cache also has all of its objects after this.
         caches::catch_up(&self.app).await?;
-        let Some(object) = self.crds.get("", name).filter(|crd| crd.deleting()) else { return Ok(Action::Done) };
+        let Some(object) = self.crds.get("", name).filter(|crd| crd.deleting()) else {
+            return Ok(Action::Done);
+        };
         let crd = object.value();
         if !object_meta(&crd).finalizers().contains(conditions::CLEANUP_FINALIZER) {
             return Ok(Action::Done);
         }
-        let Some(kind) = self.kind_of(&crd) else { return self.remove_finalizer(crd).await };
+        let Some(kind) = self.kind_of(&crd) else {
+            return self.remove_finalizer(crd).await;
+        };
 
         // The write adds the key again.
         if let Some(status) = conditions::deletion_in_progress_status(&crd, &now()) {
@@ -118,16 +131,24 @@ impl CrdController {
     fn kind_of(&self, crd: &Value) -> Option<Arc<Kind>> {
         let served = self.app.kinds.load();
         let spec = CustomResourceDefinition::of(crd).spec();
-        let group = served.registry.group(spec.group()).filter(|_| !is_built_in(&served.registry, crd))?;
+        let group = served
+            .registry
+            .group(spec.group())
+            .filter(|_| !is_built_in(&served.registry, crd))?;
 
         let belongs_to_crd =
             |kind: &&Arc<Kind>| kind.custom.is_some() && kind.descriptor.plural == spec.names().plural();
         let versions = group.kinds().iter().chain(group.unserved()).filter(belongs_to_crd);
-        versions.min_by_key(|kind| (!kind.is_served(), kind.descriptor.storage.is_some())).cloned()
+        versions
+            .min_by_key(|kind| (!kind.is_served(), kind.descriptor.storage.is_some()))
+            .cloned()
     }
 
     async fn remove_finalizer(&self, mut crd: Value) -> Outcome {
-        let others = object_meta(&crd).finalizers().iter().filter(|name| *name != conditions::CLEANUP_FINALIZER);
+        let others = object_meta(&crd)
+            .finalizers()
+            .iter()
+            .filter(|name| *name != conditions::CLEANUP_FINALIZER);
         let others: Vec<Value> = others.map(Value::from).collect();
         object_meta_mut(&mut crd).finalizers_mut().set(others);
 
@@ -140,7 +161,9 @@ impl CrdController {
         if let Some(status) = new_status {
             CustomResourceDefinition::of_mut(&mut crd).status_mut().set(status);
         }
-        self.client.put(&format!("{PATH}/{}/status", escape_segment(object_meta(&crd).name())), &crd).await?;
+        self.client
+            .put(&format!("{PATH}/{}/status", escape_segment(object_meta(&crd).name())), &crd)
+            .await?;
         Ok(())
     }
 
@@ -155,7 +178,11 @@ impl CrdController {
         let client = self.client.clone().without_admission().requiring(crd);
         let mut result = Ok(());
         let mut start = String::new();
-        while let Some(first) = objects.find(("", &start), 1, |object| !waits_for_finalizers(object)).await?.pop() {
+        while let Some(first) = objects
+            .find(("", &start), 1, |object| !waits_for_finalizers(object))
+            .await?
+            .pop()
+        {
             let path = requests::collection_path(kind, first.namespace());
             // A failure in one namespace does not keep the objects of the others.
             result = result.and(requests::delete_collection(&client, &path, "").await);

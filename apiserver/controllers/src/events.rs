@@ -24,7 +24,11 @@ impl Warning<'_> {
     /// A failure is only logged, because an Event must not hold up the work that it describes.
     pub async fn record(&self, client: &Client, object: &Value) {
         let meta = object_meta(object);
-        let namespace = if meta.namespace().is_empty() { DEFAULT_NAMESPACE } else { meta.namespace() };
+        let namespace = if meta.namespace().is_empty() {
+            DEFAULT_NAMESPACE
+        } else {
+            meta.namespace()
+        };
         let path = format!("/api/v1/namespaces/{}/events", escape_segment(namespace));
 
         if let Err(error) = client.post(&path, &self.event_about(object)).await {

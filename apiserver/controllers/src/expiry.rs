@@ -49,7 +49,11 @@ pub fn signing_requests(context: &Context) -> Built {
         service_account: "certificate-controller",
         group: "certificates.k8s.io",
         plural: "certificatesigningrequests",
-        expires_at: if context.app.features().release().minor() >= 36 { with_unissued } else { csr_expiry },
+        expires_at: if context.app.features().release().minor() >= 36 {
+            with_unissued
+        } else {
+            csr_expiry
+        },
         propagation_policy: "Background",
     };
     build(context, expiry)
@@ -80,7 +84,9 @@ pub fn finished_jobs(context: &Context) -> Built {
 }
 
 fn build(context: &Context, expiry: Expiry) -> Built {
-    let Some(kind) = context.app.served_kind(expiry.group, expiry.plural) else { return Ok(Vec::new()) };
+    let Some(kind) = context.app.served_kind(expiry.group, expiry.plural) else {
+        return Ok(Vec::new());
+    };
     let objects = context.app.resource(&kind)?;
     let client = context.client(expiry.service_account);
 
@@ -103,14 +109,18 @@ impl Controller for ExpiryController {
             return Ok(Action::Done);
         };
         let value = object.value();
-        let Some(expires_at) = (self.expiry.expires_at)(&value) else { return Ok(Action::Done) };
+        let Some(expires_at) = (self.expiry.expires_at)(&value) else {
+            return Ok(Action::Done);
+        };
 
         if let Ok(seconds_left @ 1..) = u64::try_from(expires_at - unix_now()) {
             return Ok(Action::RecheckAfter(Duration::from_secs(seconds_left).min(TIMER_MAX)));
         }
 
         let mut options = requests::delete_options(&value);
-        DeleteOptions::of_mut(&mut options).propagation_policy_mut().set(self.expiry.propagation_policy);
+        DeleteOptions::of_mut(&mut options)
+            .propagation_policy_mut()
+            .set(self.expiry.propagation_policy);
         requests::delete_with(&self.client, &requests::object_path(&self.kind, &object), &options).await?;
 
         tracing::info!(object = key, kind = self.kind.descriptor.kind, "expired object deleted");
@@ -136,7 +146,9 @@ fn csr_expiry(request: &Value) -> Option<i64> {
     let expires_at =
         completed.filter_map(|condition| Some(unix_time(condition.last_update_time())? + COMPLETED_SECONDS));
     let is_approved = conditions.iter().any(|condition| condition.r#type() == "Approved");
-    expires_at.chain(certificate_not_after(certificate).filter(|_| is_approved)).min()
+    expires_at
+        .chain(certificate_not_after(certificate).filter(|_| is_approved))
+        .min()
 }
 
 /// Upstream: `isApprovedUnissuedPastDeadline`.

@@ -27,7 +27,12 @@ pub struct ExtensionObjects {
 
 impl ExtensionObjects {
     pub fn new(app: Arc<App>, service_account: &str, listener: Arc<dyn Listener>) -> Self {
-        ExtensionObjects { app, user: controller_user(service_account), listener, mirrors: ArcSwap::default() }
+        ExtensionObjects {
+            app,
+            user: controller_user(service_account),
+            listener,
+            mirrors: ArcSwap::default(),
+        }
     }
 
     pub fn mirrors(&self) -> Arc<Vec<Arc<Mirror>>> {
@@ -49,7 +54,12 @@ impl ExtensionObjects {
             let resources = ExtensionResource::followed(&self.app);
             let mirrors = self.replace_mirrors(&resources);
             let follow = async {
-                join_all(mirrors.iter().map(|mirror| mirror.follow(&self.app, &self.user, &*self.listener))).await;
+                join_all(
+                    mirrors
+                        .iter()
+                        .map(|mirror| mirror.follow(&self.app, &self.user, &*self.listener)),
+                )
+                .await;
                 std::future::pending::<()>().await;
             };
             let resources_changed = async {

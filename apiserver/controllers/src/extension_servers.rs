@@ -36,16 +36,25 @@ struct AvailabilityController {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, api_services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else { return };
+    let Ok((_, api_services)) = app.resource_named("apiregistration.k8s.io", "v1", "apiservices") else {
+        return;
+    };
 
     let queue = Queue::new("RemoteAvailabilityController");
     queue.watch(&api_services, |change| change.key().filter(|_| changes_remote_spec(change)));
     for (group, plural) in [("", "services"), ("discovery.k8s.io", "endpointslices")] {
-        let Ok((_, resource)) = app.resource_named(group, "v1", plural) else { continue };
+        let Ok((_, resource)) = app.resource_named(group, "v1", plural) else {
+            continue;
+        };
         let extensions = app.extensions.clone();
         queue.watch(&resource, move |change| {
             let is_affected = |extension: &&Arc<Extension>| change.versions().any(|object| leads_to(object, extension));
-            extensions.all().iter().filter(is_affected).map(|extension| extension.name.clone()).collect::<Vec<_>>()
+            extensions
+                .all()
+                .iter()
+                .filter(is_affected)
+                .map(|extension| extension.name.clone())
+                .collect::<Vec<_>>()
         });
     }
 
@@ -89,12 +98,20 @@ impl Controller for AvailabilityController {
 
 impl AvailabilityController {
     fn extension(&self, name: &str) -> Option<Arc<Extension>> {
-        self.app.extensions.all().iter().find(|extension| extension.name == name).cloned()
+        self.app
+            .extensions
+            .all()
+            .iter()
+            .find(|extension| extension.name == name)
+            .cloned()
     }
 
     async fn replaced(&self, extension: &Arc<Extension>) {
         let mut changes = self.app.extensions.changes();
-        let is_current = || self.extension(&extension.name).is_some_and(|current| Arc::ptr_eq(&current, extension));
+        let is_current = || {
+            self.extension(&extension.name)
+                .is_some_and(|current| Arc::ptr_eq(&current, extension))
+        };
         while is_current() && changes.changed().await.is_ok() {}
     }
 
@@ -105,7 +122,9 @@ impl AvailabilityController {
 
         let failure = checked.as_ref().err();
         self.record_metrics(&checker.extension.name, failure);
-        let reported = self.report(&checker.extension, failure.cloned().unwrap_or_else(Availability::passed)).await;
+        let reported = self
+            .report(&checker.extension, failure.cloned().unwrap_or_else(Availability::passed))
+            .await;
 
         let replica = checked.map_err(|failure| ControllerError::Incomplete(failure.message))?;
         checker.fetch_openapi(&replica.server).await;
@@ -128,8 +147,9 @@ impl AvailabilityController {
     /// Writes the `Available` condition.
     async fn report(&self, extension: &Extension, availability: Availability) -> Result<(), ControllerError> {
         let object = self.api_services.get("", &extension.name).map(|object| object.value());
-        let object =
-            object.filter(|object| object[APIService::SPEC] == extension.spec).ok_or(ControllerError::Modified)?;
+        let object = object
+            .filter(|object| object[APIService::SPEC] == extension.spec)
+            .ok_or(ControllerError::Modified)?;
         Ok(update_availability(&Client::new(self.app.clone()), object, availability).await?)
     }
 }

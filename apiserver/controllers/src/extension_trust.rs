@@ -29,7 +29,9 @@ const EXPIRY_SLACK_SECONDS: i64 = 5 * 60;
 /// Reconciles the ConfigMap whenever it or a CA changes.
 pub async fn run(app: Arc<App>) {
     let controller = TrustPublisher { app: app.clone(), client: Client::new(app.clone()) };
-    Runner::new(Queue::new("cluster_authentication_trust_controller"), controller).run(&app).await;
+    Runner::new(Queue::new("cluster_authentication_trust_controller"), controller)
+        .run(&app)
+        .await;
 }
 
 struct TrustPublisher {
@@ -89,12 +91,19 @@ pub async fn reconcile(app: &App, client: &Client) -> Result<(), LoopbackError> 
         }
         Err(error) => return Err(error),
     };
-    let mut merged: BTreeMap<String, Value> =
-        ConfigMap::of(&current).data().iter().map(|(k, v)| (k.to_owned(), v.into())).collect();
+    let mut merged: BTreeMap<String, Value> = ConfigMap::of(&current)
+        .data()
+        .iter()
+        .map(|(k, v)| (k.to_owned(), v.into()))
+        .collect();
     for (key, value) in desired {
         let before = merged.get(&key).and_then(Value::as_str).unwrap_or_default();
         let is_bundle = key.ends_with("-ca-file");
-        let after = if is_bundle { merge_bundles(before, &value, unix_now()) } else { merge_lists(before, &value) };
+        let after = if is_bundle {
+            merge_bundles(before, &value, unix_now())
+        } else {
+            merge_lists(before, &value)
+        };
         merged.insert(key, after.into());
     }
     let merged = json!(merged);

@@ -83,7 +83,9 @@ pub async fn run(app: Arc<App>) {
 /// Returns the keys of the schemas that reference a priority level.
 fn schemas_of(schemas: &Resource, level: &str) -> Vec<String> {
     let referencing = list(schemas).into_iter().filter(|schema| conditions::level_of(schema) == level);
-    referencing.map(|schema| format!("{SCHEMAS}/{}", object_meta(&schema).name())).collect()
+    referencing
+        .map(|schema| format!("{SCHEMAS}/{}", object_meta(&schema).name()))
+        .collect()
 }
 
 impl Controller for FlowController {
@@ -94,7 +96,11 @@ impl Controller for FlowController {
         };
 
         self.ensure(plural, name).await?;
-        if plural == SCHEMAS { self.update_condition(name).await } else { Ok(Action::Done) }
+        if plural == SCHEMAS {
+            self.update_condition(name).await
+        } else {
+            Ok(Action::Done)
+        }
     }
 
     async fn start(&self, queue: &Queue) {
@@ -141,7 +147,9 @@ impl FlowController {
 
     async fn update_condition(&self, name: &str) -> Outcome {
         let schema = self.schemas.get("", name).filter(|_| self.app.overload.fairness().is_some());
-        let Some(schema) = schema.map(|schema| schema.value()) else { return Ok(Action::Done) };
+        let Some(schema) = schema.map(|schema| schema.value()) else {
+            return Ok(Action::Done);
+        };
 
         let level = self.levels.get("", conditions::level_of(&schema));
         let level_exists = level.is_some_and(|level| PriorityLevel::from_json(&level.value()).is_ok());
@@ -162,7 +170,11 @@ impl FlowController {
 }
 
 fn bootstrap_objects(plural: &str) -> &'static [BootstrapObject] {
-    if plural == SCHEMAS { bootstrap::flow_schemas() } else { bootstrap::priority_levels() }
+    if plural == SCHEMAS {
+        bootstrap::flow_schemas()
+    } else {
+        bootstrap::priority_levels()
+    }
 }
 
 fn list(resource: &Resource) -> Vec<Value> {

@@ -61,7 +61,9 @@ pub fn build(context: &Context) -> Built {
 impl Controller for GarbageCollector {
     /// Upstream: `attemptToDeleteItem` and `attemptToOrphanWorker`.
     async fn reconcile(&self, key: &str) -> Outcome {
-        let Some(item) = self.find(key).await? else { return Ok(Action::Done) };
+        let Some(item) = self.find(key).await? else {
+            return Ok(Action::Done);
+        };
 
         if item.is_finalizing(ORPHAN) {
             return self.orphan_dependents(&item).await;
@@ -96,15 +98,21 @@ impl GarbageCollector {
     /// Deletes a dependent if no owner keeps it.
     async fn collect(&self, item: &GcItem) -> Outcome {
         let mut owners = self.owner_states(item).await?;
-        if owners.iter().any(|owner| matches!(owner, OwnerState::Absent | OwnerState::Unknown)) {
+        if owners
+            .iter()
+            .any(|owner| matches!(owner, OwnerState::Absent | OwnerState::Unknown))
+        {
             // The owner or its CRD may exist, but not be in the cache yet.
             caches::catch_up(&self.app).await?;
             owners = self.owner_states(item).await?;
             self.report_cross_namespace_owner(item).await;
         }
 
-        let dependents =
-            if owners.contains(&OwnerState::Waiting) { self.graph.dependents(&item.meta.uid) } else { Vec::new() };
+        let dependents = if owners.contains(&OwnerState::Waiting) {
+            self.graph.dependents(&item.meta.uid)
+        } else {
+            Vec::new()
+        };
         match choose_action(&owners, !dependents.is_empty()) {
             GcAction::Keep => return Ok(self.recheck_unobserved_owners(item)),
             GcAction::Undecided { owner } => {
@@ -121,7 +129,12 @@ impl GarbageCollector {
     /// Has a kept object checked again if nothing would report the deletion of one of its owners.
     fn recheck_unobserved_owners(&self, item: &GcItem) -> Action {
         let is_event = |owner: &OwnerReference| self.kind_of(owner).is_some_and(|kind| kind.storage_prefix == EVENTS);
-        if item.meta.owner_references.iter().any(|owner| is_event(owner) || self.is_unmirrored(owner, item)) {
+        if item
+            .meta
+            .owner_references
+            .iter()
+            .any(|owner| is_event(owner) || self.is_unmirrored(owner, item))
+        {
             Action::RecheckAfter(RECHECK_INTERVAL)
         } else {
             Action::Done
@@ -130,8 +143,14 @@ impl GarbageCollector {
 
     /// Fails if a reference remains, because an owner waits for each dependent until it is detached or stuck.
     async fn detach(&self, item: &GcItem, uids: &[&str]) -> Result<(), ControllerError> {
-        let Some(written) = self.remove_owners(item, uids).await? else { return Err(ControllerError::Modified) };
-        if object_meta(&written).owner_references().iter().any(|owner| uids.contains(&owner.uid())) {
+        let Some(written) = self.remove_owners(item, uids).await? else {
+            return Err(ControllerError::Modified);
+        };
+        if object_meta(&written)
+            .owner_references()
+            .iter()
+            .any(|owner| uids.contains(&owner.uid()))
+        {
             return Err(ControllerError::Incomplete("admission has restored its owner references".to_owned()));
         }
         Ok(())
@@ -151,7 +170,11 @@ impl GarbageCollector {
 
     async fn is_any_waiting(&self, dependents: &[Dependent]) -> Result<bool, ControllerError> {
         for dependent in dependents {
-            if self.find(&dependent.key).await?.is_some_and(|dependent| dependent.is_finalizing(FOREGROUND)) {
+            if self
+                .find(&dependent.key)
+                .await?
+                .is_some_and(|dependent| dependent.is_finalizing(FOREGROUND))
+            {
                 return Ok(true);
             }
         }
@@ -194,7 +217,9 @@ fn choose_action(owners: &[OwnerState], has_dependents: bool) -> GcAction {
     } else if owners.contains(&OwnerState::Present) {
         GcAction::RemoveOwners
     } else {
-        GcAction::Delete { foreground: owners.contains(&OwnerState::Waiting) && has_dependents }
+        GcAction::Delete {
+            foreground: owners.contains(&OwnerState::Waiting) && has_dependents,
+        }
     }
 }
 

@@ -38,10 +38,22 @@ pub async fn run<F>(app: &Arc<App>, name: &str, identity: &str, term: &Term, wor
 where
     F: Future<Output = ()>,
 {
-    let terms = app.store.register(ResourceSpec { prefix: TERMS.to_owned(), namespaced: false, fields: Vec::new() });
-    let mut election = Election { app, client: Client::new(app.clone()), name, identity: identity.to_owned(), terms };
+    let terms = app.store.register(ResourceSpec {
+        prefix: TERMS.to_owned(),
+        namespaced: false,
+        fields: Vec::new(),
+    });
+    let mut election = Election {
+        app,
+        client: Client::new(app.clone()),
+        name,
+        identity: identity.to_owned(),
+        terms,
+    };
     loop {
-        let Some(revision) = app.drain.run_until_cancelled(election.acquire()).await else { return };
+        let Some(revision) = app.drain.run_until_cancelled(election.acquire()).await else {
+            return;
+        };
         term.begin(Precondition { key: election.term_key(), revision });
 
         let holder = election.identity.as_str();
@@ -107,7 +119,9 @@ impl Election<'_> {
     }
 
     async fn try_begin_term(&self, observed: &mut Option<ObservedLease>) -> Result<Option<u64>, ControllerError> {
-        let Some(lease_revision) = self.try_acquire(observed).await? else { return Ok(None) };
+        let Some(lease_revision) = self.try_acquire(observed).await? else {
+            return Ok(None);
+        };
 
         let (_, leases) = self.app.resource_named("coordination.k8s.io", "v1", "leases")?;
         let txn = Txn::new()
@@ -176,7 +190,9 @@ impl Election<'_> {
         if !(holder.is_empty() || holder == self.identity || expired) {
             return Ok(None);
         }
-        Lease::of_mut(&mut lease).spec_mut().set(spec_held_by(LeaseSpec::of(&spec), &self.identity, &now));
+        Lease::of_mut(&mut lease)
+            .spec_mut()
+            .set(spec_held_by(LeaseSpec::of(&spec), &self.identity, &now));
         acquired(self.client.put(&path, &lease).await)
     }
 
@@ -220,7 +236,11 @@ fn spec_held_by(before: &LeaseSpec, identity: &str, now: &str) -> Value {
         LEASE_DURATION_SECONDS: LEASE_DURATION.as_secs(),
         ACQUIRE_TIME: if is_renewal { before.acquire_time() } else { Some(now) },
         RENEW_TIME: now,
-        LEASE_TRANSITIONS: if is_renewal || first { transitions } else { transitions.saturating_add(1) },
+        LEASE_TRANSITIONS: if is_renewal || first {
+            transitions
+        } else {
+            transitions.saturating_add(1)
+        },
     })
 }
 

@@ -33,7 +33,9 @@ impl Controller for LastUses {
 
         // A different UID means that the Secret was recreated.
         if let Some(mut secret) = secret.filter(|secret| object_meta(secret).uid() == uid) {
-            object_meta_mut(&mut secret).labels_mut().insert(LAST_USED_LABEL, format_date(unix_now()));
+            object_meta_mut(&mut secret)
+                .labels_mut()
+                .insert(LAST_USED_LABEL, format_date(unix_now()));
             self.client.put(path, &secret).await?;
         }
         Ok(Action::Done)

@@ -50,8 +50,9 @@ pub fn build(context: &Context) -> Built {
 fn terminating_namespace(change: Change<'_>) -> Option<String> {
     let namespace = change.object().filter(|namespace| namespace.deleting())?;
     let conditions = |namespace: &Object| Namespace::of(&namespace.value()).status().conditions().raw().clone();
-    let is_report =
-        change.before.is_some_and(|before| before.deleting() && conditions(before) != conditions(namespace));
+    let is_report = change
+        .before
+        .is_some_and(|before| before.deleting() && conditions(before) != conditions(namespace));
     (!is_report).then(|| namespace.name().to_owned())
 }
 
@@ -64,7 +65,9 @@ fn watch_contents(app: &App, queue: Queue, namespaces: Resource) {
         let prefix = resource.spec().prefix.clone();
 
         let handler = queue.event_handler(move |change| {
-            let namespace = namespaces.get("", change.deleted()?.namespace()).filter(|found| found.deleting())?;
+            let namespace = namespaces
+                .get("", change.deleted()?.namespace())
+                .filter(|found| found.deleting())?;
             let remaining = store.resource(&prefix)?.snapshot().cursor(namespace.name(), "").remaining();
             (remaining == 0).then(|| namespace.name().to_owned())
         });
@@ -107,7 +110,11 @@ impl NamespaceController {
         }
 
         let others: Vec<Value> = finalizers.iter().filter(|name| *name != FINALIZER).map(Value::from).collect();
-        Namespace::of_mut(&mut namespace).spec_mut().or_insert().finalizers_mut().set(others);
+        Namespace::of_mut(&mut namespace)
+            .spec_mut()
+            .or_insert()
+            .finalizers_mut()
+            .set(others);
         self.client.put(&format!("{path}/finalize"), &namespace).await?;
 
         tracing::info!(namespace = object_meta(&namespace).name(), "namespace emptied and finalized");
@@ -147,12 +154,17 @@ impl NamespaceController {
         kinds: Vec<Arc<Kind>>,
     ) -> Result<RemainingContent, ControllerError> {
         let name = namespace.name();
-        let client = self.client.clone().requiring(Precondition::unchanged(&self.namespaces, namespace));
+        let client = self
+            .client
+            .clone()
+            .requiring(Precondition::unchanged(&self.namespaces, namespace));
         let mut remaining = RemainingContent::default();
 
         let mut occupied = Vec::new();
         for kind in kinds {
-            let Some(resource) = self.app.store.resource(&kind.storage_prefix) else { continue };
+            let Some(resource) = self.app.store.resource(&kind.storage_prefix) else {
+                continue;
+            };
             match delete_all(&client, &kind, &resource, name).await {
                 Ok(had_objects) => occupied.extend(had_objects.then_some((kind, resource))),
                 Err(ControllerError::Request(error)) => remaining.failures.push(error.message),
@@ -202,7 +214,11 @@ async fn delete_all(
         return Ok(false);
     }
 
-    if !resource.find((namespace, ""), 1, |object| needs_delete(&object.partial())).await?.is_empty() {
+    if !resource
+        .find((namespace, ""), 1, |object| needs_delete(&object.partial()))
+        .await?
+        .is_empty()
+    {
         // Some kinds default to orphaning their dependents, which would have to wait for the garbage collector.
         let path = requests::collection_path(kind, namespace);
         requests::delete_collection(client, &path, "propagationPolicy=Background").await?;

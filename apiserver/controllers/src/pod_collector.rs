@@ -93,8 +93,14 @@ pub fn build(context: &Context) -> Built {
 
 /// Returns the keys of a Node's Pods if the Node is new, gone or out of service.
 fn affected_pods(pods: &Resource, change: Change<'_>) -> Option<Vec<String>> {
-    let node = change.created().or(change.deleted()).or_else(|| change.after.filter(|node| is_out_of_service(node)))?;
-    let scope = Scope { field: Some((pods.field_index("spec.nodeName")?, node.name().to_owned())), ..Scope::default() };
+    let node = change
+        .created()
+        .or(change.deleted())
+        .or_else(|| change.after.filter(|node| is_out_of_service(node)))?;
+    let scope = Scope {
+        field: Some((pods.field_index("spec.nodeName")?, node.name().to_owned())),
+        ..Scope::default()
+    };
     let mut cursor = pods.node_cursor(&pods.snapshot(), &scope, "")?;
     Some(std::iter::from_fn(|| cursor.next_object().map(|pod| pod.key().to_owned())).collect())
 }
@@ -246,7 +252,12 @@ fn is_finished(pod: &Pod) -> bool {
 fn is_out_of_service(node: &Object) -> bool {
     let node = node.value();
     let node = Node::of(&node);
-    let is_ready = || node.status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True");
+    let is_ready = || {
+        node.status()
+            .conditions()
+            .iter()
+            .any(|c| c.r#type() == "Ready" && c.status() == "True")
+    };
     node.spec().taints().iter().any(|taint| taint.key() == OUT_OF_SERVICE) && !is_ready()
 }
 
@@ -286,7 +297,10 @@ mod tests {
             let finished = pods.iter().filter_map(|(key, year, status)| {
                 FinishedPod::new(key, Pod::of(&json!({"metadata": {"creationTimestamp": year}, "status": status})))
             });
-            surplus(finished.collect(), kept).into_iter().map(|pod| pod.key).collect::<Vec<_>>()
+            surplus(finished.collect(), kept)
+                .into_iter()
+                .map(|pod| pod.key)
+                .collect::<Vec<_>>()
         };
         assert_eq!(deleted(1), ["evicted", "old"]);
         assert!(deleted(4).is_empty());

@@ -59,7 +59,9 @@ impl Controller for PolicyStatusController {
         status.type_checking_mut().or_insert().expression_warnings_mut().set(warnings);
         status.observed_generation_mut().set(generation);
 
-        self.client.put(&format!("{PATH}/{}/status", escape_segment(name)), policy).await?;
+        self.client
+            .put(&format!("{PATH}/{}/status", escape_segment(name)), policy)
+            .await?;
         Ok(Action::Done)
     }
 }
@@ -71,14 +73,20 @@ fn warnings(registry: &Registry, spec: &ValidatingAdmissionPolicySpec) -> Vec<Va
         .and_then(|kind| Some(("params", kind.descriptor.kind, schema_of(kind)?)));
     let mut errors: BTreeMap<(usize, &str), Vec<String>> = BTreeMap::new();
     for kind in matched_kinds(registry, spec) {
-        let (descriptor, Some(schema)) = (&kind.descriptor, schema_of(kind)) else { continue };
+        let (descriptor, Some(schema)) = (&kind.descriptor, schema_of(kind)) else {
+            continue;
+        };
         let kinds: Vec<_> = ["object", "oldObject"]
             .map(|name| (name, descriptor.kind, schema.clone()))
             .into_iter()
             .chain(params.clone())
             .collect();
-        let scope =
-            Scope { names: variables::untyped(true), typed: variables::typed(true), kinds: &kinds, ..Scope::default() };
+        let scope = Scope {
+            names: variables::untyped(true),
+            typed: variables::typed(true),
+            kinds: &kinds,
+            ..Scope::default()
+        };
         for (field_ref, message) in type_check(spec, &scope) {
             let message = message.trim_start_matches("compilation failed: ");
             errors
@@ -124,8 +132,10 @@ fn matched_kinds<'a>(registry: &'a Registry, spec: &ValidatingAdmissionPolicySpe
             && rule.resources().contains(descriptor.plural)
     };
     let rules = spec.match_constraints().resource_rules();
-    let mut kinds: Vec<_> =
-        registry.iter().filter(|kind| rules.iter().any(|rule| names(rule, &kind.descriptor))).collect();
+    let mut kinds: Vec<_> = registry
+        .iter()
+        .filter(|kind| rules.iter().any(|rule| names(rule, &kind.descriptor)))
+        .collect();
     kinds.sort_by_key(|kind| (kind.descriptor.group, kind.descriptor.version, kind.descriptor.kind));
     kinds.truncate(KINDS_MAX);
     kinds
@@ -145,12 +155,18 @@ fn structural<'a>(schema: &'a kuorum_schema::Schema, ancestors: &mut Vec<&'a kuo
     ancestors.push(schema);
     let converted = match schema.node() {
         Node::Object(object) => {
-            let fields = object.fields().iter().map(|field| (field.name(), structural(field.schema(), ancestors)));
+            let fields = object
+                .fields()
+                .iter()
+                .map(|field| (field.name(), structural(field.schema(), ancestors)));
             object!(JSONSchemaProps { TYPE: "object", PROPERTIES: fields.collect::<Value>() })
         }
         Node::List(list) => object!(JSONSchemaProps { TYPE: "array", ITEMS: structural(list.items(), ancestors) }),
         Node::Map(map) => {
-            object!(JSONSchemaProps { TYPE: "object", ADDITIONAL_PROPERTIES: structural(map.values(), ancestors) })
+            object!(JSONSchemaProps {
+                TYPE: "object",
+                ADDITIONAL_PROPERTIES: structural(map.values(), ancestors)
+            })
         }
         Node::Scalar(ScalarKind::String) => object!(JSONSchemaProps { TYPE: "string" }),
         Node::Scalar(ScalarKind::Bool) => object!(JSONSchemaProps { TYPE: "boolean" }),

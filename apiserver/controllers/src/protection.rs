@@ -84,7 +84,9 @@ pub fn build_for_claims(context: &Context) -> Built {
 
 pub fn build(context: &Context, protection: &'static Protection) -> Built {
     let app = context.app.clone();
-    let Some(kind) = app.served_kind(protection.group, protection.plural) else { return Ok(Vec::new()) };
+    let Some(kind) = app.served_kind(protection.group, protection.plural) else {
+        return Ok(Vec::new());
+    };
     let objects = app.resource(&kind)?;
     let users = Users::new(context, protection.users, protection.uses)?;
 
@@ -114,7 +116,9 @@ struct ProtectionController {
 
 impl Controller for ProtectionController {
     async fn reconcile(&self, key: &str) -> Outcome {
-        let Some(object) = self.objects.get_key(key) else { return Ok(Action::Done) };
+        let Some(object) = self.objects.get_key(key) else {
+            return Ok(Action::Done);
+        };
         let value = object.value();
         let path = requests::object_path(&self.kind, &object);
         let finalizer = self.protection.finalizer;

@@ -76,14 +76,22 @@ pub async fn add_finalizer(client: &Client, path: &str, observed: &Value, name: 
 
 /// Removes a finalizer from the `observed` version of an object.
 pub async fn remove_finalizer(client: &Client, path: &str, observed: &Value, name: &str) -> Result<(), LoopbackError> {
-    let finalizers = object_meta(observed).finalizers().iter().filter(|other| *other != name).collect();
+    let finalizers = object_meta(observed)
+        .finalizers()
+        .iter()
+        .filter(|other| *other != name)
+        .collect();
     set_finalizers(client, path, observed, finalizers).await
 }
 
 async fn set_finalizers(client: &Client, path: &str, observed: &Value, names: Vec<&str>) -> Result<(), LoopbackError> {
     let meta = object_meta(observed);
     let patch = object!(PartialObjectMetadata {
-        METADATA: ObjectMeta { UID: meta.uid(), RESOURCE_VERSION: meta.resource_version(), FINALIZERS: names }
+        METADATA: ObjectMeta {
+            UID: meta.uid(),
+            RESOURCE_VERSION: meta.resource_version(),
+            FINALIZERS: names
+        }
     });
     ignore_not_found(client.patch(path, &patch).await).map(drop)
 }

@@ -90,8 +90,12 @@ fn watch_usage(app: &App, queue: Queue, quotas: Resource) {
 
 fn relieved_quotas(quotas: &Resource, prefix: &str, change: Change<'_>) -> Option<Vec<String>> {
     // New objects were already charged by admission.
-    let before = change.before.filter(|_| change.after.is_none() || SHRINKING.contains(&prefix))?;
-    let keys: Vec<_> = caches::objects_in(quotas, before.namespace()).map(|quota| quota.key().to_owned()).collect();
+    let before = change
+        .before
+        .filter(|_| change.after.is_none() || SHRINKING.contains(&prefix))?;
+    let keys: Vec<_> = caches::objects_in(quotas, before.namespace())
+        .map(|quota| quota.key().to_owned())
+        .collect();
 
     match change.after {
         Some(after) if prefix == PODS && !keys.is_empty() => {
@@ -105,7 +109,9 @@ impl Controller for ResourceQuotaController {
     async fn reconcile(&self, key: &str) -> Outcome {
         let mut tally = self.tallies.lock().remove(key).unwrap_or_default();
         let recount = self.recounts.take(key);
-        let Some(quota) = self.quotas.get_key(key) else { return Ok(Action::Done) };
+        let Some(quota) = self.quotas.get_key(key) else {
+            return Ok(Action::Done);
+        };
 
         let result = self.sync(&quota, recount, &mut tally).await;
 
@@ -151,8 +157,9 @@ impl ResourceQuotaController {
         let mut used = self.calculate_usage(object.namespace(), &hard, &scopes, tally).await?;
         for name in hard.keys() {
             let recorded = recorded_usage.get(name);
-            if let Some(usage) =
-                self.extension_usage(object.namespace(), name, recorded, recount).filter(|_| scopes.is_empty())
+            if let Some(usage) = self
+                .extension_usage(object.namespace(), name, recorded, recount)
+                .filter(|_| scopes.is_empty())
             {
                 used.insert(name.clone(), usage);
             } else if let Some(recorded) = recorded {
@@ -164,8 +171,10 @@ impl ResourceQuotaController {
             return Ok(());
         }
 
-        let status =
-            object!(ResourceQuotaStatus { HARD: resource_list::to_json(&hard), USED: resource_list::to_json(&used) });
+        let status = object!(ResourceQuotaStatus {
+            HARD: resource_list::to_json(&hard),
+            USED: resource_list::to_json(&used)
+        });
         ResourceQuota::of_mut(&mut value).status_mut().set(status);
         let namespace = escape_segment(object.namespace());
         let path = format!("/api/v1/namespaces/{namespace}/resourcequotas/{}/status", escape_segment(object.name()));
@@ -183,12 +192,20 @@ impl ResourceQuotaController {
     ) -> Result<ResourceList, ControllerError> {
         let mut used = ResourceList::new();
         let served = self.app.kinds.load_full();
-        for kind in served.registry.stored().filter(|kind| kind.descriptor.scope == Scope::Namespaced) {
+        for kind in served
+            .registry
+            .stored()
+            .filter(|kind| kind.descriptor.scope == Scope::Namespaced)
+        {
             let descriptor = &kind.descriptor;
-            let Some(evaluator) = Evaluator::for_resource(descriptor) else { continue };
+            let Some(evaluator) = Evaluator::for_resource(descriptor) else {
+                continue;
+            };
             let context = evaluator.context(&self.app)?;
-            let tracked: Vec<&String> =
-                hard.keys().filter(|name| evaluator.tracks(descriptor, name, &context)).collect();
+            let tracked: Vec<&String> = hard
+                .keys()
+                .filter(|name| evaluator.tracks(descriptor, name, &context))
+                .collect();
             if tracked.is_empty() {
                 continue;
             }
@@ -237,7 +254,9 @@ fn unknown_usage(name: &str, recorded: &Quantity) -> Quantity {
 
 /// Admission changes the usage with each create. As upstream, only the resync corrects one that somebody else has written.
 fn is_only_usage_changed(change: Change<'_>) -> bool {
-    let Change { before: Some(before), after: Some(after) } = change else { return false };
+    let Change { before: Some(before), after: Some(after) } = change else {
+        return false;
+    };
     let before = before.value();
     let after = after.value();
     let before = ResourceQuota::of(&before);

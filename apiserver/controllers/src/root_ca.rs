@@ -27,7 +27,9 @@ struct RootCaPublisher {
 }
 
 pub fn build(context: &Context) -> Built {
-    let Some(ca) = CaFile::load(&context.app)? else { return Ok(Vec::new()) };
+    let Some(ca) = CaFile::load(&context.app)? else {
+        return Ok(Vec::new());
+    };
     let client = context.client("root-ca-cert-publisher");
     let namespaces = context.resource("", "namespaces")?;
     let config_maps = context.resource("", "configmaps")?;
@@ -56,7 +58,10 @@ impl Controller for RootCaPublisher {
         };
 
         let mut current = stored.value();
-        let is_described = object_meta(&current).annotations().get(ANNOTATION).is_some_and(|text| !text.is_empty());
+        let is_described = object_meta(&current)
+            .annotations()
+            .get(ANNOTATION)
+            .is_some_and(|text| !text.is_empty());
         if !is_described || ConfigMap::of(&current).data() != ConfigMap::of(&desired).data() {
             ConfigMap::of_mut(&mut current).data_mut().copy_from(&desired);
             object_meta_mut(&mut current).annotations_mut().insert(ANNOTATION, DESCRIPTION);

@@ -38,7 +38,12 @@ struct TokenController {
 /// The controller needs a local signing key.
 pub fn build(context: &Context) -> Built {
     let app = context.app.clone();
-    if app.authenticator.issuer.as_ref().is_none_or(|issuer| issuer.external_signer().is_some()) {
+    if app
+        .authenticator
+        .issuer
+        .as_ref()
+        .is_none_or(|issuer| issuer.external_signer().is_some())
+    {
         return Ok(Vec::new());
     }
     let secrets = context.resource("", "secrets")?;
@@ -50,7 +55,10 @@ pub fn build(context: &Context) -> Built {
     queue.watch(&accounts, |change| Some(change.deleted()?.namespace().to_owned()));
 
     // Upstream's token controller has no service account: it uses kube-controller-manager's own credentials.
-    let client = context.client_as(User { name: "system:kube-controller-manager".to_owned(), ..User::loopback() });
+    let client = context.client_as(User {
+        name: "system:kube-controller-manager".to_owned(),
+        ..User::loopback()
+    });
     let ca = CaFile::load(&app)?;
     Ok(vec![Runner::new(queue.clone(), TokenController { app, client, queue, secrets, accounts, ca })])
 }
@@ -104,7 +112,9 @@ impl TokenController {
     /// Upstream: `syncSecret`.
     async fn sync_secret(&self, namespace: &str, name: &str) -> Result<(), ControllerError> {
         let secret = self.secrets.read(namespace, name, caches::deadline()).await?;
-        let Some(secret) = secret.map(|secret| secret.value()).filter(is_token_secret) else { return Ok(()) };
+        let Some(secret) = secret.map(|secret| secret.value()).filter(is_token_secret) else {
+            return Ok(());
+        };
         let path = path_of("secrets", &secret);
 
         let reference = account_of(&secret);
@@ -127,7 +137,10 @@ impl TokenController {
     /// Upstream: `generateTokenIfNeeded`.
     async fn populate(&self, path: &str, mut secret: Value, account: &Value) -> Result<(), ControllerError> {
         let account = object_meta(account);
-        let account = Reference { name: account.name().to_owned(), uid: account.uid().to_owned() };
+        let account = Reference {
+            name: account.name().to_owned(),
+            uid: account.uid().to_owned(),
+        };
 
         let entries = self.missing_entries(Secret::of(&secret), &account)?;
         if entries.is_empty() {
@@ -172,9 +185,15 @@ impl TokenController {
 
     /// Removes a deleted Secret from the list in its account. Upstream: `removeSecretReference`.
     async fn remove_reference(&self, namespace: &str, secret: &str, of: &Reference) -> Result<(), ControllerError> {
-        let Some(mut account) = self.account(namespace, of)? else { return Ok(()) };
+        let Some(mut account) = self.account(namespace, of)? else {
+            return Ok(());
+        };
         let listed = ServiceAccount::of(&account).secrets();
-        let others: Vec<Value> = listed.iter().filter(|other| other.name() != secret).map(ToValue::to_value).collect();
+        let others: Vec<Value> = listed
+            .iter()
+            .filter(|other| other.name() != secret)
+            .map(ToValue::to_value)
+            .collect();
 
         if others.len() < listed.len() {
             ServiceAccount::of_mut(&mut account).secrets_mut().set(others);

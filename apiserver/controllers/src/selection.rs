@@ -41,7 +41,11 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
         alias: "garbagecollector",
         build: garbage_collector::build,
     },
-    ControllerDescriptor { name: "namespace-controller", alias: "namespace", build: namespace::build },
+    ControllerDescriptor {
+        name: "namespace-controller",
+        alias: "namespace",
+        build: namespace::build,
+    },
     ControllerDescriptor {
         name: "persistentvolume-protection-controller",
         alias: "pv-protection",
@@ -52,7 +56,11 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
         alias: "pvc-protection",
         build: protection::build_for_claims,
     },
-    ControllerDescriptor { name: "pod-garbage-collector-controller", alias: "podgc", build: pod_collector::build },
+    ControllerDescriptor {
+        name: "pod-garbage-collector-controller",
+        alias: "podgc",
+        build: pod_collector::build,
+    },
     ControllerDescriptor {
         name: "podcertificaterequest-cleaner-controller",
         alias: "podcertificaterequest-cleaner-controller",
@@ -63,7 +71,11 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
         alias: "podgroup-protection-controller",
         build: |context| protection::build(context, &protection::POD_GROUPS),
     },
-    ControllerDescriptor { name: "resourcequota-controller", alias: "resourcequota", build: resource_quota::build },
+    ControllerDescriptor {
+        name: "resourcequota-controller",
+        alias: "resourcequota",
+        build: resource_quota::build,
+    },
     ControllerDescriptor {
         name: "root-ca-certificate-publisher-controller",
         alias: "root-ca-cert-publisher",
@@ -74,13 +86,21 @@ const CONTROLLERS: &[ControllerDescriptor] = &[
         alias: "service-cidr-controller",
         build: service_cidr::build,
     },
-    ControllerDescriptor { name: "serviceaccount-controller", alias: "serviceaccount", build: service_account::build },
+    ControllerDescriptor {
+        name: "serviceaccount-controller",
+        alias: "serviceaccount",
+        build: service_account::build,
+    },
     ControllerDescriptor {
         name: "serviceaccount-token-controller",
         alias: "serviceaccount-token",
         build: secret_tokens::build,
     },
-    ControllerDescriptor { name: storage_migration::NAME, alias: "svm", build: storage_migration::build },
+    ControllerDescriptor {
+        name: storage_migration::NAME,
+        alias: "svm",
+        build: storage_migration::build,
+    },
     ControllerDescriptor {
         name: "ttl-after-finished-controller",
         alias: "ttl-after-finished",
@@ -119,8 +139,9 @@ impl Selection {
                 selection.all |= !item.starts_with('-');
                 continue;
             }
-            let Some(descriptor) =
-                CONTROLLERS.iter().find(|descriptor| descriptor.name == name || descriptor.alias == name)
+            let Some(descriptor) = CONTROLLERS
+                .iter()
+                .find(|descriptor| descriptor.name == name || descriptor.alias == name)
             else {
                 let known: Vec<&str> = CONTROLLERS.iter().map(|descriptor| descriptor.name).collect();
                 return Err(format!("{name:?} is not in the list of known controllers ({})", known.join(", ")));
@@ -143,7 +164,11 @@ pub async fn run(app: Arc<App>, selection: &Selection, identity: &str) {
     // Every front-end subscribes to the caches at startup, so that a new leader does not have to read everything first.
     let mut runners = Vec::new();
     for ControllerDescriptor { name, build, .. } in CONTROLLERS.iter().filter(|known| selection.enabled(known.name)) {
-        match build(&Context { app: app.clone(), term: term.clone(), is_named: selection.on.contains(name) }) {
+        match build(&Context {
+            app: app.clone(),
+            term: term.clone(),
+            is_named: selection.on.contains(name),
+        }) {
             Ok(built) => runners.extend(built.into_iter().map(|runner| (name, runner))),
             Err(error) => tracing::error!(controller = name, %error, "a controller cannot run in this front-end"),
         }
@@ -155,7 +180,11 @@ pub async fn run(app: Arc<App>, selection: &Selection, identity: &str) {
     let work = || async {
         join_all(runners.iter().map(|(name, runner)| supervise(name, || runner.run(&app)))).await;
     };
-    if app.config.leader_elect { leader::run(&app, LEASE, identity, &term, work).await } else { work().await }
+    if app.config.leader_elect {
+        leader::run(&app, LEASE, identity, &term, work).await
+    } else {
+        work().await
+    }
 }
 
 #[cfg(test)]

@@ -36,7 +36,11 @@ struct Readiness {
     message: &'static str,
 }
 
-const READY: Readiness = Readiness { status: "True", reason: "", message: "Kubernetes Service CIDR is ready" };
+const READY: Readiness = Readiness {
+    status: "True",
+    reason: "",
+    message: "Kubernetes Service CIDR is ready",
+};
 const IN_USE: Readiness = Readiness {
     status: "False",
     reason: "Terminating",
@@ -73,12 +77,19 @@ pub fn build(context: &Context) -> Built {
 }
 
 fn terminating(cidrs: &Resource) -> Vec<String> {
-    cidrs.snapshot().iter().filter(|cidr| cidr.deleting()).map(|cidr| cidr.name().to_owned()).collect()
+    cidrs
+        .snapshot()
+        .iter()
+        .filter(|cidr| cidr.deleting())
+        .map(|cidr| cidr.name().to_owned())
+        .collect()
 }
 
 impl Controller for ServiceCidrController {
     async fn reconcile(&self, name: &str) -> Outcome {
-        let Some(object) = self.cidrs.get("", name) else { return Ok(Action::Done) };
+        let Some(object) = self.cidrs.get("", name) else {
+            return Ok(Action::Done);
+        };
         let path = format!("{PATH}/{}?fieldManager={FIELD_MANAGER}", escape_segment(name));
         if object.deleting() {
             self.release(&path, &object.value()).await
@@ -122,8 +133,10 @@ impl ServiceCidrController {
             .map(|other| other.value())
             .collect();
         let others: Vec<IpRange> = others.iter().flat_map(ranges).collect();
-        let exclusive: Vec<IpRange> =
-            ranges(cidr).into_iter().filter(|range| !others.iter().any(|other| other.contains(range))).collect();
+        let exclusive: Vec<IpRange> = ranges(cidr)
+            .into_iter()
+            .filter(|range| !others.iter().any(|other| other.contains(range)))
+            .collect();
         let covers = |ranges: &[IpRange], address: IpAddr| ranges.iter().any(|range| range.is_allocatable(address));
         let (label, allocator) = MANAGED_BY;
         !exclusive.is_empty()
@@ -136,15 +149,23 @@ impl ServiceCidrController {
     /// Upstream: `updateConditionIfNeeded`.
     async fn set_readiness(&self, cidr: &Value, readiness: Readiness) -> Result<(), LoopbackError> {
         let Readiness { status, reason, message } = readiness;
-        let ready = ServiceCIDR::of(cidr).status().conditions().iter().find(|c| c.r#type() == "Ready");
+        let ready = ServiceCIDR::of(cidr)
+            .status()
+            .conditions()
+            .iter()
+            .find(|c| c.r#type() == "Ready");
         if ready.is_some_and(|ready| ready.status() == status && ready.reason() == reason && ready.message() == message)
         {
             return Ok(());
         }
 
         let name = object_meta(cidr).name();
-        let mut condition =
-            object!(Condition { TYPE: "Ready", STATUS: status, MESSAGE: message, LAST_TRANSITION_TIME: now() });
+        let mut condition = object!(Condition {
+            TYPE: "Ready",
+            STATUS: status,
+            MESSAGE: message,
+            LAST_TRANSITION_TIME: now()
+        });
         if !reason.is_empty() {
             Condition::of_mut(&mut condition).reason_mut().set(reason);
         }
@@ -160,5 +181,10 @@ impl ServiceCidrController {
 }
 
 pub(crate) fn ranges(cidr: &Value) -> Vec<IpRange> {
-    ServiceCIDR::of(cidr).spec().cidrs().iter().filter_map(|text| IpRange::parse(text).ok()).collect()
+    ServiceCIDR::of(cidr)
+        .spec()
+        .cidrs()
+        .iter()
+        .filter_map(|text| IpRange::parse(text).ok())
+        .collect()
 }

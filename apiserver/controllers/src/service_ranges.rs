@@ -37,13 +37,19 @@ struct Mismatch {
 }
 
 pub async fn run(app: Arc<App>) {
-    let Ok((_, services)) = app.resource_named("", "v1", "services") else { return };
-    let Ok((_, cidrs)) = app.resource_named("networking.k8s.io", "v1", "servicecidrs") else { return };
+    let Ok((_, services)) = app.resource_named("", "v1", "services") else {
+        return;
+    };
+    let Ok((_, cidrs)) = app.resource_named("networking.k8s.io", "v1", "servicecidrs") else {
+        return;
+    };
 
     let queue = Queue::new("service-ranges");
     queue.watch(&cidrs, |_| Some(ALL.to_owned()));
 
-    Runner::new(queue, RangeCheck { app: app.clone(), services, cidrs }).run(&app).await;
+    Runner::new(queue, RangeCheck { app: app.clone(), services, cidrs })
+        .run(&app)
+        .await;
 }
 
 impl Controller for RangeCheck {
@@ -58,7 +64,9 @@ impl Controller for RangeCheck {
         }
 
         let services = caches::objects_in(&self.services, "");
-        let cidrs: Vec<IpRange> = caches::objects_in(&self.cidrs, "").flat_map(|cidr| ranges(&cidr.value())).collect();
+        let cidrs: Vec<IpRange> = caches::objects_in(&self.cidrs, "")
+            .flat_map(|cidr| ranges(&cidr.value()))
+            .collect();
         for object in services {
             let service = object.value();
             for mismatch in service_mismatches(&service, &cidrs, flags.ports) {
@@ -101,7 +109,11 @@ fn default_cidr_mismatch(object: &Value, configured: &[IpRange]) -> Option<Misma
         });
     }
 
-    let ready = cidr.status().conditions().iter().find(|condition| condition.r#type() == "Ready")?;
+    let ready = cidr
+        .status()
+        .conditions()
+        .iter()
+        .find(|condition| condition.r#type() == "Ready")?;
     (ready.status() == "False").then(|| Mismatch {
         component: COMPONENT,
         reason: ready.reason().to_owned(),

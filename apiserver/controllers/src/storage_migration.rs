@@ -62,7 +62,9 @@ pub fn build(context: &Context) -> Built {
     let app = context.app.clone();
     let kind = app.served_kind("storagemigration.k8s.io", "storageversionmigrations");
     // The controller does not know the conditions of v1alpha1.
-    let Some(kind) = kind.filter(|kind| kind.descriptor.version != "v1alpha1") else { return Ok(Vec::new()) };
+    let Some(kind) = kind.filter(|kind| kind.descriptor.version != "v1alpha1") else {
+        return Ok(Vec::new());
+    };
     let migrations = app.resource(&kind)?;
 
     // The spec is immutable, so updates need no sync.
@@ -85,13 +87,19 @@ pub fn build(context: &Context) -> Built {
 impl Controller for StorageVersionMigrator {
     async fn reconcile(&self, resource: &str) -> Outcome {
         let earlier = self.interrupted.lock().remove(resource);
-        let Some(migration) = self.next_migration(resource) else { return Ok(Action::Done) };
+        let Some(migration) = self.next_migration(resource) else {
+            return Ok(Action::Done);
+        };
 
         let uid = object_meta(&migration).uid().to_owned();
-        let mut progress =
-            earlier.filter(|earlier| earlier.uid == uid).map(|earlier| earlier.progress).unwrap_or_default();
+        let mut progress = earlier
+            .filter(|earlier| earlier.uid == uid)
+            .map(|earlier| earlier.progress)
+            .unwrap_or_default();
         if let Err(error) = self.sync(&migration, &mut progress).await {
-            self.interrupted.lock().insert(resource.to_owned(), Interrupted { uid, progress });
+            self.interrupted
+                .lock()
+                .insert(resource.to_owned(), Interrupted { uid, progress });
             return Err(error);
         }
 
@@ -109,10 +117,11 @@ impl StorageVersionMigrator {
     fn next_migration(&self, resource: &str) -> Option<Value> {
         let is_due = |migration: &Migration| !is_finished(migration) && qualified_resource(migration) == resource;
         let all = caches::objects_in(&self.migrations, "").map(|object| object.value());
-        all.filter(|migration| is_due(Migration::of(migration))).min_by_key(|migration| {
-            let is_waiting = condition(Migration::of(migration), RUNNING).is_none();
-            (is_waiting, object_meta(migration).creation_timestamp().to_owned())
-        })
+        all.filter(|migration| is_due(Migration::of(migration)))
+            .min_by_key(|migration| {
+                let is_waiting = condition(Migration::of(migration), RUNNING).is_none();
+                (is_waiting, object_meta(migration).creation_timestamp().to_owned())
+            })
     }
 
     /// Runs one migration to its end. An error means that it must be continued later.
@@ -132,7 +141,8 @@ impl StorageVersionMigrator {
                 }
                 Ok(false) => self.report(&mut migration, progress, None).await?,
                 Err(RewriteError::Transient(error)) => {
-                    self.report(&mut migration, progress, Some(&format!("{error:.ERROR_CHARS_MAX$}"))).await?;
+                    self.report(&mut migration, progress, Some(&format!("{error:.ERROR_CHARS_MAX$}")))
+                        .await?;
                     return Err(ControllerError::Incomplete(error));
                 }
                 Err(RewriteError::Permanent(error)) => {
@@ -152,7 +162,11 @@ impl StorageVersionMigrator {
     async fn begin(&self, migration: &mut Value) -> Result<(), ControllerError> {
         crd::mark_running(&self.client, Migration::of(migration)).await?;
         let checkpoint = self.app.store.fence(caches::deadline()).await?;
-        Migration::of_mut(migration).status_mut().or_insert().resource_version_mut().set(checkpoint.to_string());
+        Migration::of_mut(migration)
+            .status_mut()
+            .or_insert()
+            .resource_version_mut()
+            .set(checkpoint.to_string());
         set_state(migration, RUNNING, "True", "MigrationRunning", "The migration is running");
         self.write_status(migration).await
     }
@@ -164,7 +178,9 @@ impl StorageVersionMigrator {
         let kind = self.served_kind(migration)?;
         // Only a number too large for a revision fails to parse.
         let checkpoint = migration.status().resource_version().parse().unwrap_or(u64::MAX);
-        progress.advance(&self.app, &self.client, &kind, checkpoint, Instant::now() + REPORT_INTERVAL).await
+        progress
+            .advance(&self.app, &self.client, &kind, checkpoint, Instant::now() + REPORT_INTERVAL)
+            .await
     }
 
     /// Returns a version through which the objects can be written. The storage version needs the fewest conversions.
@@ -176,7 +192,13 @@ impl StorageVersionMigrator {
         let kinds = served.registry.group(group).into_iter().flat_map(|group| group.kinds());
         let versions = kinds.filter(|kind| kind.descriptor.plural == plural);
         let has_crd = || custom::crd_resource(&self.app).is_ok_and(|(_, crds)| crds.get("", &name).is_some());
-        let is_aggregated = || self.app.extensions.all().iter().any(|extension| extension.group_version().0 == group);
+        let is_aggregated = || {
+            self.app
+                .extensions
+                .all()
+                .iter()
+                .any(|extension| extension.group_version().0 == group)
+        };
         Err(match versions.min_by_key(|kind| kind.descriptor.storage.is_some()) {
             Some(kind) if kind.descriptor.is_stored() => return Ok(kind.clone()),
             Some(_) => RewriteError::Unsupported(format!("resource {name:?} is not stored")),
@@ -220,6 +242,11 @@ impl StorageVersionMigrator {
 }
 
 fn set_state(migration: &mut Value, state: &str, status: &str, reason: &str, message: &str) {
-    let condition = object!(Condition { TYPE: state, STATUS: status, REASON: reason, MESSAGE: message });
+    let condition = object!(Condition {
+        TYPE: state,
+        STATUS: status,
+        REASON: reason,
+        MESSAGE: message
+    });
     set_condition(Migration::of_mut(migration).status_mut().or_insert(), condition);
 }

@@ -63,11 +63,22 @@ fn entry(registry: &Registry, stored: &Kind, id: &str) -> Value {
         kind.storage_prefix == stored.storage_prefix && kind.descriptor.group == stored.descriptor.group
     };
     let served: Vec<&Arc<Kind>> = registry.iter().filter(is_version).collect();
-    let all: Vec<&Arc<Kind>> = served.iter().copied().chain(registry.disabled().iter().filter(is_version)).collect();
+    let all: Vec<&Arc<Kind>> = served
+        .iter()
+        .copied()
+        .chain(registry.disabled().iter().filter(is_version))
+        .collect();
     let hash_version = served.first().and_then(|kind| kind.descriptor.hash_version);
-    let encoding = all.iter().find(|kind| Some(kind.descriptor.version) == hash_version).map_or(stored, |kind| kind);
-    let names =
-        |kinds: &[&Arc<Kind>]| kinds.iter().map(|kind| Value::from(kind.api_version.as_str())).collect::<Value>();
+    let encoding = all
+        .iter()
+        .find(|kind| Some(kind.descriptor.version) == hash_version)
+        .map_or(stored, |kind| kind);
+    let names = |kinds: &[&Arc<Kind>]| {
+        kinds
+            .iter()
+            .map(|kind| Value::from(kind.api_version.as_str()))
+            .collect::<Value>()
+    };
     json!({
         "apiServerID": id,
         "encodingVersion": encoding.api_version.as_str(),

@@ -225,7 +225,10 @@ impl App {
     /// Returns the release that this front-end serves, and its gates. They are fixed once [`App::is_loaded`]. Before
     /// that, the release is that of `--emulated-version`, or the latest.
     pub fn features(&self) -> Features {
-        self.features.get().copied().unwrap_or_else(|| self.kinds.load().registry.features())
+        self.features
+            .get()
+            .copied()
+            .unwrap_or_else(|| self.kinds.load().registry.features())
     }
 
     /// Fixes the release, and logs the settings that have no effect under it.
@@ -263,7 +266,14 @@ impl App {
 
     /// Returns the most stable version in which a built-in resource is served.
     pub fn served_kind(&self, group: &str, plural: &str) -> Option<Arc<Kind>> {
-        self.kinds.load().registry.group(group)?.kinds().iter().find(|kind| kind.descriptor.plural == plural).cloned()
+        self.kinds
+            .load()
+            .registry
+            .group(group)?
+            .kinds()
+            .iter()
+            .find(|kind| kind.descriptor.plural == plural)
+            .cloned()
     }
 
     /// Handles one request. Errors are returned as responses.
@@ -279,7 +289,11 @@ impl App {
     /// not be cached: see [`caching`].
     pub fn resource(&self, kind: &Kind) -> Result<Resource, ApiError> {
         let resource = self.registered(kind)?;
-        if self.store.is_deferred(&resource) { Err(self.not_loaded(Priority::System).into()) } else { Ok(resource) }
+        if self.store.is_deferred(&resource) {
+            Err(self.not_loaded(Priority::System).into())
+        } else {
+            Ok(resource)
+        }
     }
 
     /// Like [`App::resource`], but waits for a resource that is not loaded yet.
@@ -324,13 +338,14 @@ pub fn resource_spec(kind: &Arc<Kind>) -> ResourceSpec {
     let field = |f: &kuorum_kinds::descriptor::SelectableField| Field::new(f.name, f.value);
     // Fields that defaulting or conversion may change on read are not indexed; they are evaluated when a selector uses
     // them.
-    let custom =
-        kind.crd_selectable_fields().iter().filter(|field| field.as_stored && kind.conversion_webhook().is_none()).map(
-            |field| {
-                let field = field.clone();
-                Field::new(field.name.clone(), move |object| field.value(object))
-            },
-        );
+    let custom = kind
+        .crd_selectable_fields()
+        .iter()
+        .filter(|field| field.as_stored && kind.conversion_webhook().is_none())
+        .map(|field| {
+            let field = field.clone();
+            Field::new(field.name.clone(), move |object| field.value(object))
+        });
     ResourceSpec {
         prefix: kind.storage_prefix.clone(),
         namespaced: kind.descriptor.scope == Scope::Namespaced,

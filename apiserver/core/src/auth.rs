@@ -105,7 +105,13 @@ impl Peer {
     }
 
     fn with_credentials(address: SocketAddr, credentials: PeerCredentials) -> Self {
-        Peer { address, credentials, authenticated: Notify::new(), unauthenticated: Notify::new(), watches: None }
+        Peer {
+            address,
+            credentials,
+            authenticated: Notify::new(),
+            unauthenticated: Notify::new(),
+            watches: None,
+        }
     }
 }
 
@@ -143,7 +149,9 @@ pub struct FrontProxy {
 
 impl FrontProxy {
     fn verify(&self, certificate: &ClientCertificate) -> Result<(), String> {
-        certificate.proxy.verify(&certificate.chain, &self.ca, unix_now(), |subject| self.check_name(subject))
+        certificate
+            .proxy
+            .verify(&certificate.chain, &self.ca, unix_now(), |subject| self.check_name(subject))
     }
 
     fn check_name(&self, subject: Subject) -> Result<(), String> {
@@ -165,7 +173,10 @@ pub struct Anonymous {
 
 impl Anonymous {
     pub fn new(enabled: bool, paths: Vec<String>) -> Self {
-        Anonymous { user: enabled.then(|| Arc::new(Authenticated::new(User::anonymous()))), paths }
+        Anonymous {
+            user: enabled.then(|| Arc::new(Authenticated::new(User::anonymous()))),
+            paths,
+        }
     }
 
     fn user(&self, path: &str) -> Option<Arc<Authenticated>> {
@@ -228,7 +239,9 @@ impl Authenticator {
 
     /// Returns `None` without a certificate, or without a revocation list.
     pub fn is_revoked(&self, peer: &Peer) -> Option<bool> {
-        let PeerCredentials::Certificate(certificate) = &peer.credentials else { return None };
+        let PeerCredentials::Certificate(certificate) = &peer.credentials else {
+            return None;
+        };
         let revocations = self.revocations.as_ref()?;
 
         // Only a verification finds the paths. Its failure is reported when the request is authenticated.
@@ -333,12 +346,19 @@ impl Authenticator {
         }
         let prefixes = proxy.names.extra_prefix.iter();
         let extra = prefixes.flat_map(|prefix| credentials::extra(headers, prefix)).collect();
-        let user = User { name, uid: first(&proxy.names.uid), groups: all(&proxy.names.group), extra };
+        let user = User {
+            name,
+            uid: first(&proxy.names.uid),
+            groups: all(&proxy.names.group),
+            extra,
+        };
         Ok(Some(Arc::new(Authenticated::new(user.authenticated()))))
     }
 
     fn certificate_user(&self, certificate: &ClientCertificate) -> Result<Option<Arc<Authenticated>>, String> {
-        let Some(verified) = self.verify_user(certificate).transpose()? else { return Ok(None) };
+        let Some(verified) = self.verify_user(certificate).transpose()? else {
+            return Ok(None);
+        };
         self.check_revocation(&certificate.user)?;
 
         self.metrics.record_certificate(verified.expires - unix_now());
@@ -350,7 +370,11 @@ impl Authenticator {
         let ca = self.client_ca.as_ref().filter(|ca| ca.is_set())?;
         Some(certificate.user.verify(&certificate.chain, ca, unix_now(), |subject| {
             let expires = subject.expires;
-            let subject = if self.reads_certificate_uids { subject } else { subject.without_uid() };
+            let subject = if self.reads_certificate_uids {
+                subject
+            } else {
+                subject.without_uid()
+            };
             let user = subject.user()?.map(|user| Arc::new(Authenticated::new(user.authenticated())));
             Ok(CertificateUser { user, expires })
         }))

@@ -173,8 +173,14 @@ impl Request {
     pub async fn read_body(&self, payload: Payload) -> Result<Bytes, ApiError> {
         let memory = &self.app.overload.bodies;
         // A write of a custom resource may read its body again.
-        let free_bytes = if self.body_memory.lock().is_some() { usize::MAX } else { LARGE_INPUT_BYTES };
-        let (body, upload) = payload.read(free_bytes, |bytes| self.reserve_memory(&memory.uploads, bytes)).await?;
+        let free_bytes = if self.body_memory.lock().is_some() {
+            usize::MAX
+        } else {
+            LARGE_INPUT_BYTES
+        };
+        let (body, upload) = payload
+            .read(free_bytes, |bytes| self.reserve_memory(&memory.uploads, bytes))
+            .await?;
         if upload.is_some() {
             let bytes = decoded_bytes(&body);
             if bytes > self.app.store.memory_shares().objects() {
@@ -192,14 +198,20 @@ impl Request {
         let rejection = Overloaded::from(Cause::Memory);
         let turn = async {
             let mut permit = queue.enqueue(&owner, bytes, false).ok_or(rejection)?;
-            timeout_at(queue_deadline(self.deadline), permit.granted()).await.map_err(|_| rejection)?;
+            timeout_at(queue_deadline(self.deadline), permit.granted())
+                .await
+                .map_err(|_| rejection)?;
             Ok(permit)
         };
-        self.app.overload.wait(|| owner.clone(), Cause::Memory, turn).await.map_err(|_| {
-            self.mark_terminated();
-            self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Cause::Memory.name()));
-            ApiError::too_many_requests("too many large requests are in progress for this front-end's memory", 1)
-        })
+        self.app
+            .overload
+            .wait(|| owner.clone(), Cause::Memory, turn)
+            .await
+            .map_err(|_| {
+                self.mark_terminated();
+                self.add_response_header(CAUSE_HEADER, HeaderValue::from_static(Cause::Memory.name()));
+                ApiError::too_many_requests("too many large requests are in progress for this front-end's memory", 1)
+            })
     }
 
     /// Runs the authorizers for this request, or for a further permission that it needs or asks about.
@@ -207,7 +219,11 @@ impl Request {
         let is_reliable = self.app.can_authorize(attributes.user);
         let decision = timeout_at(self.deadline, self.app.authorization.authorize(attributes)).await;
         let decision = decision.unwrap_or(Err(Undecided::Deadline))?;
-        if is_reliable || decision.is_allowed() { Ok(decision) } else { Err(self.app.not_loaded(self.priority())) }
+        if is_reliable || decision.is_allowed() {
+            Ok(decision)
+        } else {
+            Err(self.app.not_loaded(self.priority()))
+        }
     }
 }
 
@@ -223,7 +239,10 @@ impl<S: Send + Sync> FromRequestParts<S> for Request {
     type Rejection = ApiError;
 
     async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, ApiError> {
-        parts.extensions.remove().ok_or_else(|| ApiError::internal("the request has not passed authentication"))
+        parts
+            .extensions
+            .remove()
+            .ok_or_else(|| ApiError::internal("the request has not passed authentication"))
     }
 }
 
@@ -270,7 +289,11 @@ impl From<&ResourceRequest<'_>> for OwnedRequest {
 
 impl OwnedRequest {
     pub fn as_request(&self) -> ResourceRequest<'_> {
-        ResourceRequest { offer: self.offer, accept: self.accept, ..ResourceRequest::new(&self.base, &self.kind) }
+        ResourceRequest {
+            offer: self.offer,
+            accept: self.accept,
+            ..ResourceRequest::new(&self.base, &self.kind)
+        }
     }
 }
 

@@ -32,7 +32,9 @@ const CONVERSION_ROUNDS_MAX: usize = 32;
 pub fn in_served_version(kind: &Arc<Kind>, object: &Object) -> serde_json::Result<Value> {
     if object.is_unchanged_in(kind.schema_id()) {
         let mut value = object.value();
-        PartialObjectMetadata::of_mut(&mut value).api_version_mut().set(kind.api_version.as_str());
+        PartialObjectMetadata::of_mut(&mut value)
+            .api_version_mut()
+            .set(kind.api_version.as_str());
         return Ok(value);
     }
     if let Some(converted) = object.variant(kind) {
@@ -145,15 +147,21 @@ async fn convert_and_cache(
 ) -> Result<Vec<Variant>, GuardError<review::ConversionError>> {
     let mut stored: Vec<Value> = objects.iter().map(|object| prune_and_default(kind, object.value())).collect();
     // The webhook receives objects as stored, without `resourceVersion`.
-    let versions: Vec<_> =
-        stored.iter_mut().map(|object| object_meta_mut(object).resource_version_mut().remove()).collect();
+    let versions: Vec<_> = stored
+        .iter_mut()
+        .map(|object| object_meta_mut(object).resource_version_mut().remove())
+        .collect();
     let converted = review::convert(request, kind, stored, deadline).await?;
-    let cached = objects.iter().zip(converted).zip(versions).map(|((object, mut converted), version)| {
-        object_meta_mut(&mut converted).resource_version_mut().set(version);
-        let mut json = Vec::with_capacity(object.json_len());
-        codec::encode(&converted, &kind.schema, &mut json);
-        object.cache_variant(kind, json.into_boxed_slice().into())
-    });
+    let cached = objects
+        .iter()
+        .zip(converted)
+        .zip(versions)
+        .map(|((object, mut converted), version)| {
+            object_meta_mut(&mut converted).resource_version_mut().set(version);
+            let mut json = Vec::with_capacity(object.json_len());
+            codec::encode(&converted, &kind.schema, &mut json);
+            object.cache_variant(kind, json.into_boxed_slice().into())
+        });
     Ok(cached.collect())
 }
 
@@ -198,7 +206,9 @@ pub async fn with_conversions<T>(
     let conversions = &request.base.conversions;
     for _ in 0..CONVERSION_ROUNDS_MAX {
         let result = work();
-        let Some(needed) = conversions.lock().needed.take() else { return result };
+        let Some(needed) = conversions.lock().needed.take() else {
+            return result;
+        };
         let call = review::convert(request.base, &needed.to, vec![needed.object.clone()], request.deadline);
         match Box::pin(call).await {
             Ok(mut converted) => conversions.lock().done.push((needed, converted.pop().unwrap_or_default())),

@@ -115,10 +115,20 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
     let info = request.info();
     let query = request.query();
     let deadline = request.deadline;
-    let find = || app.kinds.load().registry.resource(info.group, info.version, info.resource).cloned();
+    let find = || {
+        app.kinds
+            .load()
+            .registry
+            .resource(info.group, info.version, info.resource)
+            .cloned()
+    };
     let kind = find().or_else(|| {
         request.parts().extensions.get::<Loopback>()?;
-        app.kinds.load().registry.known_resource(info.group, info.version, info.resource).cloned()
+        app.kinds
+            .load()
+            .registry
+            .known_resource(info.group, info.version, info.resource)
+            .cloned()
     });
     if info.group.is_empty() || kind.as_ref().is_some_and(|kind| kind.custom.is_none()) {
         return Ok(ResolvedKind { kind, fenced: false, crd_revision: None });
@@ -142,8 +152,9 @@ pub async fn resolve_kind(request: &Request, freshness: Freshness) -> Result<Res
     let kind = find();
     let writes = matches!(info.verb, Verb::Create | Verb::Update | Verb::Patch);
     if writes
-        && let Some(kind) =
-            kind.clone().filter(|kind| kind.custom.as_ref().is_some_and(|version| !version.is_compiled()))
+        && let Some(kind) = kind
+            .clone()
+            .filter(|kind| kind.custom.as_ref().is_some_and(|version| !version.is_compiled()))
     {
         // Compiling the rules of a large schema takes milliseconds, so it runs off the worker threads.
         let compile = move || kind.custom.iter().for_each(|version| version.compile());
@@ -170,10 +181,17 @@ pub fn add_crd_precondition(request: &ResourceRequest<'_>, transaction: &mut Tra
 
 /// Resolves when the schema of a custom kind changes. Never resolves for a built-in kind.
 pub async fn schema_changed(app: Arc<App>, kind: Arc<Kind>) {
-    let Some(version) = &kind.custom else { return std::future::pending().await };
+    let Some(version) = &kind.custom else {
+        return std::future::pending().await;
+    };
     let schema = app.crds.schema_token(&kind);
     let descriptor = &kind.descriptor;
-    let current = app.kinds.load().registry.resource(descriptor.group, descriptor.version, descriptor.plural).cloned();
+    let current = app
+        .kinds
+        .load()
+        .registry
+        .resource(descriptor.group, descriptor.version, descriptor.plural)
+        .cloned();
     let is_unchanged = current.and_then(|current| Some(Arc::ptr_eq(&current.custom.as_ref()?.crd, &version.crd)));
     if is_unchanged == Some(true) {
         schema.cancelled_owned().await;

@@ -66,7 +66,8 @@ impl Documents {
     }
 
     pub fn group_list(&self) -> &Bytes {
-        self.group_list.get_or_init(|| encode(&groups::group_list(self.served().map(|group| &*group.group))))
+        self.group_list
+            .get_or_init(|| encode(&groups::group_list(self.served().map(|group| &*group.group))))
     }
 
     pub fn aggregated(&self, core: bool) -> &aggregated::Document {
@@ -88,13 +89,18 @@ impl Documents {
     /// The document at `/apis/<group>`, `/apis/<group>/<version>` or `/api/<version>`.
     pub fn get(&self, registry: &Registry, path: &str) -> Option<&Bytes> {
         let (name, version) = match path.strip_prefix("/apis/") {
-            Some(rest) => rest.split_once('/').map_or((rest, None), |(group, version)| (group, Some(version))),
+            Some(rest) => rest
+                .split_once('/')
+                .map_or((rest, None), |(group, version)| (group, Some(version))),
             None => ("", Some(path.strip_prefix("/api/")?)),
         };
         if name.is_empty() && path.starts_with("/apis/") {
             return None;
         }
-        let group = self.groups.get(registry.position(name)?).filter(|group| !group.versions.is_empty())?;
+        let group = self
+            .groups
+            .get(registry.position(name)?)
+            .filter(|group| !group.versions.is_empty())?;
         let Some(version) = version else {
             return Some(group.api_group.get_or_init(|| encode(&groups::group(&group.group))));
         };

@@ -47,7 +47,10 @@ pub struct Precondition {
 
 impl Precondition {
     pub fn unchanged(resource: &Resource, object: &Object) -> Self {
-        Precondition { key: resource.key(object.namespace(), object.name()), revision: object.revision() }
+        Precondition {
+            key: resource.key(object.namespace(), object.name()),
+            revision: object.revision(),
+        }
     }
 }
 
@@ -132,12 +135,14 @@ impl Client {
 
     /// Server-side apply. `path` must include the `fieldManager` parameter, and `force` to override conflicts.
     pub async fn apply(&self, path: &str, configuration: &Value) -> Result<Value, LoopbackError> {
-        self.send_with_content_type(Method::PATCH, path, "application/apply-patch+yaml", Some(configuration)).await
+        self.send_with_content_type(Method::PATCH, path, "application/apply-patch+yaml", Some(configuration))
+            .await
     }
 
     /// JSON merge patch.
     pub async fn patch(&self, path: &str, patch: &Value) -> Result<Value, LoopbackError> {
-        self.send_with_content_type(Method::PATCH, path, "application/merge-patch+json", Some(patch)).await
+        self.send_with_content_type(Method::PATCH, path, "application/merge-patch+json", Some(patch))
+            .await
     }
 
     pub async fn send(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, LoopbackError> {

@@ -110,5 +110,7 @@ pub fn sample(record: impl FnOnce()) -> String {
 }
 
 fn description(name: &str) -> Option<&'static str> {
-    METRICS_TABLE.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')?.rsplit('\t').next())
+    METRICS_TABLE
+        .lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix('\t')?.rsplit('\t').next())
 }

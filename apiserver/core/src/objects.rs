@@ -72,7 +72,11 @@ impl<'a> ObjectStorage<'a> {
     pub fn new(request: &'a ResourceRequest<'a>) -> Result<Self, ApiError> {
         let served = request.app.kinds.load();
         let stored = served.registry.storage_of(request.kind).clone();
-        Ok(ObjectStorage { request, resource: request.app.registered(request.kind)?, stored })
+        Ok(ObjectStorage {
+            request,
+            resource: request.app.registered(request.kind)?,
+            stored,
+        })
     }
 
     /// Whether the requested version is the storage version.
@@ -82,7 +86,11 @@ impl<'a> ObjectStorage<'a> {
 
     /// The request's namespace, or an empty string for cluster-scoped kinds.
     pub fn namespace(&self) -> &'a str {
-        if self.resource.spec().namespaced { self.request.info.namespace } else { "" }
+        if self.resource.spec().namespaced {
+            self.request.info.namespace
+        } else {
+            ""
+        }
     }
 
     /// Returns an object of the request's namespace, which is current after a fence.
@@ -91,7 +99,10 @@ impl<'a> ObjectStorage<'a> {
     }
 
     async fn get_in(&self, namespace: &str, name: &str) -> Result<Option<Arc<Object>>, ApiError> {
-        self.resource.read(namespace, name, self.request.deadline).await.map_err(store_error)
+        self.resource
+            .read(namespace, name, self.request.deadline)
+            .await
+            .map_err(store_error)
     }
 
     /// Returns the cached version of an object. It may be stale, or missing although the object exists.
@@ -104,7 +115,9 @@ impl<'a> ObjectStorage<'a> {
         if !self.resource.is_evicted() {
             return 0;
         }
-        self.resource.peek(self.namespace(), name).map_or(0, |object| object.evicted_bytes())
+        self.resource
+            .peek(self.namespace(), name)
+            .map_or(0, |object| object.evicted_bytes())
     }
 
     pub fn key(&self, name: &str) -> String {
@@ -149,7 +162,11 @@ impl<'a> ObjectStorage<'a> {
         // An object may have outlived an earlier CRD of the same name.
         let predates_crd = self.request.crd_revision.is_some_and(|revision| object.revision() < revision);
         let is_stale = predates_crd && !self.request.kind.is_revised();
-        Ok(if is_stale { conversion::prune_and_default(self.request.kind, value) } else { value })
+        Ok(if is_stale {
+            conversion::prune_and_default(self.request.kind, value)
+        } else {
+            value
+        })
     }
 
     pub async fn encode(&self, object: &Value) -> Result<EncodedObject, ApiError> {
@@ -172,7 +189,9 @@ impl<'a> ObjectStorage<'a> {
         old: &Object,
         written: Option<Written<'_>>,
     ) -> Result<EncodedObject, ApiError> {
-        let Some(restore) = self.request.kind.descriptor.hooks.restore_stored else { return self.encode(object).await };
+        let Some(restore) = self.request.kind.descriptor.hooks.restore_stored else {
+            return self.encode(object).await;
+        };
         let mut converted = object.clone();
         let mut json = Vec::new();
         self.request.kind.to_storage(&mut converted);
@@ -232,7 +251,11 @@ impl<'a> ObjectStorage<'a> {
 
     /// Builds the put of an object, with a TTL for events.
     pub fn put(&self, key: String, encoded: &EncodedObject) -> Txn {
-        let ttl_seconds = if self.stored.descriptor.expires { self.request.app.config.event_ttl.as_secs() } else { 0 };
+        let ttl_seconds = if self.stored.descriptor.expires {
+            self.request.app.config.event_ttl.as_secs()
+        } else {
+            0
+        };
         Txn::new().put_with_ttl(key, encoded.pack(), ttl_seconds)
     }
 
@@ -299,7 +322,9 @@ pub async fn wait_loaded(request: &Request) -> Result<(), ApiError> {
 
 /// Sets `metadata.resourceVersion`, or removes it if `revision` is 0.
 pub fn set_resource_version(object: &mut Value, revision: u64) {
-    object_meta_mut(object).resource_version_mut().set((revision != 0).then(|| revision.to_string()));
+    object_meta_mut(object)
+        .resource_version_mut()
+        .set((revision != 0).then(|| revision.to_string()));
 }
 
 /// Maps a store error to an API error. Transient errors never become a 500.

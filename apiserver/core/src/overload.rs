@@ -100,9 +100,10 @@ impl Overload {
 
     pub async fn acquire_seats(&self, request: &SeatRequest<'_>) -> Result<Permit<'_>, Overloaded> {
         match (&self.seats, request.classification) {
-            (Seats::InFlight(limits), _) => {
-                limits.try_acquire(request.user, request.info).map(Permit::InFlight).ok_or(Cause::Seats.into())
-            }
+            (Seats::InFlight(limits), _) => limits
+                .try_acquire(request.user, request.info)
+                .map(Permit::InFlight)
+                .ok_or(Cause::Seats.into()),
             (Seats::Fairness(fairness), Some(flow)) => fairness.acquire(flow, request).await.map(Permit::Fairness),
             (Seats::Fairness(_), None) => Ok(Permit::NoSeats),
         }
@@ -154,7 +155,9 @@ impl Overload {
 
     /// The recorders that hold the counters and histograms of each flow.
     pub fn recorders(&self) -> Vec<PrometheusHandle> {
-        self.fairness().map(|fairness| kuorum_fairness::scrape::recorders(&fairness.engine)).unwrap_or_default()
+        self.fairness()
+            .map(|fairness| kuorum_fairness::scrape::recorders(&fairness.engine))
+            .unwrap_or_default()
     }
 }
 

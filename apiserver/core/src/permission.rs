@@ -34,7 +34,9 @@ pub async fn authorize_request(request: &Request) -> Result<Reason, ApiError> {
 /// Authorizes an additional verb on the request's resource.
 pub async fn authorize_verb(request: &Request, verb: &str) -> Result<(), ApiError> {
     let attributes = Attributes { verb, ..request.info().attributes(&request.user) };
-    denial(request, &attributes).await?.map_or(Ok(()), |denial| Err(denial_to_error(&attributes, &denial)))
+    denial(request, &attributes)
+        .await?
+        .map_or(Ok(()), |denial| Err(denial_to_error(&attributes, &denial)))
 }
 
 /// Like [`authorize_verb`], for checks made by a handler itself: the error contains only the authorizer's reason.
@@ -50,7 +52,9 @@ pub async fn authorize_in_handler(request: &Request, verb: &str) -> Result<(), A
 impl ResourceRequest<'_> {
     /// Returns the authorizer's error or its reason, which may be empty, if `attributes` are not allowed.
     pub async fn denial(&self, attributes: &Attributes<'_>) -> Result<Option<String>, Undecided> {
-        Ok(denial(self.base, attributes).await?.map(|denial| denial.error.unwrap_or(denial.reason)))
+        Ok(denial(self.base, attributes)
+            .await?
+            .map(|denial| denial.error.unwrap_or(denial.reason)))
     }
 }
 

@@ -156,11 +156,15 @@ impl ApiError {
 
     /// Adds one cause.
     pub fn with_cause(mut self, reason: &str, message: impl Into<String>, field: &str) -> Self {
-        self.0.details.get_or_insert_with(StatusDetails::default).causes.push(StatusCause {
-            reason: reason.to_owned(),
-            message: message.into(),
-            field: field.to_owned(),
-        });
+        self.0
+            .details
+            .get_or_insert_with(StatusDetails::default)
+            .causes
+            .push(StatusCause {
+                reason: reason.to_owned(),
+                message: message.into(),
+                field: field.to_owned(),
+            });
         self
     }
 
@@ -293,7 +297,10 @@ impl ApiError {
 
     /// Returns advice to send as a warning, for an error whose message clients match on.
     pub fn advice(&self) -> Option<&'static str> {
-        self.0.message.ends_with(NO_SPACE).then_some("the store is full: `kuorum ctl usage` shows what fills it")
+        self.0
+            .message
+            .ends_with(NO_SPACE)
+            .then_some("the store is full: `kuorum ctl usage` shows what fills it")
     }
 
     /// 503: nothing was done, and the client should retry after `seconds`.
@@ -374,7 +381,9 @@ impl From<Undecided> for ApiError {
 
 impl From<ApiError> for GuardError {
     fn from(error: ApiError) -> Self {
-        error.undecided().map_or_else(|| GuardError::Failed(error.to_string()), GuardError::Undecided)
+        error
+            .undecided()
+            .map_or_else(|| GuardError::Failed(error.to_string()), GuardError::Undecided)
     }
 }
 
@@ -385,12 +394,20 @@ fn field_path(error: &FieldError) -> &str {
 
 /// `deployments.apps`, or `pods` in the core group.
 pub fn qualified(resource: &str, group: &str) -> String {
-    if group.is_empty() { resource.to_owned() } else { format!("{resource}.{group}") }
+    if group.is_empty() {
+        resource.to_owned()
+    } else {
+        format!("{resource}.{group}")
+    }
 }
 
 /// Returns the Go package of a group's internal types, for error messages.
 pub fn go_package(group: &str) -> &str {
-    if group.is_empty() { "core" } else { group.split('.').next().unwrap_or(group) }
+    if group.is_empty() {
+        "core"
+    } else {
+        group.split('.').next().unwrap_or(group)
+    }
 }
 
 #[cfg(test)]

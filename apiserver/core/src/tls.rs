@@ -47,7 +47,11 @@ pub enum TlsError {
 
 /// Loads the certificate for extension API servers, so that an unusable one fails at startup rather than on first use.
 pub(crate) fn load_proxy_identity(options: &BackendOptions) -> Result<Option<Reloading<Identity>>, ConfigError> {
-    options.proxy_identity().map(|pair| pair.load()).transpose().map_err(ConfigError::load("proxy-client-cert-file"))
+    options
+        .proxy_identity()
+        .map(|pair| pair.load())
+        .transpose()
+        .map_err(ConfigError::load("proxy-client-cert-file"))
 }
 
 /// The serving certificates.
@@ -74,12 +78,20 @@ impl Certificates {
         let default = KeyPair::from_files(cert, key).load()?;
         let load = |spec: SniCertKey| KeyPair::from_files(&spec.cert, &spec.key).load().map(|loaded| (spec, loaded));
         let sni = sni.into_iter().map(load).collect::<Result<_, _>>()?;
-        Ok(Certificates { cert: cert.to_owned(), default, sni, index: ArcSwap::default() })
+        Ok(Certificates {
+            cert: cert.to_owned(),
+            default,
+            sni,
+            index: ArcSwap::default(),
+        })
     }
 
     /// Returns when the certificates that are in use expire, by label.
     fn expiries(&self) -> [(&'static str, Option<Expiry>); 2] {
-        let sni = self.sni.iter().filter_map(|(spec, identity)| Expiry::of(&spec.cert, &identity.current().cert));
+        let sni = self
+            .sni
+            .iter()
+            .filter_map(|(spec, identity)| Expiry::of(&spec.cert, &identity.current().cert));
         [
             ("serving", Expiry::of(&self.cert, &self.default.current().cert)),
             ("serving-sni", sni.min_by_key(Expiry::not_after)),
@@ -94,9 +106,16 @@ impl Certificates {
             return index;
         }
 
-        let pairs = self.sni.iter().map(|(spec, identity)| (spec.clone(), Identity::clone(&identity.current())));
+        let pairs = self
+            .sni
+            .iter()
+            .map(|(spec, identity)| (spec.clone(), Identity::clone(&identity.current())));
         let sni = sni::SniCertificates::new(&pairs.collect::<Vec<_>>());
-        let names = sni.names().cloned().chain(sni::certificate_names(&self.default.current())).collect();
+        let names = sni
+            .names()
+            .cloned()
+            .chain(sni::certificate_names(&self.default.current()))
+            .collect();
 
         let index = Arc::new(NameIndex { sources, sni, names });
         self.index.store(index.clone());

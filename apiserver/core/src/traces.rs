@@ -36,7 +36,9 @@ pub struct Tracer {
 impl Tracer {
     /// Returns `None` if tracing is off. `instance` identifies this front-end. Must be called within a tokio runtime.
     pub fn from_config(config: &Config, instance: &str) -> Result<Option<Self>, ConfigError> {
-        let Some(path) = &config.observability.tracing_config_file else { return Ok(None) };
+        let Some(path) = &config.observability.tracing_config_file else {
+            return Ok(None);
+        };
         let invalid = |source| ConfigError::Load { flag: "tracing-config-file", source };
         let config = TracingConfig::load(path).map_err(invalid)?;
         let resource = Resource::builder()
@@ -123,7 +125,10 @@ impl Span {
 
     pub fn set_number(&self, key: &'static str, number: u64) {
         if let Some(started) = self.if_sampled() {
-            started.context.span().set_attribute(KeyValue::new(key, i64::try_from(number).unwrap_or(i64::MAX)));
+            started
+                .context
+                .span()
+                .set_attribute(KeyValue::new(key, i64::try_from(number).unwrap_or(i64::MAX)));
         }
     }
 
@@ -161,7 +166,9 @@ impl RequestSpan {
     pub fn start(&self, tracer: &Tracer, headers: &HeaderMap, is_trusted: bool) {
         let Some(arrived) = &self.0 else { return };
         let client = TraceContextPropagator::new().extract_with_context(&Context::new(), &Headers(headers));
-        let builder = SpanBuilder::from_name("request").with_kind(SpanKind::Server).with_start_time(arrived.time);
+        let builder = SpanBuilder::from_name("request")
+            .with_kind(SpanKind::Server)
+            .with_start_time(arrived.time);
         arrived.span.get_or_init(|| {
             if is_trusted {
                 return Span::start(&tracer.tracer, builder, &client);
@@ -173,7 +180,9 @@ impl RequestSpan {
 
     /// Like [`Span::child`], for a step that began when the request arrived.
     pub fn child_since_arrival(&self, name: &'static str) -> Span {
-        let (Some(arrived), Some(parent)) = (&self.0, self.if_sampled()) else { return Span::NONE };
+        let (Some(arrived), Some(parent)) = (&self.0, self.if_sampled()) else {
+            return Span::NONE;
+        };
         Span::start(&parent.tracer, SpanBuilder::from_name(name).with_start_time(arrived.time), &parent.context)
     }
 }
@@ -188,7 +197,10 @@ impl Deref for RequestSpan {
 }
 
 fn truncated(text: &str) -> String {
-    text.char_indices().take_while(|(offset, _)| *offset < TEXT_BYTES_MAX).map(|(_, character)| character).collect()
+    text.char_indices()
+        .take_while(|(offset, _)| *offset < TEXT_BYTES_MAX)
+        .map(|(_, character)| character)
+        .collect()
 }
 
 /// HTTP headers as the carrier of a trace context.

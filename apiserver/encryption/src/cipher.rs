@@ -120,7 +120,10 @@ impl CbcKey {
         let unbound = || UnboundCipherKey::new(algorithm, key);
         Ok(CbcKey {
             encrypting: unbound().and_then(EncryptingKey::cbc).map_err(|_| size)?.into(),
-            decrypting: unbound().and_then(PaddedBlockDecryptingKey::cbc_pkcs7).map_err(|_| size)?.into(),
+            decrypting: unbound()
+                .and_then(PaddedBlockDecryptingKey::cbc_pkcs7)
+                .map_err(|_| size)?
+                .into(),
         })
     }
 
@@ -134,7 +137,9 @@ impl CbcKey {
         out.extend_from_slice(plaintext);
         out.resize(out.len() + padding, padding as u8);
         let context = EncryptionContext::Iv128(iv.into());
-        self.encrypting.less_safe_encrypt(&mut out[start..], context).map_err(|_| CipherError::Encrypt)?;
+        self.encrypting
+            .less_safe_encrypt(&mut out[start..], context)
+            .map_err(|_| CipherError::Encrypt)?;
         Ok(())
     }
 
@@ -184,7 +189,9 @@ impl GcmKey {
     pub fn decrypt(&self, ciphertext: &[u8], aad: &[u8]) -> Result<Vec<u8>, CipherError> {
         let (nonce, ciphertext) = split::<GCM_NONCE_LEN>(ciphertext, GCM_TAG_LEN)?;
         let mut buffer = ciphertext.to_vec();
-        let plaintext = self.0.open_in_place(aead::Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut buffer);
+        let plaintext = self
+            .0
+            .open_in_place(aead::Nonce::assume_unique_for_key(nonce), Aad::from(aad), &mut buffer);
         let len = plaintext.map_err(|_| CipherError::Authentication)?.len();
         buffer.truncate(len);
         Ok(buffer)

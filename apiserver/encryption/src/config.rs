@@ -331,7 +331,12 @@ impl fmt::Display for ResourcePattern {
 }
 
 fn check_overlap(field: &str, texts: &[String], patterns: &[ResourcePattern], errors: &mut ValidationErrors) {
-    let pairs = || patterns.iter().enumerate().flat_map(|(i, a)| patterns.iter().skip(i + 1).map(move |b| (a, b)));
+    let pairs = || {
+        patterns
+            .iter()
+            .enumerate()
+            .flat_map(|(i, a)| patterns.iter().skip(i + 1).map(move |b| (a, b)))
+    };
     let any = |p: &ResourcePattern| p.resource == "*" && p.group == "*";
     if pairs().any(|(a, b)| a == b) {
         errors.invalid(field, texts, "the same resource cannot be specified multiple times");
@@ -401,7 +406,9 @@ fn validate_provider(
                 errors.required(&field, "at least one keys is required");
             }
             let keys = file.keys.into_iter().enumerate();
-            let keys = keys.filter_map(|(i, k)| validate_key(algorithm, k, &format!("{field}[{i}]"), errors)).collect();
+            let keys = keys
+                .filter_map(|(i, k)| validate_key(algorithm, k, &format!("{field}[{i}]"), errors))
+                .collect();
             return Some(ProviderConfig::Keys { algorithm, keys });
         }
     }
@@ -452,7 +459,9 @@ fn validate_kms(
     }
     let timeout = match &file.timeout {
         None => Some(KMS_TIMEOUT),
-        Some(text) => kuorum_schema::time::parse_duration(text).ok().filter(|timeout| !timeout.is_zero()),
+        Some(text) => kuorum_schema::time::parse_duration(text)
+            .ok()
+            .filter(|timeout| !timeout.is_zero()),
     };
     if timeout.is_none() {
         errors.invalid(&format!("{field}.timeout"), &file.timeout, "timeout should be a positive value");
@@ -474,9 +483,16 @@ fn validate_kms(
         let detail = format!("unsupported apiVersion {version} for KMS provider, only v2 is supported");
         errors.invalid(&format!("{field}.apiVersion"), version, &detail);
     }
-    let socket = socket.strip_prefix("/@").map_or_else(|| socket.to_owned(), |name| format!("@{name}"));
-    (errors.0.len() == before)
-        .then(|| ProviderConfig::Kms(KmsConfig { name: file.name, socket, timeout: timeout.unwrap_or(KMS_TIMEOUT) }))
+    let socket = socket
+        .strip_prefix("/@")
+        .map_or_else(|| socket.to_owned(), |name| format!("@{name}"));
+    (errors.0.len() == before).then(|| {
+        ProviderConfig::Kms(KmsConfig {
+            name: file.name,
+            socket,
+            timeout: timeout.unwrap_or(KMS_TIMEOUT),
+        })
+    })
 }
 
 #[cfg(test)]

@@ -38,14 +38,21 @@ impl Encryption {
         let transformers = Transformers::new(Config::parse(&text)?, &key_tags, &changed);
         // An unreachable plugin fails the health check but does not prevent startup.
         join_all(transformers.kms.iter().map(|kms| kms.poll())).await;
-        Ok(Encryption { file, key_tags, current: ArcSwap::from_pointee(transformers), changed })
+        Ok(Encryption {
+            file,
+            key_tags,
+            current: ArcSwap::from_pointee(transformers),
+            changed,
+        })
     }
 
     /// Monitors the KMS plugins and the file until the future is dropped.
     pub async fn run(self: Arc<Self>) {
         let this = &self;
         let plugins = &parking_lot::Mutex::new(self.watch_plugins());
-        let Some(file) = &self.file else { return std::future::pending().await };
+        let Some(file) = &self.file else {
+            return std::future::pending().await;
+        };
 
         let reload = |contents: Contents| async move {
             this.reload(contents.single()?).await?;

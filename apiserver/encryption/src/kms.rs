@@ -118,7 +118,11 @@ impl Kms {
         loop {
             let was_healthy = self.health().is_ok();
             tokio::time::sleep(if was_healthy { POLL_HEALTHY } else { retry }).await;
-            retry = if was_healthy { POLL_FIRST_RETRY } else { (retry * 2).min(POLL_UNHEALTHY) };
+            retry = if was_healthy {
+                POLL_FIRST_RETRY
+            } else {
+                (retry * 2).min(POLL_UNHEALTHY)
+            };
             // `health` has the result.
             let _ = self.poll().await;
         }
@@ -148,7 +152,8 @@ impl Kms {
         envelope::check_key_id(&status.key_id)?;
         let current = self.current.load_full();
         if let Some(current) = current.filter(|current| current.envelope.key_id() == status.key_id) {
-            self.current.store(Some(Arc::new(CurrentSeed { expires, ..CurrentSeed::clone(&current) })));
+            self.current
+                .store(Some(Arc::new(CurrentSeed { expires, ..CurrentSeed::clone(&current) })));
             return Ok(());
         }
         let seed: [u8; SEED_LEN] = rand::random();
@@ -164,7 +169,8 @@ impl Kms {
         self.seeds.insert(&envelope, dek_source.clone());
         let key_tag = self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()));
         tracing::info!(provider = self.name, "KMS seed renewed under the plugin's current key");
-        self.current.store(Some(Arc::new(CurrentSeed { dek_source, envelope, key_tag, expires })));
+        self.current
+            .store(Some(Arc::new(CurrentSeed { dek_source, envelope, key_tag, expires })));
         Ok(())
     }
 
@@ -177,14 +183,20 @@ impl Kms {
         if Instant::now() > current.expires {
             return Err(TransformError::SeedExpired(self.name.clone()));
         }
-        current.envelope.append(current.dek_source.encrypt(&Nonce::random(), plaintext, aad)?, out);
+        current
+            .envelope
+            .append(current.dek_source.encrypt(&Nonce::random(), plaintext, aad)?, out);
         Ok(())
     }
 
     /// Decrypts a value from [`Kms::encrypt`] of any front-end. This never calls the plugin; see [`Kms::prepare`].
     pub fn decrypt(&self, ciphertext: &Bytes, aad: &[u8]) -> Result<(Vec<u8>, KeyTag), TransformError> {
         let (envelope, data) = Envelope::decode(ciphertext)?;
-        let dek_source = self.seeds.get(&envelope).ok_or(TransformError::DekPending)?.map_err(TransformError::Dek)?;
+        let dek_source = self
+            .seeds
+            .get(&envelope)
+            .ok_or(TransformError::DekPending)?
+            .map_err(TransformError::Dek)?;
         let plaintext = dek_source.decrypt(&data, aad)?;
         Ok((plaintext, self.key_tags.tag_for(&format!("{}{}", self.prefix(), envelope.key_id()))))
     }
@@ -198,7 +210,10 @@ impl Kms {
     /// Returns the DEK source that writes use, if a poll has succeeded.
     pub(crate) fn current_data_key(&self) -> Option<DataKey> {
         let current = self.current.load_full()?;
-        Some(DataKey { dek_source: current.dek_source.clone(), envelope: current.envelope.clone() })
+        Some(DataKey {
+            dek_source: current.dek_source.clone(),
+            envelope: current.envelope.clone(),
+        })
     }
 
     /// Returns a value's DEK source, from the cache or else from the plugin, even if it has just failed.

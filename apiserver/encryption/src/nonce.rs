@@ -41,7 +41,10 @@ impl NonceKey {
         let mut hash = Context::new(&SHA256);
         [&length, store_key, plaintext].into_iter().for_each(|part| hash.update(part));
         let digest = hash.finish();
-        Nonce { bytes: self.expand(b"nonce", digest.as_ref()), info: self.expand(b"info", digest.as_ref()) }
+        Nonce {
+            bytes: self.expand(b"nonce", digest.as_ref()),
+            info: self.expand(b"info", digest.as_ref()),
+        }
     }
 
     /// Tells encryption keys apart without revealing them.
@@ -53,7 +56,10 @@ impl NonceKey {
         const { assert!(N <= 32) };
         let info = [label, digest];
         let mut block = [0; 32];
-        self.0.expand(&info, HKDF_SHA256).and_then(|key| key.fill(&mut block)).expect("HKDF yields a whole block");
+        self.0
+            .expand(&info, HKDF_SHA256)
+            .and_then(|key| key.fill(&mut block))
+            .expect("HKDF yields a whole block");
         std::array::from_fn(|index| block[index])
     }
 }

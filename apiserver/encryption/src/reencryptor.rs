@@ -49,7 +49,12 @@ pub struct Reencryptor {
 impl Reencryptor {
     /// Returns a reencryptor without keys, for which every encrypted value is unreadable.
     pub fn without_keys() -> Self {
-        Reencryptor { configured: None, adopted: HashMap::new(), lost: Mutex::default(), must_be_reproducible: false }
+        Reencryptor {
+            configured: None,
+            adopted: HashMap::new(),
+            lost: Mutex::default(),
+            must_be_reproducible: false,
+        }
     }
 
     /// Loads a configuration. Its KMS plugins are called on the current runtime, and only when a value needs them.
@@ -65,7 +70,10 @@ impl Reencryptor {
     }
 
     pub fn write_keys(&self) -> WriteKeys {
-        self.configured.as_ref().map(|(transformers, _)| WriteKeys::of(transformers)).unwrap_or_default()
+        self.configured
+            .as_ref()
+            .map(|(transformers, _)| WriteKeys::of(transformers))
+            .unwrap_or_default()
     }
 
     /// Makes [`Reencryptor::encrypt`] fail instead of generating a random DEK source.
@@ -75,7 +83,8 @@ impl Reencryptor {
 
     /// Returns whether a KMS provider encrypts the resource, and has not adopted a DEK source yet.
     pub fn needs_dek_source(&self, prefix: &str) -> bool {
-        self.write_kms(prefix).is_some_and(|kms| !self.adopted.contains_key(&kms.prefix()))
+        self.write_kms(prefix)
+            .is_some_and(|kms| !self.adopted.contains_key(&kms.prefix()))
     }
 
     /// Adopts the DEK source of a value, if the resource's write provider has encrypted it.
@@ -110,7 +119,10 @@ impl Reencryptor {
             if let Provider::Kms { prefix, kms } = provider
                 && let Some(data_key) = self.data_key(kms, stored)?
             {
-                return data_key.decrypt(&stored.slice(prefix.len()..), key).map(Bytes::from).map_err(failed);
+                return data_key
+                    .decrypt(&stored.slice(prefix.len()..), key)
+                    .map(Bytes::from)
+                    .map_err(failed);
             }
         }
         match transformers.decrypt(prefix, key, stored) {
@@ -133,18 +145,27 @@ impl Reencryptor {
         let encrypted = match providers.first() {
             None | Some(Provider::Identity) => return Ok(plaintext),
             Some(Provider::Keys { keys, .. }) => {
-                let first = keys.first().ok_or_else(|| ReencryptError::Value(TransformError::NoKeys.to_string()))?;
+                let first = keys
+                    .first()
+                    .ok_or_else(|| ReencryptError::Value(TransformError::NoKeys.to_string()))?;
                 out.extend_from_slice(first.prefix.as_bytes());
                 let nonce = first.nonce_key.derive(&plaintext, key);
-                first.cipher.encrypt_with(&nonce, &plaintext, key, &mut out).map_err(TransformError::Cipher)
+                first
+                    .cipher
+                    .encrypt_with(&nonce, &plaintext, key, &mut out)
+                    .map_err(TransformError::Cipher)
             }
             Some(Provider::Kms { prefix, kms }) => {
                 out.extend_from_slice(prefix.as_bytes());
                 let data_key = self.data_key(kms, previous)?.or_else(|| self.adopted.get(prefix).cloned());
-                data_key.map_or_else(|| self.new_data_key(kms), Ok)?.encrypt(&plaintext, key, &mut out)
+                data_key
+                    .map_or_else(|| self.new_data_key(kms), Ok)?
+                    .encrypt(&plaintext, key, &mut out)
             }
         };
-        encrypted.map(|()| out.into()).map_err(|error| ReencryptError::Value(error.to_string()))
+        encrypted
+            .map(|()| out.into())
+            .map_err(|error| ReencryptError::Value(error.to_string()))
     }
 
     fn providers(&self, prefix: &str) -> Option<Arc<Vec<Provider>>> {
@@ -192,7 +213,8 @@ impl Reencryptor {
         if let (None, Some((_, runtime))) = (kms.current_data_key(), &self.configured) {
             runtime.block_on(kms.poll()).map_err(ReencryptError::PluginUnavailable)?;
         }
-        kms.current_data_key().ok_or(ReencryptError::PluginUnavailable(TransformError::NoSeed))
+        kms.current_data_key()
+            .ok_or(ReencryptError::PluginUnavailable(TransformError::NoSeed))
     }
 }
 
@@ -200,8 +222,13 @@ impl Reencryptor {
 pub fn describe(stored: &[u8]) -> String {
     /// Bounds what is quoted of a damaged value.
     const PREFIX_LEN_MAX: usize = 128;
-    let Some(rest) = stored.strip_prefix(ENCRYPTED_PREFIX) else { return "not encrypted".to_owned() };
-    match rest[..rest.len().min(PREFIX_LEN_MAX)].splitn(4, |byte| *byte == b':').collect::<Vec<_>>()[..] {
+    let Some(rest) = stored.strip_prefix(ENCRYPTED_PREFIX) else {
+        return "not encrypted".to_owned();
+    };
+    match rest[..rest.len().min(PREFIX_LEN_MAX)]
+        .splitn(4, |byte| *byte == b':')
+        .collect::<Vec<_>>()[..]
+    {
         [provider, _, name, _] => format!("encrypted ({} \"{}\")", provider.escape_ascii(), name.escape_ascii()),
         _ => "encrypted".to_owned(),
     }

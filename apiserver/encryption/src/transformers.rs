@@ -63,7 +63,12 @@ impl Transformers {
                         let prefix = format!("{}{}:", algorithm.prefix(), key.name);
                         // Two keys may have the same name.
                         let key_tag = key_tags.tag_for(&format!("{prefix}{:?}", key.nonce_key.fingerprint()));
-                        Key { key_tag, prefix, cipher: key.cipher, nonce_key: key.nonce_key }
+                        Key {
+                            key_tag,
+                            prefix,
+                            cipher: key.cipher,
+                            nonce_key: key.nonce_key,
+                        }
                     });
                     Provider::Keys { algorithm, keys: keys.collect() }
                 }
@@ -127,7 +132,11 @@ impl Transformers {
     pub fn decrypt(&self, prefix: &str, key: &[u8], stored: &Bytes) -> Result<Decrypted, TransformError> {
         let is_encrypted = stored.starts_with(ENCRYPTED_PREFIX);
         let Some(providers) = self.providers(prefix) else {
-            return if is_encrypted { Err(TransformError::IdentityReadEncrypted) } else { Ok((None, KeyTag::PLAIN)) };
+            return if is_encrypted {
+                Err(TransformError::IdentityReadEncrypted)
+            } else {
+                Ok((None, KeyTag::PLAIN))
+            };
         };
         let mut errors = Vec::new();
         for provider in providers.iter() {
@@ -200,7 +209,9 @@ impl Provider {
                 }
                 let mut failure = TransformError::NoMatchingKey(algorithm.family());
                 for candidate in keys.iter() {
-                    let Some(data) = stored.strip_prefix(candidate.prefix.as_bytes()) else { continue };
+                    let Some(data) = stored.strip_prefix(candidate.prefix.as_bytes()) else {
+                        continue;
+                    };
                     match candidate.cipher.decrypt(data, key) {
                         Ok(plaintext) => return Some(Ok((Some(plaintext), candidate.key_tag))),
                         Err(error) => failure = error.into(),
@@ -209,7 +220,8 @@ impl Provider {
                 Some(Err(failure))
             }
             Provider::Kms { prefix, kms } => stored.starts_with(prefix.as_bytes()).then(|| {
-                kms.decrypt(&stored.slice(prefix.len()..), key).map(|(plaintext, key_tag)| (Some(plaintext), key_tag))
+                kms.decrypt(&stored.slice(prefix.len()..), key)
+                    .map(|(plaintext, key_tag)| (Some(plaintext), key_tag))
             }),
         }
     }

@@ -54,7 +54,11 @@ impl WriteKeys {
     /// Returns the key of a resource, by its store prefix.
     pub fn get(&self, prefix: &str) -> WriteKey {
         let matches = |pattern: &ResourcePattern| group_resource(prefix).is_some_and(|(g, r)| pattern.matches(g, r));
-        let best = self.0.iter().filter(|(pattern, _)| matches(pattern)).min_by_key(|(pattern, _)| pattern.rank());
+        let best = self
+            .0
+            .iter()
+            .filter(|(pattern, _)| matches(pattern))
+            .min_by_key(|(pattern, _)| pattern.rank());
         best.map_or_else(|| WriteKey { provider: IDENTITY.to_owned(), fingerprint: 0 }, |(_, key)| key.clone())
     }
 }

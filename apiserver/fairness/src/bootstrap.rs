@@ -66,7 +66,9 @@ fn build_priority_levels() -> Vec<BootstrapObject> {
         ("global-default", limited(20, 50, queue(128, 6))),
         (CATCH_ALL, limited(5, 0, object!(LimitResponse { TYPE: "Reject" }))),
     ];
-    levels.map(|(name, spec)| bootstrap("PriorityLevelConfiguration", name, spec)).into()
+    levels
+        .map(|(name, spec)| bootstrap("PriorityLevelConfiguration", name, spec))
+        .into()
 }
 
 fn limited(shares: u32, lendable_percent: u32, response: Value) -> Value {
@@ -131,7 +133,11 @@ fn build_flow_schemas() -> Vec<BootstrapObject> {
             RULES: [rule],
         });
         if let Some(method) = method {
-            FlowSchemaSpec::of_mut(&mut spec).distinguisher_method_mut().or_insert().type_mut().set(method);
+            FlowSchemaSpec::of_mut(&mut spec)
+                .distinguisher_method_mut()
+                .or_insert()
+                .type_mut()
+                .set(method);
         }
         bootstrap("FlowSchema", name, spec)
     })
@@ -187,8 +193,10 @@ mod tests {
 
     #[test]
     fn every_flow_schema_references_an_existing_level() {
-        let levels: Vec<PriorityLevel> =
-            priority_levels().iter().map(|level| PriorityLevel::from_json(&level.object).unwrap()).collect();
+        let levels: Vec<PriorityLevel> = priority_levels()
+            .iter()
+            .map(|level| PriorityLevel::from_json(&level.object).unwrap())
+            .collect();
         assert_eq!(levels.len(), 8);
         let schemas = flow_schemas();
         assert_eq!(schemas.len(), 11);

@@ -109,7 +109,11 @@ impl Classifier {
     }
 
     fn entry(&mut self, name: &str, map: fn(&mut Self) -> &mut HashMap<Box<str>, RuleSet>) -> &mut RuleSet {
-        if name == "*" { &mut self.wildcard } else { map(self).entry(name.into()).or_default() }
+        if name == "*" {
+            &mut self.wildcard
+        } else {
+            map(self).entry(name.into()).or_default()
+        }
     }
 
     /// Returns the index of the first matching schema.
@@ -120,12 +124,18 @@ impl Classifier {
             union_with(&mut candidates, self.groups.get(group.as_str()));
         }
         if !self.namespaces.is_empty()
-            && let Some((namespace, _)) =
-                request.user.name.strip_prefix(SERVICE_ACCOUNT_PREFIX).and_then(|u| u.split_once(':'))
+            && let Some((namespace, _)) = request
+                .user
+                .name
+                .strip_prefix(SERVICE_ACCOUNT_PREFIX)
+                .and_then(|u| u.split_once(':'))
         {
             union_with(&mut candidates, self.namespaces.get(namespace));
         }
-        indexes(&candidates).map(|index| &self.rules[index]).find(|rule| rule.matches(request)).map(|rule| rule.schema)
+        indexes(&candidates)
+            .map(|index| &self.rules[index])
+            .find(|rule| rule.matches(request))
+            .map(|rule| rule.schema)
     }
 }
 

@@ -40,9 +40,21 @@ impl Integrator {
         if seconds > 0.0 {
             let average = self.sum / seconds;
             let variance = (self.squares / seconds - average * average).max(0.0);
-            stats = DemandStats { average, deviation: variance.sqrt(), max: self.max, has_elapsed: true };
+            stats = DemandStats {
+                average,
+                deviation: variance.sqrt(),
+                max: self.max,
+                has_elapsed: true,
+            };
         }
-        *self = Integrator { since: now, last: now, value: self.value, max: self.value, sum: 0.0, squares: 0.0 };
+        *self = Integrator {
+            since: now,
+            last: now,
+            value: self.value,
+            max: self.value,
+            sum: 0.0,
+            squares: 0.0,
+        };
         stats
     }
 

@@ -161,7 +161,9 @@ const COLUMN_WIDTH_MIN: usize = 8;
 
 impl Table {
     fn new(columns: &[&str]) -> Self {
-        Table { rows: vec![columns.iter().map(|column| column.to_string()).collect()] }
+        Table {
+            rows: vec![columns.iter().map(|column| column.to_string()).collect()],
+        }
     }
 
     fn push_row(&mut self, cells: Vec<String>) {
@@ -170,7 +172,10 @@ impl Table {
 
     fn finish(mut self) -> String {
         let last = self.rows[0].len() - 1;
-        self.rows.iter_mut().flat_map(|row| &mut row[..last]).for_each(|cell| cell.push(','));
+        self.rows
+            .iter_mut()
+            .flat_map(|row| &mut row[..last])
+            .for_each(|cell| cell.push(','));
         let width = |column: usize| {
             let widest = self.rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
             (widest + 1).max(COLUMN_WIDTH_MIN)

@@ -165,7 +165,8 @@ impl<D> Fairness<D> {
             Some(Arc::new(Flow::new(schema, level.clone(), uid, &previous.flows)))
         };
         let flows: Vec<_> = schemas.iter().filter_map(flow).collect();
-        self.config.store(Arc::new(FlowConfig { classifier: Classifier::new(schemas.iter()), flows }));
+        self.config
+            .store(Arc::new(FlowConfig { classifier: Classifier::new(schemas.iter()), flows }));
     }
 
     /// Redistributes seats according to demand. Call every [`ADJUSTMENT_PERIOD`]. Upstream: `updateBorrowing`.
@@ -180,8 +181,10 @@ impl<D> Fairness<D> {
     }
 
     fn compute_limits(&self, levels_by_name: &BTreeMap<String, Arc<Level<D>>>) {
-        let specs: Vec<PriorityLevel> =
-            levels_by_name.values().map(|level| level.allocation.lock().spec.clone()).collect();
+        let specs: Vec<PriorityLevel> = levels_by_name
+            .values()
+            .map(|level| level.allocation.lock().spec.clone())
+            .collect();
         let limits = seats::compute_limits(self.seats, &specs.iter().collect::<Vec<_>>());
         for (level, limits) in levels_by_name.values().zip(limits) {
             level.allocation.lock().limits = limits;
@@ -194,7 +197,11 @@ impl<D> Fairness<D> {
             let stats = level.set.lock().observe(now);
             let mut allocation = level.allocation.lock();
             allocation.demand.observe(stats);
-            Claim { limits: allocation.limits, demand: allocation.demand, exempt: level.is_exempt() }
+            Claim {
+                limits: allocation.limits,
+                demand: allocation.demand,
+                exempt: level.is_exempt(),
+            }
         };
         let claims: Vec<Claim> = levels_by_name.values().map(claim).collect();
         let adjusted = seats::adjust(&claims);
@@ -233,7 +240,9 @@ impl<D> Flow<D> {
     /// Reuses the metrics of the flow in `previous` that has the same schema and level.
     fn new(schema: &FlowSchema, level: Arc<Level<D>>, level_uid: Bytes, previous: &[Arc<Flow<D>>]) -> Self {
         let name = &schema.name;
-        let existing = previous.iter().find(|flow| flow.schema == *name && flow.level.name == level.name);
+        let existing = previous
+            .iter()
+            .find(|flow| flow.schema == *name && flow.level.name == level.name);
         Flow {
             schema: name.clone(),
             schema_uid: Bytes::from(schema.uid.clone()),
@@ -291,7 +300,10 @@ impl<D> Flow<D> {
     /// Counts a rejection, which also raises the `Retry-After` of the level.
     pub fn reject(&self, now: Nanos, reason: Reason) -> Throttled {
         self.metrics.record_rejection(reason);
-        Throttled { reason, retry_after_seconds: self.level.retry_after.record_rejection(now) }
+        Throttled {
+            reason,
+            retry_after_seconds: self.level.retry_after.record_rejection(now),
+        }
     }
 }
 
@@ -345,7 +357,11 @@ impl<D> Level<D> {
 
     pub(crate) fn metrics(&self) -> LevelMetrics {
         let allocation = self.allocation.lock();
-        LevelMetrics { limits: allocation.limits, demand: allocation.demand, target: allocation.target }
+        LevelMetrics {
+            limits: allocation.limits,
+            demand: allocation.demand,
+            target: allocation.target,
+        }
     }
 }
 
@@ -369,7 +385,9 @@ impl<D> Ticket<D> {
 
     fn mark_dispatched(&mut self, now: Nanos) {
         self.executing = true;
-        self.flow.metrics.record_dispatch((!self.flow.level.is_exempt()).then(|| now.saturating_sub(self.arrived)));
+        self.flow
+            .metrics
+            .record_dispatch((!self.flow.level.is_exempt()).then(|| now.saturating_sub(self.arrived)));
     }
 
     /// Finishes the request, or cancels it for `reason` if it is still queued. If the result has a `release` time, the

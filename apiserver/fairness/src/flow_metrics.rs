@@ -80,7 +80,8 @@ impl FlowMetrics {
     pub(crate) fn record_rejection(&self, reason: Reason) {
         let index = REASONS.iter().position(|(candidate, _)| *candidate == reason).unwrap_or(0);
         let register = |labels: Vec<Label>| counter!("apiserver_flowcontrol_rejected_requests_total", labels);
-        self.series(&self.rejected[index], Some(("reason", REASONS[index].1)), register).increment(1);
+        self.series(&self.rejected[index], Some(("reason", REASONS[index].1)), register)
+            .increment(1);
     }
 
     pub(crate) fn record_execution(&self, duration: Nanos, watch: bool) {
@@ -92,12 +93,14 @@ impl FlowMetrics {
 
     /// Records the estimated seats of a request.
     pub(crate) fn record_seats(&self, seats: u32) {
-        self.series(&self.seats, None, |labels| histogram!(ESTIMATED_SEATS, labels)).record(seats);
+        self.series(&self.seats, None, |labels| histogram!(ESTIMATED_SEATS, labels))
+            .record(seats);
     }
 
     /// Records how many watchers a write notifies.
     pub fn record_watchers(&self, watchers: u64) {
-        self.series(&self.watchers, None, |labels| histogram!(WATCH_COUNT, labels)).record(watchers as f64);
+        self.series(&self.watchers, None, |labels| histogram!(WATCH_COUNT, labels))
+            .record(watchers as f64);
     }
 
     fn record_wait(&self, duration: Nanos, execute: bool) {
@@ -150,7 +153,11 @@ mod tests {
         let flow = FlowMetrics::new("s", "l");
         [1, 1, 3, 11].into_iter().for_each(|seats| flow.record_seats(seats));
         flow.record_abandoned_wait(3 * MILLISECOND);
-        let text = flow.recorder.handle().render().replace(r#"flow_schema="s",priority_level="l""#, "flow");
+        let text = flow
+            .recorder
+            .handle()
+            .render()
+            .replace(r#"flow_schema="s",priority_level="l""#, "flow");
         let seats = "h_bucket{flow,le=\"1\"} 2\nh_bucket{flow,le=\"2\"} 2\nh_bucket{flow,le=\"4\"} 3\n\
                      h_bucket{flow,le=\"10\"} 3\nh_bucket{flow,le=\"+Inf\"} 4\nh_sum{flow} 16\nh_count{flow} 4\n";
         assert!(text.replace(ESTIMATED_SEATS, "h").contains(seats), "{text}");

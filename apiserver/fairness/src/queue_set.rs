@@ -205,7 +205,9 @@ impl<D> QueueSet<D> {
 
     /// Returns the request's state. If it is queued, `waker` is woken on dispatch.
     pub fn poll(&mut self, key: RequestKey, waker: &Waker) -> RequestState {
-        let Some(entry) = self.entry_mut(key) else { return RequestState::Executing };
+        let Some(entry) = self.entry_mut(key) else {
+            return RequestState::Executing;
+        };
         if entry.state == RequestState::Waiting && entry.waker.as_ref().is_none_or(|current| !current.will_wake(waker))
         {
             entry.waker = Some(waker.clone());
@@ -243,7 +245,10 @@ impl<D> QueueSet<D> {
             }
             RequestState::Executing => {
                 let executed = now.saturating_sub(entry.started);
-                LeaveOutcome::Executed { executed, release: self.finish_request(now, &entry, executed) }
+                LeaveOutcome::Executed {
+                    executed,
+                    release: self.finish_request(now, &entry, executed),
+                }
             }
         };
         self.queues.shrink(queue_count(&self.response));
@@ -343,7 +348,9 @@ impl<D> QueueSet<D> {
     /// lingering seats. Call before any change.
     fn advance(&mut self, now: Nanos) {
         while self.lingering.peek().is_some_and(|Reverse(next)| next.until <= now) {
-            let Some(Reverse(Lingering { until, seats, queue })) = self.lingering.pop() else { break };
+            let Some(Reverse(Lingering { until, seats, queue })) = self.lingering.pop() else {
+                break;
+            };
             self.progress_to(until);
             self.seats_in_use -= u64::from(seats);
             if let Some(index) = queue {
@@ -392,14 +399,18 @@ impl<D> QueueSet<D> {
         let may_overtake = |entry: &&Entry<D>| {
             self.reserve.admits(reserve, entry.flow, entry.demand) && self.can_accommodate(entry.demand)
         };
-        let (index, key) = self.queues.next(|key| Some(self.entry(key).filter(may_overtake)?.work.total()))?;
+        let (index, key) = self
+            .queues
+            .next(|key| Some(self.entry(key).filter(may_overtake)?.work.total()))?;
         Some((index, key, true))
     }
 
     /// Dispatches as many queued requests as the free seats allow. Upstream: `dispatchAsMuchAsPossibleLocked`.
     fn dispatch(&mut self, now: Nanos, woken: &mut WakeList) {
         while self.waiting > 0 && self.seats_in_use < u64::from(self.seats_max) {
-            let Some((index, key, reserved)) = self.select_next(now) else { return };
+            let Some((index, key, reserved)) = self.select_next(now) else {
+                return;
+            };
             let Some(entry) = self.entry_mut(key) else { return };
             entry.reserved = reserved;
             let work = entry.work;
@@ -420,7 +431,9 @@ impl<D> QueueSet<D> {
 
     fn start_request(&mut self, now: Nanos, key: RequestKey) {
         let seats_max = self.seats_max;
-        let Some(entry) = self.entries.get_mut(key.0 as usize).and_then(Option::as_mut) else { return };
+        let Some(entry) = self.entries.get_mut(key.0 as usize).and_then(Option::as_mut) else {
+            return;
+        };
         entry.state = RequestState::Executing;
         entry.started = now;
         let total = entry.work.total();
@@ -467,7 +480,10 @@ impl<D> QueueSet<D> {
     /// Keeps a queue's virtual start at or after the arrival of its oldest request, so that an underused queue cannot
     /// accumulate credit. Upstream: `boundNextDispatchLocked`.
     fn bound_next_dispatch(&mut self, index: u32) {
-        if let Some(arrival_r) = self.queues[index].front().and_then(|key| self.entry(key)).map(|entry| entry.arrival_r)
+        if let Some(arrival_r) = self.queues[index]
+            .front()
+            .and_then(|key| self.entry(key))
+            .map(|entry| entry.arrival_r)
         {
             self.queues.bound_next_dispatch(index, arrival_r);
         }
@@ -480,7 +496,11 @@ impl<D> QueueSet<D> {
                 visit(RequestView::new(entry, Some(index), Some(position)));
             }
         }
-        let executing = self.entries.iter().flatten().filter(|entry| entry.state == RequestState::Executing);
+        let executing = self
+            .entries
+            .iter()
+            .flatten()
+            .filter(|entry| entry.state == RequestState::Executing);
         executing.for_each(|entry| visit(RequestView::new(entry, entry.queue, None)));
     }
 
@@ -505,7 +525,14 @@ pub struct RequestView<'a, D> {
 impl<'a, D> RequestView<'a, D> {
     fn new(entry: &'a Entry<D>, queue: Option<u32>, position: Option<usize>) -> Self {
         let started = (entry.state == RequestState::Executing).then_some(entry.started);
-        RequestView { queue, position, work: entry.work, arrived: entry.arrived, started, detail: &entry.detail }
+        RequestView {
+            queue,
+            position,
+            work: entry.work,
+            arrived: entry.arrived,
+            started,
+            detail: &entry.detail,
+        }
     }
 }
 

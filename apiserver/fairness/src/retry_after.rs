@@ -28,7 +28,13 @@ struct RejectionHistory {
 
 impl Default for RejectionHistory {
     fn default() -> Self {
-        RejectionHistory { history: VecDeque::new(), current: 0, rejected: 0, seconds: 1, last_raised: None }
+        RejectionHistory {
+            history: VecDeque::new(),
+            current: 0,
+            rejected: 0,
+            seconds: 1,
+            last_raised: None,
+        }
     }
 }
 
@@ -50,14 +56,23 @@ impl RejectionHistory {
         if self.rejected > 0 {
             self.history.push_back((self.current, self.rejected));
         }
-        while self.history.front().is_some_and(|(past_second, _)| second.saturating_sub(*past_second) > SECONDS_MAX) {
+        while self
+            .history
+            .front()
+            .is_some_and(|(past_second, _)| second.saturating_sub(*past_second) > SECONDS_MAX)
+        {
             self.history.pop_front();
         }
         self.current = second;
         self.rejected = 1;
-        let recent = self.history.iter().filter(|(past_second, _)| second.saturating_sub(*past_second) <= self.seconds);
+        let recent = self
+            .history
+            .iter()
+            .filter(|(past_second, _)| second.saturating_sub(*past_second) <= self.seconds);
         let rejected: u64 = recent.map(|(_, count)| count).sum();
-        let cooled_down = self.last_raised.is_none_or(|past_second| second.saturating_sub(past_second) >= self.seconds);
+        let cooled_down = self
+            .last_raised
+            .is_none_or(|past_second| second.saturating_sub(past_second) >= self.seconds);
         if cooled_down && rejected >= 3 * self.seconds {
             self.seconds = (self.seconds * 2).min(SECONDS_MAX);
             self.last_raised = Some(second);

@@ -67,7 +67,11 @@ impl SubAssign for SeatSeconds {
 /// Formats as in kube-apiserver's debug dumps: `1.50000000ss`.
 impl fmt::Display for SeatSeconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (sign, nanos) = if self.0 < 0 { ("-", self.0.unsigned_abs()) } else { ("", self.0.unsigned_abs()) };
+        let (sign, nanos) = if self.0 < 0 {
+            ("-", self.0.unsigned_abs())
+        } else {
+            ("", self.0.unsigned_abs())
+        };
         let whole = nanos / NANOS_PER_SECOND.unsigned_abs();
         let rest = nanos % NANOS_PER_SECOND.unsigned_abs();
         write!(f, "{sign}{whole}.{:08}ss", rest / 10)

@@ -36,9 +36,10 @@ pub fn compute_limits(seats: u32, levels: &[&PriorityLevel]) -> Vec<Limits> {
             let percent = |percent: u32| (nominal * f64::from(percent) / 100.0).round();
             let borrowing = level.borrowing_limit_percent.map_or(f64::from(seats), percent);
             let request_max = match level.response {
-                LimitResponse::Queue { dealer, .. } => {
-                    (nominal * REQUEST_FRACTION_MAX).ceil().min((nominal / f64::from(dealer.hand())).floor()).max(1.0)
-                }
+                LimitResponse::Queue { dealer, .. } => (nominal * REQUEST_FRACTION_MAX)
+                    .ceil()
+                    .min((nominal / f64::from(dealer.hand())).floor())
+                    .max(1.0),
                 _ => 0.0,
             };
             Limits {
@@ -87,7 +88,11 @@ pub struct Claim {
 impl Claim {
     /// Returns the guaranteed seats: the level's peak demand, capped at its nominal seats unless it is exempt.
     fn floor(&self) -> f64 {
-        let cap = if self.exempt { f64::INFINITY } else { f64::from(self.limits.nominal) };
+        let cap = if self.exempt {
+            f64::INFINITY
+        } else {
+            f64::from(self.limits.nominal)
+        };
         self.demand.high_watermark.min(cap).max(f64::from(self.limits.min))
     }
 
@@ -129,7 +134,11 @@ pub fn adjust(claims: &[Claim]) -> Adjustment {
     let min: f64 = limited.iter().map(|claim| f64::from(claim.limits.min)).sum();
     let floor: f64 = limited.iter().map(|claim| claim.floor()).sum();
     let enough = remaining > floor;
-    let kept = if floor > min { ((remaining - min) / (floor - min)).clamp(0.0, 1.0) } else { 0.0 };
+    let kept = if floor > min {
+        ((remaining - min) / (floor - min)).clamp(0.0, 1.0)
+    } else {
+        0.0
+    };
     let fair_fraction = if enough { fair_fraction(remaining, &limited) } else { 0.0 };
     let limit = |claim: &Claim| {
         let min = f64::from(claim.limits.min);
@@ -179,7 +188,10 @@ mod tests {
     use proptest::prelude::*;
 
     fn levels() -> Vec<PriorityLevel> {
-        bootstrap::priority_levels().iter().map(|level| PriorityLevel::from_json(&level.object).unwrap()).collect()
+        bootstrap::priority_levels()
+            .iter()
+            .map(|level| PriorityLevel::from_json(&level.object).unwrap())
+            .collect()
     }
 
     #[test]
@@ -232,7 +244,11 @@ mod tests {
     fn claim((nominal, min, max): (u32, u32, u32), demand: f64, exempt: bool) -> Claim {
         Claim {
             limits: Limits { nominal, min, max, request_max: 0 },
-            demand: Demand { high_watermark: demand, smoothed: demand, ..Demand::default() },
+            demand: Demand {
+                high_watermark: demand,
+                smoothed: demand,
+                ..Demand::default()
+            },
             exempt,
         }
     }

@@ -68,7 +68,10 @@ impl FlowSchema {
     pub fn from_json(object: &Value) -> Result<Self, String> {
         let schema = v1::FlowSchema::of(object);
         let spec = schema.spec();
-        let level = spec.priority_level_configuration().present().ok_or("priorityLevelConfiguration is missing")?;
+        let level = spec
+            .priority_level_configuration()
+            .present()
+            .ok_or("priorityLevelConfiguration is missing")?;
         let distinguisher = match spec.distinguisher_method().present().map(v1::FlowDistinguisherMethod::r#type) {
             None => None,
             Some("ByUser") => Some(Distinguisher::ByUser),
@@ -78,7 +81,11 @@ impl FlowSchema {
         Ok(FlowSchema {
             name: schema.metadata().name().to_owned(),
             uid: schema.metadata().uid().to_owned(),
-            precedence: if spec.matching_precedence() == 0 { PRECEDENCE_DEFAULT } else { spec.matching_precedence() },
+            precedence: if spec.matching_precedence() == 0 {
+                PRECEDENCE_DEFAULT
+            } else {
+                spec.matching_precedence()
+            },
             level: level.name().to_owned(),
             distinguisher,
             rules: spec.rules().raw().clone(),
@@ -135,7 +142,10 @@ fn limit_response(response: &v1::LimitResponse) -> Result<LimitResponse, String>
             let hand_size = unsigned(queuing.hand_size())?;
             let dealer = Dealer::new(queues.min(QUEUES_MAX), hand_size)
                 .ok_or_else(|| format!("invalid handSize {hand_size} for {queues} queues"))?;
-            Ok(LimitResponse::Queue { dealer, length_max: unsigned(queuing.queue_length_limit())?.max(1) as usize })
+            Ok(LimitResponse::Queue {
+                dealer,
+                length_max: unsigned(queuing.queue_length_limit())?.max(1) as usize,
+            })
         }
         (kind, _) => Err(format!("queuing does not match limitResponse type {kind:?}")),
     }

@@ -82,7 +82,11 @@ impl ListStats {
             Some(0) => OBJECT_BYTES_MAX,
             Some(bytes) => bytes,
         };
-        let limited = if self.limit > 0 { self.limit.min(self.objects) } else { self.objects };
+        let limited = if self.limit > 0 {
+            self.limit.min(self.objects)
+        } else {
+            self.objects
+        };
         let objects = match (self.single, self.from_store, self.has_selector) {
             (true, ..) => 1,
             (false, true, true) => limited.max(self.objects / 2),
@@ -107,11 +111,19 @@ pub fn write_work(watchers: u64, level_seats_max: u32) -> Work {
     let work = SeatSeconds::new(seats_needed, EVENT_TIME);
     let seats_max = effective_limit(level_seats_max, WRITE_SEATS_MAX);
     let final_seats = u32::try_from(seats_needed).unwrap_or(u32::MAX).min(seats_max);
-    Work { initial_seats: 1, final_seats, additional_latency: work.duration_per_seat(u64::from(final_seats)) }
+    Work {
+        initial_seats: 1,
+        final_seats,
+        additional_latency: work.duration_per_seat(u64::from(final_seats)),
+    }
 }
 
 fn effective_limit(level_seats_max: u32, default_max: u32) -> u32 {
-    if level_seats_max == 0 { default_max } else { default_max.min(level_seats_max) }
+    if level_seats_max == 0 {
+        default_max
+    } else {
+        default_max.min(level_seats_max)
+    }
 }
 
 #[cfg(test)]
@@ -134,7 +146,10 @@ mod tests {
             ("a page that is larger than the resource", limit(500, from_store(stats(10, 1_000_000))), 0, 10),
             (
                 "a page with a selector reads about half of the objects",
-                ListStats { has_selector: true, ..limit(10, from_store(stats(1_000, 2_000_000))) },
+                ListStats {
+                    has_selector: true,
+                    ..limit(10, from_store(stats(1_000, 2_000_000)))
+                },
                 0,
                 10,
             ),
@@ -158,7 +173,11 @@ mod tests {
             (50, 1, 1, 25),
         ] {
             let work = write_work(watchers, level_max);
-            let want = Work { initial_seats: 1, final_seats, additional_latency: millis * MILLISECOND };
+            let want = Work {
+                initial_seats: 1,
+                final_seats,
+                additional_latency: millis * MILLISECOND,
+            };
             assert_eq!(work, want, "{watchers} watchers");
         }
     }

@@ -28,7 +28,11 @@ pub fn validate(conditions: Items<&Condition>, path: &Path, features: Features, 
         let path = path.index(i);
         let kind = condition.r#type();
         if !seen.insert(kind) {
-            let field = if reports_required { path.to_string() } else { path.child(Condition::TYPE).to_string() };
+            let field = if reports_required {
+                path.to_string()
+            } else {
+                path.child(Condition::TYPE).to_string()
+            };
             errors.push(FieldError::duplicate(field, &kind.into()));
         }
         if reports_required && kind.is_empty() {

@@ -114,7 +114,9 @@ impl Crd {
     }
 
     pub(crate) fn has_one_schema(&self) -> bool {
-        self.versions.windows(2).all(|pair| pair[0].digest.as_ref() == pair[1].digest.as_ref())
+        self.versions
+            .windows(2)
+            .all(|pair| pair[0].digest.as_ref() == pair[1].digest.as_ref())
     }
 
     /// Returns the schema of the named version, if that version exists.
@@ -137,13 +139,17 @@ impl Crd {
     }
 
     pub(crate) fn structure(&self, index: usize) -> &Structure {
-        self.versions[index].structure.get_or_init(|| self.compile_structure(Version::of(&self.version(index))))
+        self.versions[index]
+            .structure
+            .get_or_init(|| self.compile_structure(Version::of(&self.version(index))))
     }
 
     pub(crate) fn validators(&self, index: usize) -> Arc<InternedValidators> {
         self.versions[index].validators.get_or_build(|| {
             let key = self.digest(index).to_vec();
-            VALIDATORS.get(&key).unwrap_or_else(|| VALIDATORS.insert(key, self.compile_validators(index)))
+            VALIDATORS
+                .get(&key)
+                .unwrap_or_else(|| VALIDATORS.insert(key, self.compile_validators(index)))
         })
     }
 
@@ -164,7 +170,10 @@ impl Crd {
         self.versions[index].structure.get_or_init(|| self.compile_structure(version));
 
         let schema = schema_of(version);
-        Validators { openapi: SchemaNode::compile(schema), cel: CelValidator::compile(schema) }
+        Validators {
+            openapi: SchemaNode::compile(schema),
+            cel: CelValidator::compile(schema),
+        }
     }
 
     fn version(&self, index: usize) -> Value {
@@ -188,7 +197,12 @@ fn without_pruning(schema: &Props) -> Value {
         let schema = Props::of_mut(schema);
         schema.x_kubernetes_preserve_unknown_fields_mut().set(true);
         schema.nullable_mut().set(true);
-        schema.properties_mut().existing().into_iter().flat_map(Map::values_mut).for_each(keep_everything);
+        schema
+            .properties_mut()
+            .existing()
+            .into_iter()
+            .flat_map(Map::values_mut)
+            .for_each(keep_everything);
         schema.items_mut().raw().into_iter().for_each(keep_everything);
         schema.additional_properties_mut().raw().into_iter().for_each(keep_everything);
     }

@@ -41,7 +41,9 @@ pub fn build_kinds(crd: &Value, text: Bytes, previous: Option<Arc<Crd>>) -> Vec<
         None => Crd::new(crd, text),
     };
     let versions = crd.spec().versions();
-    let Some(storage) = versions.iter().position(|version| version.storage()) else { return Vec::new() };
+    let Some(storage) = versions.iter().position(|version| version.storage()) else {
+        return Vec::new();
+    };
     let stored = Arc::new(build_kind(crd, &compiled_crd, storage, None));
     let others = (0..versions.len()).filter(|index| *index != storage);
     let others = others.map(|index| Arc::new(build_kind(crd, &compiled_crd, index, Some(stored.clone()))));
@@ -69,7 +71,11 @@ fn build_kind(
         list_kind: Some(intern(names.list_kind())).filter(|text| !text.is_empty()),
         short_names: intern_list(names.short_names().as_slice()),
         categories: intern_list(names.categories().as_slice()),
-        scope: if crd.spec().scope() == "Cluster" { Scope::Cluster } else { Scope::Namespaced },
+        scope: if crd.spec().scope() == "Cluster" {
+            Scope::Cluster
+        } else {
+            Scope::Namespaced
+        },
         verbs: VERBS,
         subresources: match (has_status, scale.is_object()) {
             (true, true) => &[Subresource::STATUS, Subresource::SCALE],
@@ -77,7 +83,9 @@ fn build_kind(
             (false, true) => &[Subresource::SCALE],
             (false, false) => &[],
         },
-        storage: stored.as_ref().map(|kind| (kind.descriptor.group, kind.descriptor.version, kind.descriptor.kind)),
+        storage: stored
+            .as_ref()
+            .map(|kind| (kind.descriptor.group, kind.descriptor.version, kind.descriptor.kind)),
         generation: true,
         unconditional_update: false,
         deprecation: Some(intern(&deprecation_warning(crd, version))).filter(|text| !text.is_empty()),
@@ -91,15 +99,24 @@ fn build_kind(
         index,
         served: version.served(),
         revised,
-        status_by_default: crd.spec().versions().iter().any(|version| version.subresources().status().is_object())
-            && schema.properties().get(name::STATUS).is_some_and(|status| !status.default().is_null()),
+        status_by_default: crd
+            .spec()
+            .versions()
+            .iter()
+            .any(|version| version.subresources().status().is_object())
+            && schema
+                .properties()
+                .get(name::STATUS)
+                .is_some_and(|status| !status.default().is_null()),
         terminating: crd.metadata().deletion_timestamp().is_some(),
         stored,
         scale: ScalePaths::parse(scale),
         // A copy, because a part of the CRD would keep all its JSON in memory.
         conversion_webhook: (crd.spec().conversion().strategy() == "Webhook")
             .then(|| from_value(crd.spec().conversion().webhook()).unwrap_or_default()),
-        fields: fields.filter_map(|path| SelectableField::parse(path, schema, revised)).collect(),
+        fields: fields
+            .filter_map(|path| SelectableField::parse(path, schema, revised))
+            .collect(),
     };
     Kind {
         custom: Some(Box::new(custom)),
@@ -126,6 +143,8 @@ fn deprecation_warning(crd: &CustomResourceDefinition, version: &CustomResourceD
         .map(|other| other.name())
         .filter(|other| compare_versions(other, name).is_lt())
         .min_by(|a, b| compare_versions(a, b));
-    let advice = replacement.map(|replacement| format!("; use {group}/{replacement} {kind}")).unwrap_or_default();
+    let advice = replacement
+        .map(|replacement| format!("; use {group}/{replacement} {kind}"))
+        .unwrap_or_default();
     format!("{group}/{name} {kind} is deprecated{advice}")
 }

@@ -61,12 +61,20 @@ fn fields(schema: &Schema) -> &[Field] {
 
 /// Whether a value differs from Go's zero value.
 fn is_set(field: &Field, value: &Value) -> bool {
-    if field.pointer() { !value.is_null() } else { value.is_set() && *value != 0 && *value != false }
+    if field.pointer() {
+        !value.is_null()
+    } else {
+        value.is_set() && *value != 0 && *value != false
+    }
 }
 
 /// Returns what identifies an item: the values of `keys`, or else all of it.
 fn identity(item: &Value, keys: &[&str]) -> Vec<String> {
-    if keys.is_empty() { vec![item.to_string()] } else { keys.iter().map(|key| item[*key].to_string()).collect() }
+    if keys.is_empty() {
+        vec![item.to_string()]
+    } else {
+        keys.iter().map(|key| item[*key].to_string()).collect()
+    }
 }
 
 /// A field's value, with its rules.
@@ -81,14 +89,24 @@ struct Subject<'a> {
 
 impl Subject<'_> {
     fn keys(&self) -> Option<&[&'static str]> {
-        self.rules.iter().find_map(|rule| if let Rule::Key(keys) = rule { Some(&keys[..]) } else { None })
+        self.rules
+            .iter()
+            .find_map(|rule| if let Rule::Key(keys) = rule { Some(&keys[..]) } else { None })
     }
 
     /// Returns the positions of the items of `list` that `other` lacks.
     fn missing(&self, list: &Value, other: &Value) -> Vec<usize> {
-        let identities = |list| Items::<&Value>::of(list).iter().map(|item| identity(item, self.keys().unwrap_or(&[])));
+        let identities = |list| {
+            Items::<&Value>::of(list)
+                .iter()
+                .map(|item| identity(item, self.keys().unwrap_or(&[])))
+        };
         let others: HashSet<_> = identities(other).collect();
-        identities(list).enumerate().filter(|(_, id)| !others.contains(id)).map(|(index, _)| index).collect()
+        identities(list)
+            .enumerate()
+            .filter(|(_, id)| !others.contains(id))
+            .map(|(index, _)| index)
+            .collect()
     }
 }
 
@@ -100,7 +118,9 @@ struct Validator<'e> {
 
 impl Validator<'_> {
     fn rules(&self, parent: &Schema, field: &Field) -> Vec<&'static Rule> {
-        parent.as_object().map_or_else(Vec::new, |object| rules::of(object.name(), field.name(), self.features))
+        parent
+            .as_object()
+            .map_or_else(Vec::new, |object| rules::of(object.name(), field.name(), self.features))
     }
 
     fn object(&mut self, schema: &Schema, new: &Value, old: Option<&Value>, path: &Path) {
@@ -114,16 +134,28 @@ impl Validator<'_> {
         let is_member = |field: &&Field| self.rules(schema, field).iter().any(|rule| matches!(rule, Rule::UnionMember));
         let members: Vec<&Field> = fields(schema).iter().filter(is_member).collect();
         let set_in = |object: &Value| -> Vec<&str> {
-            members.iter().filter(|field| is_set(field, &object[field.name()])).map(|field| field.name()).collect()
+            members
+                .iter()
+                .filter(|field| is_set(field, &object[field.name()]))
+                .map(|field| field.name())
+                .collect()
         };
         let set = set_in(new);
         if members.is_empty() || set.len() == 1 || old.is_some_and(|old| set_in(old) == set) {
             return;
         }
-        let all = members.iter().map(|field| format!("`{}`", field.name())).collect::<Vec<_>>().join(", ");
-        let (value, quantifier) =
-            if set.is_empty() { (String::new(), "one") } else { (format!("{{{}}}", set.join(", ")), "exactly one") };
-        self.errors.push(FieldError::invalid(path, &value.into(), &format!("must specify {quantifier} of: {all}")));
+        let all = members
+            .iter()
+            .map(|field| format!("`{}`", field.name()))
+            .collect::<Vec<_>>()
+            .join(", ");
+        let (value, quantifier) = if set.is_empty() {
+            (String::new(), "one")
+        } else {
+            (format!("{{{}}}", set.join(", ")), "exactly one")
+        };
+        self.errors
+            .push(FieldError::invalid(path, &value.into(), &format!("must specify {quantifier} of: {all}")));
     }
 
     /// `new` and `old` are structs of the type `parent`.
@@ -132,10 +164,17 @@ impl Validator<'_> {
             return;
         }
         let rules = self.rules(parent, field);
-        let subject =
-            Subject { field, rules: &rules, new: &new[field.name()], old: old.map(|old| &old[field.name()]), path };
+        let subject = Subject {
+            field,
+            rules: &rules,
+            new: &new[field.name()],
+            old: old.map(|old| &old[field.name()]),
+            path,
+        };
         // All preconditions are reported, and any of them ends the validation of the field.
-        let is_final = rules.iter().fold(false, |is_final, rule| self.fails_precondition(rule, &subject) | is_final);
+        let is_final = rules
+            .iter()
+            .fold(false, |is_final, rule| self.fails_precondition(rule, &subject) | is_final);
         if is_final || (field.pointer() && subject.new.is_null()) {
             return;
         }
@@ -162,7 +201,11 @@ impl Validator<'_> {
     fn items(&mut self, schema: &Schema, list: &Subject) {
         let old_items = Items::<&Value>::of(list.old.unwrap_or(&Value::Null));
         let mut by_identity = HashMap::new();
-        for (keys, item) in list.keys().into_iter().flat_map(|keys| old_items.iter().map(move |item| (keys, item))) {
+        for (keys, item) in list
+            .keys()
+            .into_iter()
+            .flat_map(|keys| old_items.iter().map(move |item| (keys, item)))
+        {
             by_identity.entry(identity(item, keys)).or_insert(item);
         }
         for (index, item) in Items::<&Value>::of(list.new).iter().enumerate() {
@@ -208,7 +251,9 @@ impl Validator<'_> {
             (Transition::Modify, true, true) => invalid("field cannot be modified once set"),
             (Transition::AddItem, ..) => {
                 let added = subject.missing(new, old).into_iter();
-                added.map(|index| FieldError::forbidden(path.index(index), "item may not be added")).collect()
+                added
+                    .map(|index| FieldError::forbidden(path.index(index), "item may not be added"))
+                    .collect()
             }
             (Transition::RemoveItem, ..) => {
                 vec![FieldError::forbidden(path, "item may not be removed"); subject.missing(old, new).len()]

@@ -14,8 +14,13 @@ use crate::table::{self, Column, ColumnDefinition, Doc};
 const ENUM_LIST: &str = "\n\nPossible enum values:";
 
 static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock::new(|| {
-    let printers = GROUP_VERSIONS.iter().flat_map(|gv| gv.kinds).filter_map(|descriptor| descriptor.hooks.table);
-    let columns = printers.chain([table::DEFAULT, scale::TABLE]).flat_map(|printer| printer.columns);
+    let printers = GROUP_VERSIONS
+        .iter()
+        .flat_map(|gv| gv.kinds)
+        .filter_map(|descriptor| descriptor.hooks.table);
+    let columns = printers
+        .chain([table::DEFAULT, scale::TABLE])
+        .flat_map(|printer| printer.columns);
     let mut fields: Vec<(&str, &str)> = columns
         .filter_map(|column| match column.doc {
             Doc::Field(definition, field) => Some((definition, field)),
@@ -26,7 +31,11 @@ static TEXTS: LazyLock<HashMap<(&'static str, &'static str), String>> = LazyLock
     fields.dedup();
     let texts = openapi::field_descriptions(&fields);
     let plain = |text: String| text.split(ENUM_LIST).next().unwrap_or("").to_owned();
-    fields.into_iter().zip(texts).filter_map(|(field, text)| Some((field, plain(text?)))).collect()
+    fields
+        .into_iter()
+        .zip(texts)
+        .filter_map(|(field, text)| Some((field, plain(text?))))
+        .collect()
 });
 
 /// Returns the description of a column. It is empty if the column refers to a field that has none.
@@ -42,7 +51,13 @@ pub fn of(column: &Column, release: Release) -> &'static str {
 /// Returns a column's entry in a Table's `columnDefinitions`.
 pub fn definition(column: &Column, release: Release) -> ColumnDefinition<'static> {
     let Column { name, kind, format, priority, .. } = *column;
-    ColumnDefinition { name, kind, format, description: of(column, release).into(), priority }
+    ColumnDefinition {
+        name,
+        kind,
+        format,
+        description: of(column, release).into(),
+        priority,
+    }
 }
 
 #[cfg(test)]

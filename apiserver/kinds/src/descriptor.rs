@@ -33,8 +33,12 @@ pub struct Subresource {
 }
 
 impl Subresource {
-    pub const STATUS: Subresource =
-        Subresource { name: "status", kind: None, verbs: GET_PATCH_UPDATE, role: SubresourceRole::Status };
+    pub const STATUS: Subresource = Subresource {
+        name: "status",
+        kind: None,
+        verbs: GET_PATCH_UPDATE,
+        role: SubresourceRole::Status,
+    };
     pub const SCALE: Subresource = Subresource {
         name: "scale",
         kind: Some(("autoscaling", "v1", "Scale")),
@@ -232,7 +236,12 @@ impl ResourceDescriptor {
 
     /// Returns this kind in an alpha or beta version that is stored as this one, shares its rules, and is in the oldest release.
     pub const fn in_version(self, version: &'static str) -> Self {
-        ResourceDescriptor { version, storage: Some(self.storage_kind()), since: Release::OLDEST, ..self }
+        ResourceDescriptor {
+            version,
+            storage: Some(self.storage_kind()),
+            since: Release::OLDEST,
+            ..self
+        }
     }
 
     /// Returns the descriptor as it is in a release, with these gates.
@@ -251,7 +260,11 @@ impl ResourceDescriptor {
 
     /// Returns the `apiVersion`, such as `v1` or `apps/v1`.
     pub fn api_version(&self) -> String {
-        if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
+        if self.group.is_empty() {
+            self.version.to_owned()
+        } else {
+            format!("{}/{}", self.group, self.version)
+        }
     }
 
     /// Returns the list kind, such as `PodList`.

@@ -22,7 +22,9 @@ pub fn unified(before: &str, after: &str) -> String {
     let edits = edits(&a, &b);
     let mut out = String::new();
     for hunk in hunks(&edits) {
-        let (Some(first), Some(last)) = (hunk.first(), hunk.last()) else { continue };
+        let (Some(first), Some(last)) = (hunk.first(), hunk.last()) else {
+            continue;
+        };
         let _ = writeln!(
             out,
             "@@ -{} +{} @@",
@@ -80,7 +82,11 @@ fn hunks(edits: &[Edit]) -> Vec<Vec<Edit>> {
                 edit.new.0 += skipped;
             } else if length > 2 * CONTEXT || i + 1 == edits.len() {
                 let kept = length.min(CONTEXT);
-                let tail = Edit { old: (edit.old.0, edit.old.0 + kept), new: (edit.new.0, edit.new.0 + kept), ..edit };
+                let tail = Edit {
+                    old: (edit.old.0, edit.old.0 + kept),
+                    new: (edit.new.0, edit.new.0 + kept),
+                    ..edit
+                };
                 hunk.push(tail);
                 hunks.push(std::mem::take(&mut hunk));
                 edit.old.0 = edit.old.1 - kept;
@@ -118,7 +124,13 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
     if a.len().max(b.len()) > LINES_MAX {
         let prefix = a.iter().zip(b).take_while(|(x, y)| x == y).count();
         let rest = a.len().min(b.len()) - prefix;
-        let suffix = a.iter().rev().zip(b.iter().rev()).take(rest).take_while(|(x, y)| x == y).count();
+        let suffix = a
+            .iter()
+            .rev()
+            .zip(b.iter().rev())
+            .take(rest)
+            .take_while(|(x, y)| x == y)
+            .count();
         runs.push((0, 0, prefix));
         runs.push((a.len() - suffix, b.len() - suffix, suffix));
     } else {
@@ -128,7 +140,10 @@ fn matching_runs(a: &[&str], b: &[&str]) -> Vec<(usize, usize, usize)> {
         while steps <= STEPS_PER_LINE_MAX * a.len().max(b.len())
             && let Some((a_from, a_to, b_from, b_to)) = ranges.pop()
         {
-            steps += a[a_from..a_to].iter().map(|line| 1 + positions.get(line).map_or(0, Vec::len)).sum::<usize>();
+            steps += a[a_from..a_to]
+                .iter()
+                .map(|line| 1 + positions.get(line).map_or(0, Vec::len))
+                .sum::<usize>();
             let (i, j, length) = longest_match(a, b, &positions, (a_from, a_to), (b_from, b_to));
             if length > 0 {
                 runs.push((i, j, length));

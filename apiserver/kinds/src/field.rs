@@ -135,7 +135,11 @@ impl FieldError {
     /// Like [`FieldError::not_supported`], for a value that is already rendered.
     pub fn not_supported_rendered(field: impl Into<String>, rendered: &str, supported: &[&str]) -> Self {
         let list: Vec<String> = supported.iter().map(|s| format!("{s:?}")).collect();
-        let detail = if list.is_empty() { String::new() } else { format!("supported values: {}", list.join(", ")) };
+        let detail = if list.is_empty() {
+            String::new()
+        } else {
+            format!("supported values: {}", list.join(", "))
+        };
         Self::with_summary(ErrorKind::NotSupported, field, &format!("Unsupported value: {rendered}"), &detail)
     }
 
@@ -166,7 +170,11 @@ impl FieldError {
     fn with_summary(kind: ErrorKind, field: impl Into<String>, summary: &str, detail: &str) -> Self {
         let summary = abbreviate_value(summary);
         let detail = abbreviate_value(detail);
-        let message = if detail.is_empty() { summary.into_owned() } else { format!("{summary}: {detail}") };
+        let message = if detail.is_empty() {
+            summary.into_owned()
+        } else {
+            format!("{summary}: {detail}")
+        };
         FieldError { kind, field: field.into(), message }
     }
 }
@@ -211,7 +219,10 @@ pub fn name_is_dns_subdomain(name: &str, prefix: bool) -> Vec<String> {
 /// Upstream: `LongName`.
 pub fn name_is_long_name(name: &str, prefix: bool) -> Vec<String> {
     let messages = if prefix { Vec::new() } else { name_is_dns_subdomain(name, false) };
-    messages.iter().map(|message| message.replace("253 characters", "253 bytes")).collect()
+    messages
+        .iter()
+        .map(|message| message.replace("253 characters", "253 bytes"))
+        .collect()
 }
 
 /// The name rule for hosts and namespaces: one RFC 1123 label. Upstream: `NameIsDNSLabel`.

@@ -61,7 +61,11 @@ pub fn render_in(release: Release, name: &'static str, object: &Value) -> String
 
 /// Like [`render`], for a struct that is not behind a pointer, and so has zero values if it is unset.
 pub fn render_struct(name: &'static str, object: &Value) -> String {
-    if object.is_null() { render(name, &kuorum_schema::json!({})) } else { render(name, object) }
+    if object.is_null() {
+        render(name, &kuorum_schema::json!({}))
+    } else {
+        render(name, object)
+    }
 }
 
 /// Like [`render`], but indented by one space as with `json.MarshalIndent`.
@@ -247,7 +251,9 @@ fn parse(text: &'static str) -> HashMap<&'static str, GoStruct> {
             _ => line,
         };
         let go_struct = types.entry(current).or_insert_with(|| GoStruct { fields: Vec::new() });
-        go_struct.fields.extend(fields.split(',').map(str::trim).filter(|f| !f.is_empty()).map(parse_field));
+        go_struct
+            .fields
+            .extend(fields.split(',').map(str::trim).filter(|f| !f.is_empty()).map(parse_field));
     }
     types
 }
@@ -255,7 +261,13 @@ fn parse(text: &'static str) -> HashMap<&'static str, GoStruct> {
 fn parse_field(text: &'static str) -> GoField {
     let (text, span) = text.split_once(" in=").unwrap_or((text, ""));
     let releases = Releases::parse(span);
-    let embedded = |kind| GoField { go_name: "", wire: String::new(), kind, omit_empty: false, releases };
+    let embedded = |kind| GoField {
+        go_name: "",
+        wire: String::new(),
+        kind,
+        omit_empty: false,
+        releases,
+    };
     if text == "@metadata" {
         return embedded(GoType::Metadata);
     }
@@ -272,7 +284,13 @@ fn parse_field(text: &'static str) -> GoField {
         Some(kind) => (true, kind),
         None => (false, kind),
     };
-    GoField { go_name, wire, kind: parse_type(kind), omit_empty: lower && !always, releases }
+    GoField {
+        go_name,
+        wire,
+        kind: parse_type(kind),
+        omit_empty: lower && !always,
+        releases,
+    }
 }
 
 fn parse_type(text: &'static str) -> GoType {
@@ -301,8 +319,15 @@ fn parse_type(text: &'static str) -> GoType {
 /// the next word.
 fn wire_name(name: &str) -> String {
     let capitals = name.bytes().take_while(u8::is_ascii_uppercase).count();
-    let lowered = if capitals > 1 && capitals < name.len() { capitals - 1 } else { capitals };
-    name.chars().enumerate().map(|(i, c)| if i < lowered { c.to_ascii_lowercase() } else { c }).collect()
+    let lowered = if capitals > 1 && capitals < name.len() {
+        capitals - 1
+    } else {
+        capitals
+    };
+    name.chars()
+        .enumerate()
+        .map(|(i, c)| if i < lowered { c.to_ascii_lowercase() } else { c })
+        .collect()
 }
 
 #[cfg(test)]

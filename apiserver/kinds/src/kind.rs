@@ -69,7 +69,9 @@ impl Kind {
 
     /// The verbs that discovery lists.
     pub fn discovered_verbs(&self) -> &'static [Verb] {
-        self.custom.as_ref().map_or(self.descriptor.verbs, |version| version.discovered_verbs())
+        self.custom
+            .as_ref()
+            .map_or(self.descriptor.verbs, |version| version.discovered_verbs())
     }
 
     /// Returns whether a stored object may differ from its served form, because of a schema change, a default status or
@@ -116,7 +118,9 @@ impl Kind {
 
     /// Fails if upstream could not convert a decoded object, unless that is also true of `old`, which may be `Null`.
     pub fn check_convertible(&self, new: &Value, old: &Value) -> Result<(), String> {
-        let Some(error_of) = self.descriptor.hooks.conversion_error else { return Ok(()) };
+        let Some(error_of) = self.descriptor.hooks.conversion_error else {
+            return Ok(());
+        };
         error_of(new).filter(|_| error_of(old).is_none()).map_or(Ok(()), Err)
     }
 
@@ -216,7 +220,10 @@ impl Kind {
         }
         let hooks = &self.descriptor.hooks;
         let namespaced = self.descriptor.scope == Scope::Namespaced;
-        let mut errors = hooks.validate_first.map(|validate| validate(object, None, context)).unwrap_or_default();
+        let mut errors = hooks
+            .validate_first
+            .map(|validate| validate(object, None, context))
+            .unwrap_or_default();
         if hooks.validates_create_metadata {
             self.validate_metadata(object, context.features, &mut errors);
         }
@@ -252,10 +259,18 @@ impl Kind {
             "status" | "finalize" | "binding" => hooks.status_passes,
             _ => hooks.update_passes,
         };
-        let last: &[Pass] = if passes.contains(&Pass::ObjectUpdate) { &[] } else { &[Pass::ObjectUpdate] };
+        let last: &[Pass] = if passes.contains(&Pass::ObjectUpdate) {
+            &[]
+        } else {
+            &[Pass::ObjectUpdate]
+        };
         let repeats = context.subresource.is_empty()
             && hooks.validates_twice_until.is_some_and(|change| !context.features.has(change));
-        let first: &[Pass] = if repeats { &[Pass::MetadataCreate, Pass::ObjectCreate] } else { &[] };
+        let first: &[Pass] = if repeats {
+            &[Pass::MetadataCreate, Pass::ObjectCreate]
+        } else {
+            &[]
+        };
         for pass in first.iter().chain(passes).chain(last) {
             match pass {
                 Pass::MetadataCreate => self.validate_metadata(new, context.features, &mut errors),
@@ -296,7 +311,11 @@ impl Kind {
     /// Returns the warnings for a new object before it is prepared. They are sent even if the request is later
     /// rejected.
     pub fn early_warnings(&self, object: &Value) -> Vec<String> {
-        self.descriptor.hooks.early_warnings.map(|warnings| warnings(object)).unwrap_or_default()
+        self.descriptor
+            .hooks
+            .early_warnings
+            .map(|warnings| warnings(object))
+            .unwrap_or_default()
     }
 
     /// Returns the warnings for a prepared object that is created or replaces `old`. `errors` is the result of
@@ -318,8 +337,11 @@ impl Kind {
         {
             warnings.extend(pod_template::warnings::for_name(new, usage));
         }
-        let revision =
-            self.descriptor.hooks.template_revision.unwrap_or(|object| metadata::object_meta(object).generation());
+        let revision = self
+            .descriptor
+            .hooks
+            .template_revision
+            .unwrap_or(|object| metadata::object_meta(object).generation());
         if let Some(template) = self.descriptor.hooks.pod_template
             && old.is_none_or(|old| revision(old) != revision(new))
         {
@@ -341,7 +363,9 @@ impl Kind {
             convert(object);
         }
         if self.custom.is_none() && self.descriptor.storage.is_some() {
-            PartialObjectMetadata::of_mut(object).api_version_mut().set(self.api_version.as_str());
+            PartialObjectMetadata::of_mut(object)
+                .api_version_mut()
+                .set(self.api_version.as_str());
         }
     }
 
@@ -362,8 +386,14 @@ impl Kind {
             convert(object);
         }
         if let (None, Some((group, version, _))) = (&self.custom, self.descriptor.storage) {
-            let api_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
-            PartialObjectMetadata::of_mut(object).api_version_mut().set(api_version.as_str());
+            let api_version = if group.is_empty() {
+                version.to_owned()
+            } else {
+                format!("{group}/{version}")
+            };
+            PartialObjectMetadata::of_mut(object)
+                .api_version_mut()
+                .set(api_version.as_str());
         }
     }
 
@@ -373,7 +403,11 @@ impl Kind {
             Some(version) => version.column_definitions(),
             None => {
                 let release = self.descriptor.release;
-                self.printer().columns.iter().map(|column| descriptions::definition(column, release)).collect()
+                self.printer()
+                    .columns
+                    .iter()
+                    .map(|column| descriptions::definition(column, release))
+                    .collect()
             }
         }
     }
@@ -405,7 +439,9 @@ impl Kind {
 
 /// A write to `status` changes status and metadata only.
 fn keep_all_but_status(new: &mut Value, old: &Value) {
-    let (Some(new), Some(old)) = (new.as_object_mut(), old.as_object()) else { return };
+    let (Some(new), Some(old)) = (new.as_object_mut(), old.as_object()) else {
+        return;
+    };
     let is_writable = |key: &Key| [API_VERSION, KIND, METADATA, STATUS].iter().any(|name| key == name);
     new.retain(|key, _| is_writable(key));
     for (key, value) in old {

@@ -10,8 +10,11 @@ use crate::path::Path;
 
 /// The selector in query notation, requirements sorted by key: `app=web,tier in (a,b),!old`.
 pub fn to_string(selector: &LabelSelector) -> String {
-    let mut parts: Vec<(&str, String)> =
-        selector.match_labels().iter().map(|(key, value)| (key, format!("{key}={value}"))).collect();
+    let mut parts: Vec<(&str, String)> = selector
+        .match_labels()
+        .iter()
+        .map(|(key, value)| (key, format!("{key}={value}")))
+        .collect();
     for expression in selector.match_expressions() {
         let key = expression.key();
         let mut values: Vec<&str> = expression.values().iter().collect();

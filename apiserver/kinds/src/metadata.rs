@@ -191,7 +191,11 @@ pub fn validate_update(new: &Value, old: &Value, features: Features, errors: &mu
         let new = &new[key];
         let old = &old[key];
         if new != old {
-            let invalid = if key == ObjectMeta::UID { FieldError::invalid_named } else { FieldError::invalid };
+            let invalid = if key == ObjectMeta::UID {
+                FieldError::invalid_named
+            } else {
+                FieldError::invalid
+            };
             errors.push(invalid(format!("metadata.{key}"), new, "field is immutable"));
         }
     }
@@ -245,7 +249,11 @@ fn validate_owner_references(owners: Items<&OwnerReference>, field: &Path, featu
         let indexed = field.index(i);
         validate_owner(
             owner,
-            if features.has(Change::REQUIRED_META_FIELDS) { &indexed } else { field },
+            if features.has(Change::REQUIRED_META_FIELDS) {
+                &indexed
+            } else {
+                field
+            },
             features,
             errors,
         );
@@ -282,8 +290,11 @@ fn validate_owner(owner: &OwnerReference, field: &Path, features: Features, erro
     if reports_required && api_version.is_empty() {
         errors.push(empty("apiVersion"));
     } else if version.is_empty() {
-        let detail =
-            if reports_required { "must be <group>/<version> or <version>" } else { "version must not be empty" };
+        let detail = if reports_required {
+            "must be <group>/<version> or <version>"
+        } else {
+            "version must not be empty"
+        };
         errors.push(FieldError::invalid(field.child(OwnerReference::API_VERSION), &api_version.into(), detail));
     }
     for (key, value) in [("kind", owner.kind()), ("name", owner.name()), ("uid", owner.uid())] {
@@ -313,7 +324,11 @@ fn validate_finalizers(finalizers: Items<&str>, field: &Path, errors: &mut Error
 /// Warns about unqualified finalizers that were added to a custom resource.
 pub fn finalizer_warnings(new: &Value, old: Option<&Value>) -> Vec<String> {
     let before: HashSet<&str> = old.into_iter().flat_map(|old| object_meta(old).finalizers()).collect();
-    let mut names: Vec<&str> = object_meta(new).finalizers().iter().filter(|name| !before.contains(name)).collect();
+    let mut names: Vec<&str> = object_meta(new)
+        .finalizers()
+        .iter()
+        .filter(|name| !before.contains(name))
+        .collect();
     names.retain(|name| !name.contains('/') && !STANDARD_FINALIZERS.contains(name));
     names.sort_unstable();
     let warning = |name: &str| {
@@ -410,7 +425,9 @@ pub fn prepare_update(new: &mut Value, old: &Value) {
 
 /// Gives `new` the generation after that of `old`. The client chooses the first one of some kinds, so it may wrap.
 pub fn bump_generation(new: &mut Value, old: &Value) {
-    object_meta_mut(new).generation_mut().set(object_meta(old).generation().wrapping_add(1));
+    object_meta_mut(new)
+        .generation_mut()
+        .set(object_meta(old).generation().wrapping_add(1));
 }
 
 /// Restores labels, annotations, owners and finalizers on a status update. Upstream: `ResetObjectMetaForStatus`.

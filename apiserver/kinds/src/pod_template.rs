@@ -27,7 +27,9 @@ pub fn at<'o>(object: &'o Value, path: &[Name]) -> &'o PodTemplateSpec {
 /// Returns the spec of the template at `path`, unless it is absent or still as stored.
 pub fn changed_spec<'o>(object: &'o mut Value, path: &[Name]) -> Option<&'o mut PodSpec> {
     let mut names = path.iter().copied().chain([PodTemplateSpec::SPEC]);
-    names.try_fold(object, |value, name| value.get_mut(name).filter(|member| !member.is_stored())).map(PodSpec::of_mut)
+    names
+        .try_fold(object, |value, name| value.get_mut(name).filter(|member| !member.is_stored()))
+        .map(PodSpec::of_mut)
 }
 
 /// Prefix of the per-container AppArmor annotation. The container's name follows.
@@ -52,13 +54,20 @@ pub fn container_list(spec: &PodSpec, list: Name) -> Items<'_, &Container> {
 
 /// Like [`container_list`], for writing.
 pub fn container_list_mut(spec: &mut PodSpec, list: Name) -> impl Iterator<Item = &mut Container> {
-    spec.get_mut(list).and_then(Value::as_array_mut).into_iter().flatten().map(Container::of_mut)
+    spec.get_mut(list)
+        .and_then(Value::as_array_mut)
+        .into_iter()
+        .flatten()
+        .map(Container::of_mut)
 }
 
 /// Yields every container with the name of its list and its index.
 pub fn all_containers(spec: &PodSpec) -> impl Iterator<Item = (Name, usize, &Container)> {
     CONTAINER_LISTS.into_iter().flat_map(move |list| {
-        container_list(spec, list).iter().enumerate().map(move |(i, container)| (list, i, container))
+        container_list(spec, list)
+            .iter()
+            .enumerate()
+            .map(move |(i, container)| (list, i, container))
     })
 }
 

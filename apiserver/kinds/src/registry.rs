@@ -177,21 +177,27 @@ impl Registry {
 
     /// As [`Registry::resource`], but also finds a built-in kind that is turned off.
     pub fn known_resource(&self, group: &str, version: &str, plural: &str) -> Option<&Arc<Kind>> {
-        self.resource(group, version, plural).or_else(|| self.find_disabled(group, resource_key, (version, plural)))
+        self.resource(group, version, plural)
+            .or_else(|| self.find_disabled(group, resource_key, (version, plural)))
     }
 
     /// As [`Registry::kind`], but also finds a built-in kind that is turned off.
     pub fn known_kind(&self, group: &str, version: &str, kind: &str) -> Option<&Arc<Kind>> {
-        self.kind(group, version, kind).or_else(|| self.find_disabled(group, kind_key, (version, kind)))
+        self.kind(group, version, kind)
+            .or_else(|| self.find_disabled(group, kind_key, (version, kind)))
     }
 
     fn find_disabled(&self, group: &str, key: fn(&Kind) -> (&str, &str), target: (&str, &str)) -> Option<&Arc<Kind>> {
-        self.disabled().iter().find(|kind| kind.descriptor.group == group && key(kind) == target)
+        self.disabled()
+            .iter()
+            .find(|kind| kind.descriptor.group == group && key(kind) == target)
     }
 
     /// The storage version of every built-in resource, whether it is served or not.
     pub fn all_built_in_stored(&self) -> impl Iterator<Item = &Arc<Kind>> {
-        self.iter().chain(self.disabled()).filter(|kind| kind.custom.is_none() && is_storage_version(kind))
+        self.iter()
+            .chain(self.disabled())
+            .filter(|kind| kind.custom.is_none() && is_storage_version(kind))
     }
 
     /// Every served kind, groups in discovery order, kinds of a version by plural.
@@ -201,7 +207,9 @@ impl Registry {
 
     /// The kinds of one group version, by plural.
     pub fn version_kinds<'a>(&'a self, group: &str, version: &'a str) -> impl Iterator<Item = &'a Arc<Kind>> {
-        self.group(group).into_iter().flat_map(move |group| group.version_kinds(version))
+        self.group(group)
+            .into_iter()
+            .flat_map(move |group| group.version_kinds(version))
     }
 
     /// The kinds that are read from and written to the store, one for each storage prefix (the stored version's).
@@ -231,7 +239,9 @@ impl Registry {
 
     /// The position of a group in [`Registry::groups`].
     pub fn position(&self, name: &str) -> Option<usize> {
-        let found = self.by_name.binary_search_by(|&index| compare_names(&self.groups[index as usize].name, name));
+        let found = self
+            .by_name
+            .binary_search_by(|&index| compare_names(&self.groups[index as usize].name, name));
         Some(self.by_name[found.ok()?] as usize)
     }
 }
@@ -266,7 +276,12 @@ impl Group {
         let mut group = Group::new(&self.name, self.priority, self.custom);
         group.kinds = self.kinds.iter().filter(|kind| kind.custom.is_none()).cloned().collect();
         let has_version = |kinds: &[Arc<Kind>], name: &str| kinds.iter().any(|kind| kind.descriptor.version == name);
-        group.versions = self.versions.iter().filter(|v| has_version(&group.kinds, &v.version)).cloned().collect();
+        group.versions = self
+            .versions
+            .iter()
+            .filter(|v| has_version(&group.kinds, &v.version))
+            .cloned()
+            .collect();
         let (mut served, unserved): (Vec<_>, Vec<_>) = custom.into_iter().partition(|kind| kind.is_served());
         served.sort_by(|a, b| resource_key(a).cmp(&resource_key(b)));
         let mut seen_versions: HashSet<String> = group.versions.iter().map(|version| version.version.clone()).collect();
@@ -281,7 +296,9 @@ impl Group {
         }
         // Sort by descending priority, then by version stability.
         let order = |a: &GroupVersion, b: &GroupVersion| {
-            b.priority.cmp(&a.priority).then_with(|| compare_versions(&a.version, &b.version))
+            b.priority
+                .cmp(&a.priority)
+                .then_with(|| compare_versions(&a.version, &b.version))
         };
         if !served.is_empty() {
             group.versions.sort_by(order);
@@ -325,7 +342,11 @@ fn is_storage_version(kind: &Kind) -> bool {
 }
 
 fn api_version(group: &str, version: &str) -> String {
-    if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") }
+    if group.is_empty() {
+        version.to_owned()
+    } else {
+        format!("{group}/{version}")
+    }
 }
 
 fn resource_key(kind: &Kind) -> (&str, &str) {

@@ -42,8 +42,14 @@ pub fn validate_signer_name(signer: &str, path: Path, errors: &mut Errors) {
 
 /// Reports the first invalid label of a dotted name.
 fn validate_labels(dotted: &str, rule: fn(&str) -> Vec<String>, path: Path, errors: &mut Errors) {
-    let first_invalid = dotted.split('.').map(|label| (label, rule(label))).find(|(_, messages)| !messages.is_empty());
-    for (label, msg) in first_invalid.into_iter().flat_map(|(label, all)| all.into_iter().map(move |c| (label, c))) {
+    let first_invalid = dotted
+        .split('.')
+        .map(|label| (label, rule(label)))
+        .find(|(_, messages)| !messages.is_empty());
+    for (label, msg) in first_invalid
+        .into_iter()
+        .flat_map(|(label, all)| all.into_iter().map(move |c| (label, c)))
+    {
         let detail = format!("validating label {label:?}: {msg}");
         errors.push(FieldError::invalid(path, &dotted.into(), &detail));
     }
@@ -57,7 +63,11 @@ pub fn validate_trust_bundle_name(name: &str) -> Vec<String> {
 /// Returns the longest lifetime that a pod may request. It is shorter for the signers of the Kubernetes project.
 pub fn longest_expiration_seconds(signer: &str) -> i64 {
     let domain = signer.split('/').next().unwrap_or_default();
-    if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") { DAY } else { 91 * DAY }
+    if domain == "kubernetes.io" || domain.ends_with(".kubernetes.io") {
+        DAY
+    } else {
+        91 * DAY
+    }
 }
 
 /// Validates the annotations that a pod passes to a signer. Upstream: `ValidateUserAnnotations`.

@@ -16,7 +16,8 @@ fn key(path: FieldPath) -> String {
 }
 
 fn existing<'v>(object: &'v mut Value, path: &[Name]) -> Option<&'v mut Value> {
-    path.iter().try_fold(object, |parent, name| parent.as_object_mut()?.get_mut(*name))
+    path.iter()
+        .try_fold(object, |parent, name| parent.as_object_mut()?.get_mut(*name))
 }
 
 /// Returns the items of a list, if it is there.
@@ -27,7 +28,10 @@ pub fn items<'v>(object: &'v mut Value, path: &[Name]) -> impl Iterator<Item = &
 /// Removes a field, and returns it.
 pub fn take(object: &mut Value, path: &[Name]) -> Option<Value> {
     let (last, parents) = path.split_last()?;
-    existing(object, parents)?.as_object_mut()?.remove(*last).filter(|value| !value.is_null())
+    existing(object, parents)?
+        .as_object_mut()?
+        .remove(*last)
+        .filter(|value| !value.is_null())
 }
 
 /// Moves a field, if it is set.
@@ -47,13 +51,18 @@ pub fn hide(object: &mut Value, paths: &[FieldPath]) {
     let fields: Map = paths.iter().filter_map(|path| Some((key(path), take(object, path)?))).collect();
     match fields.is_empty() {
         true => remove_annotation(object_meta_mut(object), ANNOTATION),
-        false => object_meta_mut(object).annotations_mut().insert(ANNOTATION, Value::from(fields).to_string().as_str()),
+        false => object_meta_mut(object)
+            .annotations_mut()
+            .insert(ANNOTATION, Value::from(fields).to_string().as_str()),
     }
 }
 
 /// Moves the fields back.
 pub fn restore(object: &mut Value, paths: &[FieldPath]) {
-    let Some(fields) = object_meta(object).annotations().get(ANNOTATION).map(|text| codec::parse(text.as_bytes()))
+    let Some(fields) = object_meta(object)
+        .annotations()
+        .get(ANNOTATION)
+        .map(|text| codec::parse(text.as_bytes()))
     else {
         return;
     };

@@ -51,7 +51,13 @@ pub struct TablePrinter<T = Value> {
 impl<T> TablePrinter<T> {
     /// Creates a printer without row conditions or a sort key.
     pub const fn new(columns: &'static [Column], cells: fn(&T, i64) -> Vec<Value>) -> Self {
-        TablePrinter { columns, cells, conditions: None, sort_key: None, repeats_columns: false }
+        TablePrinter {
+            columns,
+            cells,
+            conditions: None,
+            sort_key: None,
+            repeats_columns: false,
+        }
     }
 
     /// Returns the printer with `sort_key` as the primary order of its rows.
@@ -71,10 +77,20 @@ impl<T> Copy for TablePrinter<T> {}
 /// The OpenAPI definition that describes the common columns.
 const OBJECT_META: &str = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta";
 
-pub const NAME: Column =
-    Column { name: "Name", kind: "string", format: "name", doc: Doc::Field(OBJECT_META, "name"), priority: 0 };
-pub const AGE: Column =
-    Column { name: "Age", kind: "string", format: "", doc: Doc::Field(OBJECT_META, "creationTimestamp"), priority: 0 };
+pub const NAME: Column = Column {
+    name: "Name",
+    kind: "string",
+    format: "name",
+    doc: Doc::Field(OBJECT_META, "name"),
+    priority: 0,
+};
+pub const AGE: Column = Column {
+    name: "Age",
+    kind: "string",
+    format: "",
+    doc: Doc::Field(OBJECT_META, "creationTimestamp"),
+    priority: 0,
+};
 pub const CREATED_AT: Column = Column {
     name: "Created At",
     kind: "date",
@@ -110,12 +126,24 @@ pub const fn name_and_age<T: Struct>() -> TablePrinter<T> {
 
 /// A column that is described by a field of a published type.
 pub const fn field(name: &'static str, kind: &'static str, definition: &'static str, field: &'static str) -> Column {
-    Column { name, kind, format: "", doc: Doc::Field(definition, field), priority: 0 }
+    Column {
+        name,
+        kind,
+        format: "",
+        doc: Doc::Field(definition, field),
+        priority: 0,
+    }
 }
 
 /// A column with a literal description.
 pub const fn column(name: &'static str, kind: &'static str, description: &'static str) -> Column {
-    Column { name, kind, format: "", doc: Doc::Text(description), priority: 0 }
+    Column {
+        name,
+        kind,
+        format: "",
+        doc: Doc::Text(description),
+        priority: 0,
+    }
 }
 
 impl Column {
@@ -135,7 +163,11 @@ pub fn name(object: &Value) -> Value {
 
 /// The name of a class, with a mark if it is the default one.
 pub fn class_name(class: &Value, is_default: bool) -> Value {
-    if is_default { format!("{} (default)", object_meta(class).name()).into() } else { name(class) }
+    if is_default {
+        format!("{} (default)", object_meta(class).name()).into()
+    } else {
+        name(class)
+    }
 }
 
 /// The time since the object's creation.
@@ -153,7 +185,11 @@ pub fn since(timestamp: &str, now_unix: i64) -> String {
 
 /// Seconds since 1970 of an RFC 3339 timestamp; `None` where it is unset.
 pub fn unix_seconds(timestamp: &str) -> Option<i64> {
-    if matches!(timestamp, "" | ZERO_TIME) { None } else { Timestamp::parse(timestamp).ok().map(|t| t.seconds) }
+    if matches!(timestamp, "" | ZERO_TIME) {
+        None
+    } else {
+        Timestamp::parse(timestamp).ok().map(|t| t.seconds)
+    }
 }
 
 /// Formats a map as `a=1,b=2`, or `<none>` if it is empty.
@@ -216,7 +252,11 @@ pub fn or_unset(value: &str) -> Value {
 pub fn abbreviated<'a>(list: impl Iterator<Item = &'a str>, max: usize) -> String {
     let all: Vec<&str> = list.collect();
     let rendered = all[..all.len().min(max)].join(",");
-    if all.len() > max { format!("{rendered} + {} more...", all.len() - max) } else { rendered }
+    if all.len() > max {
+        format!("{rendered} + {} more...", all.len() - max)
+    } else {
+        rendered
+    }
 }
 
 /// Formats an optional boolean. Upstream: `printBoolPtr`.

@@ -21,7 +21,11 @@ pub fn invalid_each(path: Path, value: &str, messages: Vec<String>, errors: &mut
 
 /// Like [`invalid_each`], for a string of a named type or behind a pointer.
 pub fn invalid_each_named(path: Path, value: &str, messages: Vec<String>, errors: &mut Errors) {
-    errors.extend(messages.iter().map(|message| FieldError::invalid_named(path, &value.into(), message)));
+    errors.extend(
+        messages
+            .iter()
+            .map(|message| FieldError::invalid_named(path, &value.into(), message)),
+    );
 }
 
 /// Like [`invalid_each`], but joins the messages into one error.
@@ -48,7 +52,11 @@ pub fn validate_legacy_ip(path: Path, value: &str, features: Features, errors: &
 /// Validates a CIDR value in a field that predates strict validation. Upstream: `IsValidCIDRForLegacyField`.
 pub fn validate_legacy_cidr(path: Path, value: &str, features: Features, errors: &mut Errors) {
     let strict = features.enabled(Gate::StrictIPCIDRValidation);
-    let messages = if strict { names::validate_cidr_strict(value) } else { names::validate_cidr(value) };
+    let messages = if strict {
+        names::validate_cidr_strict(value)
+    } else {
+        names::validate_cidr(value)
+    };
     invalid_each(path, value, messages, errors);
 }
 
@@ -154,8 +162,14 @@ pub fn validate_max_100_percent(value: &Value, path: Path, errors: &mut Errors) 
 
 /// Returns the number in an integer or percentage, or 0. Upstream: `getIntOrPercentValue`.
 pub fn int_or_percent_value(value: &Value) -> i64 {
-    let Some(text) = value.as_str() else { return value.as_i64().unwrap_or(0) };
-    let number = if names::validate_percent(text).is_empty() { text.trim_end_matches('%') } else { text };
+    let Some(text) = value.as_str() else {
+        return value.as_i64().unwrap_or(0);
+    };
+    let number = if names::validate_percent(text).is_empty() {
+        text.trim_end_matches('%')
+    } else {
+        text
+    };
     number.parse::<i64>().unwrap_or_else(|error| match error.kind() {
         IntErrorKind::PosOverflow => i64::MAX,
         IntErrorKind::NegOverflow => i64::MIN,

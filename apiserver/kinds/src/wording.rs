@@ -63,13 +63,19 @@ const WARNINGS: &[(u8, &str, Option<&str>)] = &[
 ];
 
 static PATTERNS: LazyLock<Vec<Regex>> = LazyLock::new(|| {
-    ERRORS.iter().map(|(_, _, pattern, ..)| Regex::new(pattern).expect("a test compiles every pattern")).collect()
+    ERRORS
+        .iter()
+        .map(|(_, _, pattern, ..)| Regex::new(pattern).expect("a test compiles every pattern"))
+        .collect()
 });
 
 /// Words the errors of an object in `group` as `release` does.
 pub fn reword_errors(errors: &mut Errors, group: &str, release: Release) {
     if release < Release::new(35) {
-        *errors = std::mem::take(errors).into_iter().flat_map(|error| with_format_error(error, group)).collect();
+        *errors = std::mem::take(errors)
+            .into_iter()
+            .flat_map(|error| with_format_error(error, group))
+            .collect();
     }
     for (at, &(since, scope, _, earlier, reason)) in ERRORS.iter().enumerate() {
         if release.minor() >= since || !["*", group].contains(&scope) {
@@ -103,15 +109,24 @@ fn with_format_error(error: FieldError, group: &str) -> Vec<FieldError> {
         }
         _ => false,
     };
-    let details = if is_driver && error.kind == Required { names::validate_dns1123_subdomain("") } else { Vec::new() };
-    [error].into_iter().chain(details.iter().map(|detail| FieldError::invalid(&field, &"".into(), detail))).collect()
+    let details = if is_driver && error.kind == Required {
+        names::validate_dns1123_subdomain("")
+    } else {
+        Vec::new()
+    };
+    [error]
+        .into_iter()
+        .chain(details.iter().map(|detail| FieldError::invalid(&field, &"".into(), detail)))
+        .collect()
 }
 
 /// Words an error of Go's JSON decoder as `release` does. Before 1.35, a path names no embedded structs, and ends at a
 /// type that decodes itself.
 pub fn reword_decoding_error(message: &str, release: Release) -> String {
     let earlier = || {
-        let (start, rest) = message.split_once(" into Go struct field ").filter(|_| release < Release::new(35))?;
+        let (start, rest) = message
+            .split_once(" into Go struct field ")
+            .filter(|_| release < Release::new(35))?;
         let (path, end) = rest.split_once(' ')?;
         let (owner, path) = path.split_once('.')?;
         let is_embedded = |name: &str| name != "Port" && name.starts_with(char::is_uppercase);
@@ -128,12 +143,13 @@ pub fn reword_decoding_error(message: &str, release: Release) -> String {
 /// Returns a warning as `release` words it, or `None` if that release does not send it.
 pub fn reword_warning(warning: String, release: Release) -> Option<String> {
     let mut later = WARNINGS.iter().filter(|(since, ..)| release.minor() < *since);
-    later.try_fold(
-        warning,
-        |warning, &(_, part, earlier)| {
-            if warning.contains(part) { Some(warning.replace(part, earlier?)) } else { Some(warning) }
-        },
-    )
+    later.try_fold(warning, |warning, &(_, part, earlier)| {
+        if warning.contains(part) {
+            Some(warning.replace(part, earlier?))
+        } else {
+            Some(warning)
+        }
+    })
 }
 
 #[cfg(test)]

@@ -170,7 +170,10 @@ impl Output<'_> {
         if let Some(version) = converted.source_version {
             *counts.versions.entry(version).or_default() += 1;
         }
-        converted.dropped_fields.into_iter().for_each(|field| counts.add_dropped_field(field));
+        converted
+            .dropped_fields
+            .into_iter()
+            .for_each(|field| counts.add_dropped_field(field));
     }
 
     /// Turns a record that the sink cannot hold into a failure.

@@ -23,7 +23,12 @@ use versions::EarlierVersions;
 
 /// Converts one cluster of a store. It blocks, and uses all cores.
 pub fn export(source: &dyn Source, options: Options, sink: &mut dyn Sink) -> Result<Report, Error> {
-    if source.records(&options.prefix.key(INCOMPLETE_KEY)).next().transpose()?.is_some() {
+    if source
+        .records(&options.prefix.key(INCOMPLETE_KEY))
+        .next()
+        .transpose()?
+        .is_some()
+    {
         return Err(Error::Incomplete(options.prefix));
     }
     let clusters = find_clusters(source, &options.prefix)?;
@@ -63,7 +68,9 @@ fn find_superseded(source: &dyn Source, prefix: &Prefix) -> Result<BTreeSet<Byte
     for resource in Resource::built_in().filter(|resource| !keys::is_reserved(resource.etcd_directory.as_bytes())) {
         for record in source.records(&resource.etcd_key(prefix, "")) {
             let key = record?.key;
-            let Some(object) = keys::path(prefix, &key).and_then(ObjectKey::from_etcd) else { continue };
+            let Some(object) = keys::path(prefix, &key).and_then(ObjectKey::from_etcd) else {
+                continue;
+            };
             let own = keys::store_key(prefix, &object.registry_key());
             if source.records(&own).next().transpose()?.is_some_and(|record| record.key == own) {
                 superseded.insert(key);
@@ -92,7 +99,11 @@ impl Converter<'_> {
         };
         if let Some(original) = path.strip_prefix(keys::FOREIGN.as_bytes()) {
             record.key = prefix.key(original);
-            return Outcome::Kept { key: record.key.clone(), record, reason: Reason::UnknownResource };
+            return Outcome::Kept {
+                key: record.key.clone(),
+                record,
+                reason: Reason::UnknownResource,
+            };
         }
         if path.starts_with(keys::INTERNAL.as_bytes()) {
             return Outcome::LeftOut { key, reason: Reason::Internal };

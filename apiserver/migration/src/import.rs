@@ -53,10 +53,19 @@ impl Import<'_> {
         }
         let sources = || std::iter::once(self.source).chain(self.overrides.iter().map(|other| other.source));
         let revision = sources().map(Source::revision).max().unwrap_or_default();
-        let mut output = Output { options: &options, sink, report: Report::new(&options.prefix, revision) };
+        let mut output = Output {
+            options: &options,
+            sink,
+            report: Report::new(&options.prefix, revision),
+        };
         let mut allocations = Allocations::default();
         for (index, source) in sources().enumerate() {
-            let converter = Converter { options: &options, decoder: &decoder, homes: self.homes(), index };
+            let converter = Converter {
+                options: &options,
+                decoder: &decoder,
+                homes: self.homes(),
+                index,
+            };
             let consume = |(outcome, service): (Outcome, Option<Value>)| {
                 match &outcome {
                     Outcome::Converted(converted) => allocations.observe(converted, service),
@@ -93,7 +102,10 @@ impl Import<'_> {
     }
 
     fn source_of(&self, resource: &Resource) -> &dyn Source {
-        let home = self.overrides.iter().find(|other| other.resources.iter().any(|name| *name.0 == *resource));
+        let home = self
+            .overrides
+            .iter()
+            .find(|other| other.resources.iter().any(|name| *name.0 == *resource));
         home.map_or(self.source, |other| other.source)
     }
 
@@ -130,7 +142,9 @@ impl Import<'_> {
         name: &str,
         mut visit: impl FnMut(&mut Decoder, &Value),
     ) -> Result<(), Error> {
-        let Some(resource) = Resource::named(group, plural) else { return Ok(()) };
+        let Some(resource) = Resource::named(group, plural) else {
+            return Ok(());
+        };
         for record in self.source_of(&resource).records(&resource.etcd_key(&options.prefix, name)) {
             let Record { key, value, .. } = record?;
             let plaintext = match options.encryption.decrypt(&resource.store_prefix, &key, &value) {
@@ -183,14 +197,18 @@ impl Converter<'_> {
         if let Some(reason) = self.reason_to_leave_out(&key, path, object_key.as_ref()) {
             return (Outcome::LeftOut { key, reason }, None);
         }
-        let Some(object_key) = object_key else { return (self.keep(record), None) };
+        let Some(object_key) = object_key else {
+            return (self.keep(record), None);
+        };
         let resource = &object_key.resource;
         match self.convert_object(&object_key, &record) {
             Ok((converted, object)) => (Outcome::Converted(converted), resource.is("", "services").then_some(object)),
             Err(ReencryptError::Value(_)) if self.is_foreign(resource, &record) => (self.keep(record), None),
             Err(ReencryptError::Value(cause)) if self.options.on_unreadable == OnUnreadable::Keep => {
-                let record =
-                    Record { key: keys::store_key(&self.options.prefix, &object_key.registry_key()), ..record };
+                let record = Record {
+                    key: keys::store_key(&self.options.prefix, &object_key.registry_key()),
+                    ..record
+                };
                 (Outcome::Undecoded { key, record, cause }, None)
             }
             Err(cause) => (Outcome::Failed { key, cause }, None),
@@ -206,9 +224,15 @@ impl Converter<'_> {
     }
 
     fn reason_to_leave_out(&self, key: &[u8], path: Option<&[u8]>, object: Option<&ObjectKey<'_>>) -> Option<Reason> {
-        let home = object.and_then(|object| self.homes.get(&object.resource.name)).copied().unwrap_or(0);
-        let server_state =
-            || SERVER_STATE.iter().find(|(start, _)| path.is_some_and(|path| path.starts_with(start.as_bytes())));
+        let home = object
+            .and_then(|object| self.homes.get(&object.resource.name))
+            .copied()
+            .unwrap_or(0);
+        let server_state = || {
+            SERVER_STATE
+                .iter()
+                .find(|(start, _)| path.is_some_and(|path| path.starts_with(start.as_bytes())))
+        };
         match server_state() {
             Some((_, reason)) => Some(*reason),
             None if key == COMPACTION_KEY.as_bytes() => Some(Reason::Compaction),
@@ -223,7 +247,10 @@ impl Converter<'_> {
         let encryption = &self.options.encryption;
         let registry_key = key.registry_key();
         let plaintext = encryption.decrypt(&resource.store_prefix, &record.key, &record.value)?;
-        let decoded = self.decoder.decode(&resource.group, &resource.plural, &plaintext).map_err(unreadable)?;
+        let decoded = self
+            .decoder
+            .decode(&resource.group, &resource.plural, &plaintext)
+            .map_err(unreadable)?;
         let value =
             encryption.encrypt(&resource.store_prefix, registry_key.as_bytes(), decoded.value, &record.value)?;
         let converted = Converted {

@@ -36,7 +36,9 @@ pub fn store_key(prefix: &Prefix, registry_key: &str) -> Bytes {
 /// Returns the prefix of a cluster in kube-apiserver's layout, if `key` is a namespace that every cluster has.
 pub fn etcd_cluster_identified_by(key: &[u8]) -> Option<Prefix> {
     let key = std::str::from_utf8(key).ok()?;
-    let prefix = key.strip_suffix("/namespaces/default").or_else(|| key.strip_suffix("/namespaces/kube-system"))?;
+    let prefix = key
+        .strip_suffix("/namespaces/default")
+        .or_else(|| key.strip_suffix("/namespaces/kube-system"))?;
     prefix.parse().ok()
 }
 
@@ -57,8 +59,11 @@ pub struct Resource {
 
 impl Resource {
     fn new(group: &str, plural: &str, etcd_directory: &str, scope: Option<Scope>) -> Arc<Self> {
-        let (name, store_group) =
-            if group.is_empty() { (plural.to_owned(), "core") } else { (format!("{plural}.{group}"), group) };
+        let (name, store_group) = if group.is_empty() {
+            (plural.to_owned(), "core")
+        } else {
+            (format!("{plural}.{group}"), group)
+        };
         Arc::new(Resource {
             group: group.to_owned(),
             plural: plural.to_owned(),
@@ -114,7 +119,10 @@ impl<'a> ObjectKey<'a> {
 
     /// Parses a path of kuorum's.
     pub fn from_store(path: &'a [u8]) -> Option<Self> {
-        let (group, rest) = std::str::from_utf8(path).ok()?.split_once('/').filter(|(group, _)| !group.is_empty())?;
+        let (group, rest) = std::str::from_utf8(path)
+            .ok()?
+            .split_once('/')
+            .filter(|(group, _)| !group.is_empty())?;
         let (plural, name) = rest.split_once('/')?;
         Self::new(Resource::named(group, plural)?, name)
     }
@@ -141,7 +149,9 @@ impl<'a> ObjectKey<'a> {
 
 /// Returns whether front-ends read this path, or would once a CRD is created.
 pub fn is_reserved(path: &[u8]) -> bool {
-    let Some(end) = path.iter().position(|byte| *byte == b'/') else { return false };
+    let Some(end) = path.iter().position(|byte| *byte == b'/') else {
+        return false;
+    };
     path.starts_with(INTERNAL.as_bytes()) || path[..end].contains(&b'.') || BUILT_IN.groups.contains(&path[..end])
 }
 
@@ -167,7 +177,9 @@ impl FromStr for ResourceName {
         };
         // kube-apiserver applies overrides to no others.
         let built_in = resource.filter(|resource| !resource.is_custom());
-        built_in.map(ResourceName).ok_or_else(|| format!("{text:?} is not a built-in resource"))
+        built_in
+            .map(ResourceName)
+            .ok_or_else(|| format!("{text:?} is not a built-in resource"))
     }
 }
 

@@ -81,7 +81,9 @@ impl Decoder {
     pub fn add_crd(&mut self, crd: &Value) {
         let group = self.resources.entry(text(crd, "spec.group").to_owned()).or_default();
         let plural = text(crd, "spec.names.plural").to_owned();
-        group.entry(plural).or_insert_with(|| Resource::Custom(CustomResource::new(crd)));
+        group
+            .entry(plural)
+            .or_insert_with(|| Resource::Custom(CustomResource::new(crd)));
     }
 
     /// Takes the cluster's primary IP family from its `kubernetes` Service. Headless Services from before Kubernetes
@@ -127,7 +129,12 @@ impl Decoded {
         }
         let mut json = Vec::with_capacity(4096);
         let offset = codec::encode_stored(&object, schema, &mut json);
-        Decoded { object, value: value::pack(&json, offset), source_version, dropped_fields }
+        Decoded {
+            object,
+            value: value::pack(&json, offset),
+            source_version,
+            dropped_fields,
+        }
     }
 }
 

@@ -27,8 +27,11 @@ pub fn convert_in_order<T: Send>(
         let spawn_worker = |_| {
             let (batches, inbox) = mpsc::channel::<Vec<Record>>();
             let (outbox, results) = mpsc::channel::<Vec<T>>();
-            scope
-                .spawn(move || inbox.iter().all(|batch| outbox.send(batch.into_iter().map(convert).collect()).is_ok()));
+            scope.spawn(move || {
+                inbox
+                    .iter()
+                    .all(|batch| outbox.send(batch.into_iter().map(convert).collect()).is_ok())
+            });
             (batches, results)
         };
         let workers: Vec<_> = (0..worker_count).map(spawn_worker).collect();
@@ -71,7 +74,9 @@ mod tests {
     fn order_is_kept_and_reading_stays_close_to_writing() {
         let read = Cell::new(0);
         let mut consumed = 0;
-        let records = (0..50_000).inspect(|n| read.set(*n)).map(|version| Ok(Record { version, ..Record::default() }));
+        let records = (0..50_000)
+            .inspect(|n| read.set(*n))
+            .map(|version| Ok(Record { version, ..Record::default() }));
         let consume = |version: u64| {
             assert_eq!(version, consumed);
             assert!(read.get() - version <= (WORKERS_MAX * BATCHES_PER_WORKER * BATCH_RECORDS_MAX) as u64);

@@ -144,7 +144,10 @@ impl Serialize for KeyGroups {
 impl ResourceCounts {
     pub(crate) fn add_dropped_field(&mut self, field: String) {
         let is_listed = self.dropped_fields.len() < GROUPS_MAX || self.dropped_fields.contains_key(&field);
-        *self.dropped_fields.entry(if is_listed { field } else { ELSEWHERE.to_owned() }).or_default() += 1;
+        *self
+            .dropped_fields
+            .entry(if is_listed { field } else { ELSEWHERE.to_owned() })
+            .or_default() += 1;
     }
 }
 
@@ -159,8 +162,15 @@ impl Report {
     }
 
     pub(crate) fn add_unreadable(&mut self, key: &[u8], cause: String) {
-        let same = self.unreadable.last().map(|last| last.cause.clone()).filter(|last| **last == *cause);
-        self.unreadable.push(Unreadable { key: printable(key), cause: same.unwrap_or_else(|| cause.into()) });
+        let same = self
+            .unreadable
+            .last()
+            .map(|last| last.cause.clone())
+            .filter(|last| **last == *cause);
+        self.unreadable.push(Unreadable {
+            key: printable(key),
+            cause: same.unwrap_or_else(|| cause.into()),
+        });
     }
 }
 

@@ -24,8 +24,14 @@ impl Store {
     fn with(mut self, key: &str, value: impl Into<Bytes>) -> Self {
         let key = Bytes::from(key.to_owned());
         let revision = self.revision() + 1;
-        let record =
-            Record { key, value: value.into(), create_revision: 1, mod_revision: revision, version: 2, ttl_seconds: 0 };
+        let record = Record {
+            key,
+            value: value.into(),
+            create_revision: 1,
+            mod_revision: revision,
+            version: 2,
+            ttl_seconds: 0,
+        };
         self.put(&record).unwrap();
         self
     }
@@ -35,7 +41,9 @@ impl Store {
     }
 
     fn get(&self, key: &str) -> &Record {
-        self.0.get(key.as_bytes()).unwrap_or_else(|| panic!("{key} is not in {:?}", self.keys()))
+        self.0
+            .get(key.as_bytes())
+            .unwrap_or_else(|| panic!("{key} is not in {:?}", self.keys()))
     }
 
     fn object(&self, key: &str) -> Value {
@@ -44,7 +52,9 @@ impl Store {
 
     fn imported(&self, options: Options) -> Result<(Store, Report), Error> {
         let mut result = Store::default();
-        Import { source: self, overrides: Vec::new() }.run(options, &mut result).map(|report| (result, report))
+        Import { source: self, overrides: Vec::new() }
+            .run(options, &mut result)
+            .map(|report| (result, report))
     }
 
     fn exported(&self, options: Options) -> Result<(Store, Report), Error> {
@@ -60,13 +70,23 @@ impl Source for Store {
 
     fn records(&self, prefix: &[u8]) -> Records<'_> {
         let prefix = prefix.to_vec();
-        Box::new(self.0.values().filter(move |record| record.key.starts_with(&prefix)).cloned().map(Ok))
+        Box::new(
+            self.0
+                .values()
+                .filter(move |record| record.key.starts_with(&prefix))
+                .cloned()
+                .map(Ok),
+        )
     }
 }
 
 impl Sink for Store {
     fn check(&self, record: &Record) -> Result<(), String> {
-        if record.value.len() > 10_000 { Err("too large".to_owned()) } else { Ok(()) }
+        if record.value.len() > 10_000 {
+            Err("too large".to_owned())
+        } else {
+            Ok(())
+        }
     }
 
     fn put(&mut self, record: &Record) -> io::Result<()> {
@@ -88,7 +108,10 @@ fn encrypting(prefix: &str, resource: &str, providers: &str) -> Options {
     let header = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration";
     std::fs::write(&file, format!("{header}\nresources: [{{resources: ['{resource}'], providers: [{providers}]}}]"))
         .unwrap();
-    Options { encryption: Reencryptor::load(file.path()).unwrap(), ..options(prefix) }
+    Options {
+        encryption: Reencryptor::load(file.path()).unwrap(),
+        ..options(prefix)
+    }
 }
 
 fn object(api_version: &str, kind: &str, name: &str, mut fields: Value) -> String {
@@ -104,18 +127,27 @@ fn core(kind: &str, name: &str) -> String {
 
 fn gcm(key: &str, plaintext: &str) -> Vec<u8> {
     let mut value = GCM_PREFIX.to_vec();
-    Cipher::gcm(KEY).unwrap().encrypt(plaintext.as_bytes(), key.as_bytes(), &mut value).unwrap();
+    Cipher::gcm(KEY)
+        .unwrap()
+        .encrypt(plaintext.as_bytes(), key.as_bytes(), &mut value)
+        .unwrap();
     value
 }
 
 fn examples(groups: &KeyGroups, reason: Reason) -> Vec<&str> {
-    groups.iter().filter(|group| group.reason == reason).flat_map(|group| &group.examples).map(String::as_str).collect()
+    groups
+        .iter()
+        .filter(|group| group.reason == reason)
+        .flat_map(|group| &group.examples)
+        .map(String::as_str)
+        .collect()
 }
 
 #[test]
 fn objects_keep_their_prefix_revisions_and_ttl() {
-    let mut etcd =
-        Store::default().with("/a/b/minions/n", core("Node", "n")).with("/a/b/events/default/e", core("Event", "e"));
+    let mut etcd = Store::default()
+        .with("/a/b/minions/n", core("Node", "n"))
+        .with("/a/b/events/default/e", core("Event", "e"));
     etcd.0.get_mut(&b"/a/b/events/default/e"[..]).unwrap().ttl_seconds = 3660;
     let (store, report) = etcd.imported(options("a//b/")).unwrap();
     assert_eq!(store.keys(), ["/a/b/core/events/default/e", "/a/b/core/nodes/n"]);
@@ -154,7 +186,10 @@ fn a_kind_that_the_oldest_release_lacks_in_v1_is_exported_as_beta() {
             let (back, _) = store.exported(options("/registry")).unwrap();
             let exported: Value = serde_json::from_slice(&back.get(&etcd_key).value).unwrap();
             assert_eq!(exported["apiVersion"], versions[0].as_str());
-            spec.as_object().unwrap().iter().for_each(|(key, value)| assert_eq!(&exported["spec"][key], value));
+            spec.as_object()
+                .unwrap()
+                .iter()
+                .for_each(|(key, value)| assert_eq!(&exported["spec"][key], value));
         }
     }
 }
@@ -163,8 +198,15 @@ fn a_kind_that_the_oldest_release_lacks_in_v1_is_exported_as_beta() {
 fn an_object_takes_the_place_of_a_key_that_an_earlier_import_kept() {
     let key = |name: &str| format!("/registry/clustertrustbundles/{name}");
     let bundle = object("certificates.k8s.io/v1", "ClusterTrustBundle", "ab", json!({"spec": {"trustBundle": "new"}}));
-    let (store, _) = Store::default().with(&key("ab"), bundle).imported(options("/registry")).unwrap();
-    let (etcd, report) = store.with(&key("a"), "old").with(&key("ab"), "old").exported(options("/registry")).unwrap();
+    let (store, _) = Store::default()
+        .with(&key("ab"), bundle)
+        .imported(options("/registry"))
+        .unwrap();
+    let (etcd, report) = store
+        .with(&key("a"), "old")
+        .with(&key("ab"), "old")
+        .exported(options("/registry"))
+        .unwrap();
     assert_eq!(etcd.get(&key("a")).value, "old");
     assert_eq!(serde_json::from_slice::<Value>(&etcd.get(&key("ab")).value).unwrap()["spec"]["trustBundle"], "new");
     assert_eq!(examples(&report.left_out, Reason::Superseded), [key("ab")]);
@@ -176,7 +218,9 @@ fn an_import_keeps_the_fields_of_every_release_and_adds_no_gated_default() {
         "allNodes": true, "skipNodeOperations": ["*"]});
     let slice = object("resource.k8s.io/v1", "ResourceSlice", "a", json!({"spec": spec}));
     let set = object("apps/v1", "StatefulSet", "a", json!({"spec": {}}));
-    let etcd = Store::default().with("/registry/resourceslices/a", slice).with("/registry/statefulsets/default/a", set);
+    let etcd = Store::default()
+        .with("/registry/resourceslices/a", slice)
+        .with("/registry/statefulsets/default/a", set);
     let (store, _) = etcd.imported(options("/registry")).unwrap();
     assert_eq!(store.object("/registry/resource.k8s.io/resourceslices/a")["spec"], spec);
     let set = store.object("/registry/apps/statefulsets/default/a");
@@ -223,8 +267,11 @@ fn foreign_keys_stay_out_of_the_way_and_come_back() {
         "kuorum/nodeports/1",
     ];
     let left_out = ["/registry/masterleases/10.0.0.1", "/registry/ranges/serviceips", "compact_rev_key"];
-    let foreign: Vec<String> =
-        in_place.map(str::to_owned).into_iter().chain(moved.map(|path| format!("/registry/{path}"))).collect();
+    let foreign: Vec<String> = in_place
+        .map(str::to_owned)
+        .into_iter()
+        .chain(moved.map(|path| format!("/registry/{path}")))
+        .collect();
     let keys = foreign.iter().map(String::as_str).chain(left_out);
     let etcd = keys.fold(Store::default().with("/registry/minions/n", core("Node", "n")), |etcd, key| {
         etcd.with(key, &b"\xff\0"[..])
@@ -270,7 +317,11 @@ fn a_wrong_prefix_names_the_right_ones() {
 fn an_export_leaves_out_other_clusters_and_refuses_a_partial_one() {
     let cluster = |prefix: &str| {
         let etcd = Store::default().with(&format!("{prefix}/namespaces/kube-system"), core("Namespace", "kube-system"));
-        etcd.with(&format!("{prefix}/minions/n"), core("Node", "n")).imported(options(prefix)).unwrap().0.0
+        etcd.with(&format!("{prefix}/minions/n"), core("Node", "n"))
+            .imported(options(prefix))
+            .unwrap()
+            .0
+            .0
     };
     let store = Store(["/a", "/a/nested", "/b"].into_iter().flat_map(cluster).collect());
     for prefix in ["/a", "/a/nested"] {
@@ -293,7 +344,9 @@ fn overridden_resources_come_from_their_own_source() {
         .with("/registry/events/a/second", core("Event", "second"));
     let overrides = vec![Override { resources: vec!["/events".parse().unwrap()], source: &events }];
     let mut store = Store::default();
-    let report = Import { source: &main, overrides }.run(options("/registry"), &mut store).unwrap();
+    let report = Import { source: &main, overrides }
+        .run(options("/registry"), &mut store)
+        .unwrap();
     assert_eq!(
         store.keys(),
         ["/registry/core/events/a/first", "/registry/core/events/a/second", "/registry/core/nodes/n"]
@@ -309,7 +362,9 @@ async fn values_are_encrypted_under_their_new_keys() {
     let aesgcm = format!("{{aesgcm: {KEYS}}}");
     let etcd = Store::default().with(etcd_key, gcm(etcd_key, &core("Secret", "s")));
     let decrypt = |record: &Record, key: &str| {
-        Cipher::gcm(KEY).unwrap().decrypt(&record.value[GCM_PREFIX.len()..], key.as_bytes())
+        Cipher::gcm(KEY)
+            .unwrap()
+            .decrypt(&record.value[GCM_PREFIX.len()..], key.as_bytes())
     };
     let (store, report) = etcd.imported(encrypting("/p", "secrets", &aesgcm)).unwrap();
     assert_eq!(decrypt(store.get("/p/core/secrets/a/s"), "/registry/core/secrets/a/s").unwrap()[0], 1);
@@ -317,7 +372,9 @@ async fn values_are_encrypted_under_their_new_keys() {
     let (back, _) = store.exported(encrypting("/p", "secrets", &aesgcm)).unwrap();
     assert_eq!(decrypt(back.get(etcd_key), etcd_key).unwrap()[0], b'{');
 
-    let (_, report) = etcd.imported(encrypting("/p", "secrets", &format!("{{identity: {{}}}}, {aesgcm}"))).unwrap();
+    let (_, report) = etcd
+        .imported(encrypting("/p", "secrets", &format!("{{identity: {{}}}}, {aesgcm}")))
+        .unwrap();
     assert_eq!((report.resources["secrets"].encrypted, report.resources["secrets"].decrypted), (0, 1));
 }
 
@@ -329,7 +386,12 @@ async fn every_provider_encrypts_reproducibly() {
         let options = || encrypting("/registry", "*.*", &format!("{{{provider}: {KEYS}}}, {{identity: {{}}}}"));
         let (store, _) = etcd.imported(options()).unwrap();
         assert_eq!(store, etcd.imported(options()).unwrap().0);
-        assert!(store.0.values().all(|record| record.value.starts_with(format!("k8s:enc:{provider}:").as_bytes())));
+        assert!(
+            store
+                .0
+                .values()
+                .all(|record| record.value.starts_with(format!("k8s:enc:{provider}:").as_bytes()))
+        );
         assert_eq!(
             store.exported(options()).unwrap().0.keys(),
             ["/registry/ipaddresses/10.0.0.2", "/registry/services/specs/a/s"]
@@ -361,7 +423,9 @@ async fn an_unreadable_value_stops_the_import_or_is_reported() {
         let etcd = Store::default().with(key, value).with("/registry/minions/n", core("Node", "n"));
         let error = etcd.imported(options()).unwrap_err().to_string();
         assert!(error.contains(key) && error.contains(cause), "{error}");
-        let (store, report) = etcd.imported(Options { on_unreadable: crate::OnUnreadable::Skip, ..options() }).unwrap();
+        let (store, report) = etcd
+            .imported(Options { on_unreadable: crate::OnUnreadable::Skip, ..options() })
+            .unwrap();
         assert_eq!(store.keys(), ["/registry/core/nodes/n"]);
         assert!(matches!(&report.unreadable[..], [value] if value.key == key && value.cause.contains(cause)));
     }

@@ -27,9 +27,15 @@ impl Config {
         let advertised = self.advertise_address.map(|address| address.to_canonical());
         let bound = Some(self.bind_address.to_canonical()).filter(|address| !address.is_loopback());
         // The other family gives the Service no usable endpoint, but it does tell the front-ends apart.
-        let remotes = if self.is_service_ipv6() { [REMOTE_IPV6, REMOTE_IPV4] } else { [REMOTE_IPV4, REMOTE_IPV6] };
+        let remotes = if self.is_service_ipv6() {
+            [REMOTE_IPV6, REMOTE_IPV4]
+        } else {
+            [REMOTE_IPV4, REMOTE_IPV6]
+        };
         let given = advertised.into_iter().chain(bound).find(|address| !address.is_unspecified());
-        given.or_else(|| remotes.into_iter().find_map(source_address)).unwrap_or(Ipv4Addr::LOCALHOST.into())
+        given
+            .or_else(|| remotes.into_iter().find_map(source_address))
+            .unwrap_or(Ipv4Addr::LOCALHOST.into())
     }
 
     /// Explains why Pods cannot reach this front-end through the `kubernetes` Service, if they are meant to.
@@ -63,7 +69,11 @@ impl Config {
 
 /// Returns the address from which this host would reach `remote`. No packet is sent: UDP's connect only picks a route.
 fn source_address(remote: IpAddr) -> Option<IpAddr> {
-    let any: IpAddr = if remote.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let any: IpAddr = if remote.is_ipv4() {
+        Ipv4Addr::UNSPECIFIED.into()
+    } else {
+        Ipv6Addr::UNSPECIFIED.into()
+    };
     let socket = UdpSocket::bind((any, 0)).ok()?;
     socket.connect((remote, 9)).ok()?;
     let source = socket.local_addr().ok()?.ip();
@@ -134,7 +144,10 @@ mod tests {
             ("api.example.com", "0.0.0.0", "", "api.example.com:6443"),
             ("api.example.com:443", "0.0.0.0", "", "api.example.com:443"),
         ] {
-            let config = Config { external_hostname: host.to_owned(), ..config(&[V6], bind, advertise) };
+            let config = Config {
+                external_hostname: host.to_owned(),
+                ..config(&[V6], bind, advertise)
+            };
             assert_eq!(config.external_address(6443), expected);
         }
     }

@@ -271,6 +271,8 @@ mod tests {
             assert!(message.contains(want), "{message}");
         }
         // Unused settings are not validated.
-        AuditOptions { audit_log_batch_max_size: 0, ..AuditOptions::default() }.validate().unwrap();
+        AuditOptions { audit_log_batch_max_size: 0, ..AuditOptions::default() }
+            .validate()
+            .unwrap();
     }
 }

@@ -133,7 +133,11 @@ impl AuthenticationOptions {
         if !self.oidc_issuer_url.is_empty() && self.authentication_config.is_some() {
             return invalid("authentication-config", "cannot be used with --oidc-* flags");
         }
-        if self.oidc_required_claim.iter().any(|c| c.split_once('=').is_none_or(|(key, _)| key.is_empty())) {
+        if self
+            .oidc_required_claim
+            .iter()
+            .any(|c| c.split_once('=').is_none_or(|(key, _)| key.is_empty()))
+        {
             return invalid("oidc-required-claim", "must be key=value");
         }
         let headers = [
@@ -142,7 +146,10 @@ impl AuthenticationOptions {
             &self.requestheader_group_headers,
             &self.requestheader_extra_headers_prefix,
         ];
-        if headers.iter().any(|list| list.iter().any(|h| http::HeaderName::try_from(h.trim()).is_err())) {
+        if headers
+            .iter()
+            .any(|list| list.iter().any(|h| http::HeaderName::try_from(h.trim()).is_err()))
+        {
             return invalid(
                 "requestheader-username-headers",
                 "and the other --requestheader-* header flags must be valid header names",
@@ -156,12 +163,20 @@ impl AuthenticationOptions {
 
     /// Returns the claims and values of `--oidc-required-claim`. The last value of a claim counts.
     pub fn required_claims(&self) -> impl Iterator<Item = (&str, &str)> {
-        let claims: BTreeMap<_, _> = self.oidc_required_claim.iter().filter_map(|pair| pair.split_once('=')).collect();
+        let claims: BTreeMap<_, _> = self
+            .oidc_required_claim
+            .iter()
+            .filter_map(|pair| pair.split_once('='))
+            .collect();
         claims.into_iter()
     }
 
     /// Returns `--requestheader-uid-headers`, or nothing while its gate is off.
     pub fn uid_headers(&self, features: Features) -> &[String] {
-        if features.enabled(Gate::RemoteRequestHeaderUID) { &self.requestheader_uid_headers } else { &[] }
+        if features.enabled(Gate::RemoteRequestHeaderUID) {
+            &self.requestheader_uid_headers
+        } else {
+            &[]
+        }
     }
 }

@@ -69,7 +69,11 @@ impl AuthorizationOptions {
                 name: "webhook".to_owned(),
                 kubeconfig: self.authorization_webhook_config_file.clone().unwrap_or_default(),
                 settings: Settings {
-                    version: if self.authorization_webhook_version == "v1" { "v1" } else { "v1beta1" },
+                    version: if self.authorization_webhook_version == "v1" {
+                        "v1"
+                    } else {
+                        "v1beta1"
+                    },
                     authorized_ttl: self.authorization_webhook_cache_authorized_ttl,
                     unauthorized_ttl: self.authorization_webhook_cache_unauthorized_ttl,
                     ..Settings::default()

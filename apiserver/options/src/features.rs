@@ -14,10 +14,19 @@ const STAGES: [(&str, Stage); 2] = [("AllAlpha", Stage::Alpha), ("AllBeta", Stag
 /// Parses a release, which may follow the name of the component as in `kube=1.36`. Upstream's flag is a list with an
 /// item per component, and there is only one.
 pub fn parse_release(text: &str) -> Result<Release, UnsupportedRelease> {
-    let parse = |item: &str| item.trim().trim_start_matches("kube=").trim_start_matches('v').parse::<Release>();
+    let parse = |item: &str| {
+        item.trim()
+            .trim_start_matches("kube=")
+            .trim_start_matches('v')
+            .parse::<Release>()
+    };
     let mut items = text.split(',').filter(|item| !item.trim().is_empty()).map(parse);
     let first = items.next().unwrap_or_else(|| text.parse())?;
-    if items.all(|item| item == Ok(first)) { Ok(first) } else { text.parse() }
+    if items.all(|item| item == Ok(first)) {
+        Ok(first)
+    } else {
+        text.parse()
+    }
 }
 
 /// The value of `--feature-gates`: the requested position of each name.
@@ -28,13 +37,18 @@ impl FeatureGates {
     /// Parses `Name=true` and `Name=false` pairs, with an optional `kube:` before the name. The last value wins.
     pub fn parse(settings: &[String]) -> Result<Self, String> {
         let parse = |setting: &str| {
-            let (name, value) = setting.split_once('=').ok_or_else(|| format!("missing bool value for {setting}"))?;
+            let (name, value) = setting
+                .split_once('=')
+                .ok_or_else(|| format!("missing bool value for {setting}"))?;
             let name = name.trim().trim_start_matches("kube:");
             let enabled = parse_bool(value.trim())
                 .ok_or_else(|| format!("invalid value of {name}={value}: neither true nor false"))?;
             Ok((name.to_owned(), enabled))
         };
-        let settings = settings.iter().map(|setting| setting.trim()).filter(|setting| !setting.is_empty());
+        let settings = settings
+            .iter()
+            .map(|setting| setting.trim())
+            .filter(|setting| !setting.is_empty());
         settings.map(parse).collect::<Result<_, String>>().map(FeatureGates)
     }
 
@@ -56,24 +70,37 @@ impl FeatureGates {
     pub fn warnings(&self, release: Release) -> Vec<String> {
         let features = self.apply(release);
         let is_known = |name: &str| name.parse::<Gate>().is_ok() || STAGES.iter().any(|(all, _)| *all == name);
-        let unknown = self.0.keys().filter(|name| !is_known(name)).map(|name| (name.as_str(), "is unknown".to_owned()));
+        let unknown = self
+            .0
+            .keys()
+            .filter(|name| !is_known(name))
+            .map(|name| (name.as_str(), "is unknown".to_owned()));
         let known = Gate::all().filter_map(|gate| Some((gate.name(), self.problem(gate, features)?)));
-        unknown.chain(known).map(|(name, problem)| format!("feature gate {name} {problem}")).collect()
+        unknown
+            .chain(known)
+            .map(|(name, problem)| format!("feature gate {name} {problem}"))
+            .collect()
     }
 
     /// Returns the gates that are turned on by name, but are not built.
     pub fn unbuilt(&self, release: Release) -> Vec<Gate> {
         let can_be_on = |gate: &Gate| gate.spec(release).is_some_and(|spec| !spec.locked);
-        let unbuilt = Gate::all().filter(|gate| gate.support() == Support::Always(false)).filter(can_be_on);
+        let unbuilt = Gate::all()
+            .filter(|gate| gate.support() == Support::Always(false))
+            .filter(can_be_on);
         unbuilt.filter(|gate| self.0.get(gate.name()) == Some(&true)).collect()
     }
 
     /// Returns the reasons for which kube-apiserver would refuse these settings.
     pub(crate) fn tolerated_errors(&self, release: Release) -> Vec<String> {
-        let is_on =
-            |gate: Gate| self.requested(gate, release).unwrap_or_else(|| Features::defaults(release).enabled(gate));
+        let is_on = |gate: Gate| {
+            self.requested(gate, release)
+                .unwrap_or_else(|| Features::defaults(release).enabled(gate))
+        };
         let is_refused = |name: &str, enabled: bool| {
-            let Ok(gate) = name.parse::<Gate>() else { return STAGES.iter().all(|(all, _)| *all != name) };
+            let Ok(gate) = name.parse::<Gate>() else {
+                return STAGES.iter().all(|(all, _)| *all != name);
+            };
             let breaks_dependency = match enabled {
                 true => !gate.requires().iter().all(|required| is_on(*required)),
                 false => Gate::all().any(|other| other.requires().contains(&gate) && is_on(other)),
@@ -105,7 +132,11 @@ impl FeatureGates {
             return is_named.then(|| "has no effect: it concerns other components or Go's internals".to_owned());
         }
         let enabled = features.enabled(gate);
-        if self.requested(gate, release).unwrap_or_else(|| Features::defaults(release).enabled(gate)) == enabled {
+        if self
+            .requested(gate, release)
+            .unwrap_or_else(|| Features::defaults(release).enabled(gate))
+            == enabled
+        {
             return None;
         }
         Some(match missing_requirement(gate, features) {

@@ -391,8 +391,15 @@ mod tests {
     fn a_storage_server_without_a_scheme_uses_tls_if_there_is_a_ca() {
         let urls = |servers: &str, ca: Option<&str>| {
             let storage_servers = servers.split(',').map(str::to_owned).collect();
-            let config = Config { storage_servers, storage_cafile: ca.map(PathBuf::from), ..Config::default() };
-            config.storage_urls().map(|urls| urls.join(",")).map_err(|error| error.to_string())
+            let config = Config {
+                storage_servers,
+                storage_cafile: ca.map(PathBuf::from),
+                ..Config::default()
+            };
+            config
+                .storage_urls()
+                .map(|urls| urls.join(","))
+                .map_err(|error| error.to_string())
         };
         assert_eq!(urls("localhost:1,[::1]:2", None).unwrap(), "http://localhost:1,http://[::1]:2");
         assert_eq!(urls("a:1,https://b:2", Some("ca")).unwrap(), "https://a:1,https://b:2");

@@ -23,7 +23,9 @@ impl MemoryOptions {
     /// As in kube-apiserver, the last size of a resource counts.
     pub fn disables_cache(&self, resource: &str) -> bool {
         let mut sizes = self.watch_cache_sizes.iter().filter_map(|item| item.split_once('#'));
-        sizes.rfind(|(name, _)| *name == resource).is_some_and(|(_, size)| size.parse() == Ok(0_u32))
+        sizes
+            .rfind(|(name, _)| *name == resource)
+            .is_some_and(|(_, size)| size.parse() == Ok(0_u32))
     }
 }
 

@@ -84,7 +84,11 @@ impl IpRange {
     /// Returns the address at `offset` from the base.
     pub fn nth(&self, offset: u128) -> IpAddr {
         let n = self.base + offset;
-        if self.v6 { IpAddr::V6(n.into()) } else { IpAddr::V4((n as u32).into()) }
+        if self.v6 {
+            IpAddr::V6(n.into())
+        } else {
+            IpAddr::V4((n as u32).into())
+        }
     }
 
     /// Whether the address is in the range and is neither the network address nor the IPv4 broadcast address.
@@ -119,7 +123,11 @@ impl From<IpAddr> for IpRange {
     /// Returns the range of only this address.
     fn from(address: IpAddr) -> Self {
         let v6 = address.is_ipv6();
-        IpRange { base: to_number(address), prefix: if v6 { 128 } else { 32 }, v6 }
+        IpRange {
+            base: to_number(address),
+            prefix: if v6 { 128 } else { 32 },
+            v6,
+        }
     }
 }
 
@@ -156,7 +164,11 @@ impl PortRange {
         } else {
             PortRange { first: port(text)?, last: port(text)? }
         };
-        if range.first == 0 || range.first > range.last { Err(bad()) } else { Ok(range) }
+        if range.first == 0 || range.first > range.last {
+            Err(bad())
+        } else {
+            Ok(range)
+        }
     }
 
     pub fn contains(&self, port: i64) -> bool {

@@ -113,7 +113,9 @@ impl RuntimeConfig {
         let mut errors: Vec<_> = unknown
             .map(|key| format!("--runtime-config has no effect for {key}: the group or version is unknown"))
             .collect();
-        let deciding = [FLOW_CONTROL, GA, ALL].into_iter().find_map(|key| self.settings.get_key_value(key));
+        let deciding = [FLOW_CONTROL, GA, ALL]
+            .into_iter()
+            .find_map(|key| self.settings.get_key_value(key));
         if let Some((key, false)) = deciding.filter(|_| has_priority_and_fairness) {
             errors.push(format!("--runtime-config={key}=false conflicts with --enable-priority-and-fairness=true"));
         }
@@ -137,7 +139,9 @@ fn has_known_version(key: &str) -> bool {
     let version = parts.next().unwrap_or_default();
     [ALL, GA, BETA, ALPHA].contains(&key)
         || is_served(&format!("{group}/{version}"))
-        || OTHER_VERSIONS.iter().any(|(other, versions)| *other == group && versions.contains(&version))
+        || OTHER_VERSIONS
+            .iter()
+            .any(|(other, versions)| *other == group && versions.contains(&version))
 }
 
 /// A key without a value is on, and the core group may lack its prefix `api/`.
@@ -147,7 +151,11 @@ fn parse_setting(setting: &str) -> Result<(String, bool), String> {
     let value = value.trim();
     let enabled = if value.is_empty() { Some(true) } else { parse_bool(value) };
     let enabled = enabled.ok_or_else(|| format!("the value of {key} is neither true nor false"))?;
-    let key = if key == "v1" || key.starts_with("v1/") { format!("api/{key}") } else { key.to_owned() };
+    let key = if key == "v1" || key.starts_with("v1/") {
+        format!("api/{key}")
+    } else {
+        key.to_owned()
+    };
     match key.split('/').count() {
         2 | 3 if key == key.to_lowercase() => Ok((key, enabled)),
         _ => Err(format!("{key} is not of the form group/version or group/version/resource, in lower case")),
@@ -176,7 +184,9 @@ fn stage_key(descriptor: &ResourceDescriptor) -> &'static str {
 fn problem(key: &str, features: Features) -> Option<String> {
     let release = features.release();
     let existing = descriptors().filter(|descriptor| descriptor.exists_in(release));
-    let covered: Vec<_> = existing.filter(|descriptor| keys(descriptor).iter().any(|own| own == key)).collect();
+    let covered: Vec<_> = existing
+        .filter(|descriptor| keys(descriptor).iter().any(|own| own == key))
+        .collect();
     if covered.iter().any(|descriptor| descriptor.is_available(features)) {
         return None;
     }

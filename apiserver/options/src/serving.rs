@@ -139,7 +139,10 @@ mod tests {
             assert!(message.contains(want), "{message}");
         }
         let directives = ["max-age=31536000", "includeSubDomains"].map(str::to_owned).to_vec();
-        let options = ServingOptions { strict_transport_security_directives: directives, ..ServingOptions::default() };
+        let options = ServingOptions {
+            strict_transport_security_directives: directives,
+            ..ServingOptions::default()
+        };
         assert_eq!(options.strict_transport_security().unwrap().unwrap(), "max-age=31536000; includeSubDomains");
     }
 }

@@ -15,7 +15,11 @@ impl Config {
         let mut errors = [self.overridden_flags(), self.service_account_errors()].concat();
         errors.extend(self.authentication_errors(features).into_iter().flatten().map(str::to_owned));
         errors.extend(self.advertised_address_error());
-        errors.extend(self.apis().unwrap_or_default().tolerated_errors(self.enable_priority_and_fairness));
+        errors.extend(
+            self.apis()
+                .unwrap_or_default()
+                .tolerated_errors(self.enable_priority_and_fairness),
+        );
         errors.extend(self.gates().unwrap_or_default().tolerated_errors(features.release()));
         let suites = &self.serving.tls_cipher_suites;
         let allows_http2 = suites.is_empty() || suites.iter().any(|suite| HTTP2_SUITES.contains(&suite.as_str()));
@@ -42,7 +46,9 @@ impl Config {
             _ => None,
         };
         let given = self.observability.process.given_flags.iter();
-        given.filter_map(|flag| Some(format!("--{flag} has no effect {}", reason(flag)?))).collect()
+        given
+            .filter_map(|flag| Some(format!("--{flag} has no effect {}", reason(flag)?)))
+            .collect()
     }
 
     fn authentication_errors(&self, features: Features) -> [Option<&'static str>; 4] {
@@ -91,7 +97,11 @@ impl Config {
     /// Checks an address that the flags name. [`Config::advertised_address_problem`] covers one that is chosen.
     fn advertised_address_error(&self) -> Option<String> {
         let bound = Some(self.bind_address).filter(|address| !address.is_loopback());
-        let mut named = self.advertise_address.into_iter().chain(bound).map(|address| address.to_canonical());
+        let mut named = self
+            .advertise_address
+            .into_iter()
+            .chain(bound)
+            .map(|address| address.to_canonical());
         let address = named.find(|address| !address.is_unspecified())?;
         let is_published = self.endpoint_reconciler_type != EndpointReconciler::None;
         (is_published && address.is_ipv6() != self.is_service_ipv6()).then(|| {

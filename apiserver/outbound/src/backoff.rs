@@ -14,7 +14,11 @@ pub struct Backoff {
 
 impl Default for Backoff {
     fn default() -> Self {
-        Backoff { initial_delay: Duration::from_millis(500), factor: 1.5, attempts: 5 }
+        Backoff {
+            initial_delay: Duration::from_millis(500),
+            factor: 1.5,
+            attempts: 5,
+        }
     }
 }
 

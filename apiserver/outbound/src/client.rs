@@ -59,7 +59,13 @@ pub struct Endpoint {
 
 impl Endpoint {
     pub fn new(url: Uri, timeout: Duration) -> Self {
-        Endpoint { url, host: None, headers: HeaderMap::new(), timeout, response_bytes_max: RESPONSE_BYTES_MAX }
+        Endpoint {
+            url,
+            host: None,
+            headers: HeaderMap::new(),
+            timeout,
+            response_bytes_max: RESPONSE_BYTES_MAX,
+        }
     }
 }
 
@@ -128,7 +134,13 @@ impl Client {
         }
         let transport = Transport::new(source, server_name, proxies, route);
         let base = parse_base_url(&kubeconfig.url())?;
-        Ok(Client { transport: Arc::new(transport), queue: Arc::default(), base, credentials, headers })
+        Ok(Client {
+            transport: Arc::new(transport),
+            queue: Arc::default(),
+            base,
+            credentials,
+            headers,
+        })
     }
 
     /// Creates a client for `server` (`https://host:port/path`). Its certificate is verified against `roots`, or not at
@@ -160,7 +172,9 @@ impl Client {
         backoff: Backoff,
     ) -> Result<Value, GuardError<CallError>> {
         let endpoint = Endpoint::new(self.base.clone(), timeout);
-        let response = self.post_in_task(owner, move || Ok(endpoint), review.to_string().into(), backoff).await?;
+        let response = self
+            .post_in_task(owner, move || Ok(endpoint), review.to_string().into(), backoff)
+            .await?;
         Ok(document::review_status(review, document::parse_review(&response)?)?)
     }
 
@@ -237,7 +251,10 @@ impl Client {
     pub async fn deliver(&self, body: Bytes, timeout: Duration) -> Result<(), CallError> {
         // Some servers echo what they receive.
         let response_bytes_max = RESPONSE_BYTES_MAX + body.len();
-        let endpoint = Endpoint { response_bytes_max, ..Endpoint::new(self.base.clone(), timeout) };
+        let endpoint = Endpoint {
+            response_bytes_max,
+            ..Endpoint::new(self.base.clone(), timeout)
+        };
         let _slot = self.queue.acquire(OWN_CALLS).await?;
         self.post_once(&endpoint, body, Redirects::KeepingBody).await.map(drop)
     }
@@ -248,13 +265,20 @@ impl Client {
         body: Bytes,
         redirects: Redirects,
     ) -> Result<Response<Bytes>, CallError> {
-        let endpoint = Endpoint { url: without_trailing_slash(&endpoint.url), ..endpoint.clone() };
-        error_for_status(self.call_with_redirects(Method::POST, endpoint, HeaderMap::new(), body, redirects).await?)
+        let endpoint = Endpoint {
+            url: without_trailing_slash(&endpoint.url),
+            ..endpoint.clone()
+        };
+        error_for_status(
+            self.call_with_redirects(Method::POST, endpoint, HeaderMap::new(), body, redirects)
+                .await?,
+        )
     }
 
     /// GETs the server's URL.
     pub async fn get(&self, timeout: Duration) -> Result<Bytes, CallError> {
-        self.get_with_redirects(OWN_CALLS, self.base.clone(), HeaderMap::new(), timeout).await
+        self.get_with_redirects(OWN_CALLS, self.base.clone(), HeaderMap::new(), timeout)
+            .await
     }
 
     /// GETs any HTTPS URL, using the client's CAs but not its credentials.
@@ -269,7 +293,9 @@ impl Client {
         if let Some(token) = bearer {
             headers.insert(AUTHORIZATION, sensitive_header(format!("Bearer {token}")).map_err(transport_error)?);
         }
-        self.without_credentials().get_with_redirects(owner, https_url(url)?, headers, timeout).await
+        self.without_credentials()
+            .get_with_redirects(owner, https_url(url)?, headers, timeout)
+            .await
     }
 
     /// Like [`Client::get_url`], for a JSON object. The names of its members are returned in lower case.
@@ -278,7 +304,11 @@ impl Client {
     }
 
     fn without_credentials(&self) -> Client {
-        Client { credentials: Credentials::None, headers: HeaderMap::new(), ..self.clone() }
+        Client {
+            credentials: Credentials::None,
+            headers: HeaderMap::new(),
+            ..self.clone()
+        }
     }
 
     /// GETs a document, following redirects to HTTPS URLs. Credentials are not sent to other hosts.
@@ -307,7 +337,9 @@ impl Client {
         let mut anonymous: Option<Client> = None;
         for _ in 0..=REDIRECTS_MAX {
             let client = anonymous.as_ref().unwrap_or(self);
-            let response = client.exchange(method.clone(), &endpoint, headers.clone(), body.clone()).await?;
+            let response = client
+                .exchange(method.clone(), &endpoint, headers.clone(), body.clone())
+                .await?;
             let keeps_body = redirect::keeps_body(response.status());
             let location = redirect_target(&response).filter(|_| keeps_body || redirects != Redirects::KeepingBody);
             let Some(location) = location else { return Ok(response) };
@@ -350,7 +382,11 @@ impl Client {
         body: Bytes,
     ) -> Result<Response<Bytes>, CallError> {
         const JSON: HeaderValue = HeaderValue::from_static("application/json");
-        if headers.entry(ACCEPT).or_insert(HeaderValue::from_static("application/json, */*")).is_empty() {
+        if headers
+            .entry(ACCEPT)
+            .or_insert(HeaderValue::from_static("application/json, */*"))
+            .is_empty()
+        {
             headers.remove(ACCEPT);
         }
         if !body.is_empty() {
@@ -365,16 +401,19 @@ impl Client {
         *request.headers_mut() = headers;
         let exchange = async {
             let (parts, body) = self.send_buffered(request).await?.into_parts();
-            let body = Limited::new(body, endpoint.response_bytes_max).collect().await.map_err(|error| {
-                match error.is::<http_body_util::LengthLimitError>() {
+            let body = Limited::new(body, endpoint.response_bytes_max)
+                .collect()
+                .await
+                .map_err(|error| match error.is::<http_body_util::LengthLimitError>() {
                     true => CallError::too_long(endpoint.response_bytes_max),
                     false => CallError::from_connection_error(&*error, &endpoint.url),
-                }
-            })?;
+                })?;
             let body = document::decompress(&parts.headers, body.to_bytes(), endpoint.response_bytes_max)?;
             Ok(Response::from_parts(parts, body))
         };
-        tokio::time::timeout(endpoint.timeout, exchange).await.map_err(|_| CallError::Timeout(endpoint.timeout))?
+        tokio::time::timeout(endpoint.timeout, exchange)
+            .await
+            .map_err(|_| CallError::Timeout(endpoint.timeout))?
     }
 
     /// Sends a request with the client's credentials and streams the response. The caller must limit time and size.
@@ -391,7 +430,10 @@ impl Client {
         Box::pin(async move {
             let mut retries = 0;
             loop {
-                match self.send(request.clone().map(|body| Full::new(body).map_err(Into::into).boxed_unsync())).await {
+                match self
+                    .send(request.clone().map(|body| Full::new(body).map_err(Into::into).boxed_unsync()))
+                    .await
+                {
                     Err(CallError::NotProcessed(_)) if retries < RETRIES_MAX => retries += 1,
                     result => return result,
                 }
@@ -407,10 +449,19 @@ impl Client {
         let headers = request.headers_mut();
         headers.extend(self.headers.clone());
         headers.extend(authorization.map(|value| (AUTHORIZATION, value)));
-        headers.extend(self.transport.proxies.authorization(&url).map(|value| (PROXY_AUTHORIZATION, value)));
+        headers.extend(
+            self.transport
+                .proxies
+                .authorization(&url)
+                .map(|value| (PROXY_AUTHORIZATION, value)),
+        );
         let connections = self
             .transport
-            .connections(exec_credentials.as_ref().and_then(|exec_credentials| exec_credentials.identity.as_ref()))
+            .connections(
+                exec_credentials
+                    .as_ref()
+                    .and_then(|exec_credentials| exec_credentials.identity.as_ref()),
+            )
             .map_err(transport_error)?;
         let pool = match () {
             () if headers.contains_key(UPGRADE) => &connections.upgrades,
@@ -436,7 +487,10 @@ impl Client {
     /// The `host` of the client's metrics. It is the configured host rather than the dialed one, because pod and node
     /// addresses are unbounded.
     pub fn host_label(&self) -> &str {
-        self.base.authority().and_then(|authority| authority.as_str().rsplit('@').next()).unwrap_or_default()
+        self.base
+            .authority()
+            .and_then(|authority| authority.as_str().rsplit('@').next())
+            .unwrap_or_default()
     }
 
     fn record_metrics(&self, method: &Method, code: Option<StatusCode>, elapsed: Duration) {
@@ -511,6 +565,9 @@ fn https_url(text: &str) -> Result<Uri, CallError> {
 fn without_trailing_slash(url: &Uri) -> Uri {
     let path = clean_path(url.path().trim_end_matches('/'));
     let mut parts = url.clone().into_parts();
-    parts.path_and_query = url.query().map_or_else(|| path.parse(), |query| format!("{path}?{query}").parse()).ok();
+    parts.path_and_query = url
+        .query()
+        .map_or_else(|| path.parse(), |query| format!("{path}?{query}").parse())
+        .ok();
     Uri::from_parts(parts).unwrap_or_else(|_| url.clone())
 }

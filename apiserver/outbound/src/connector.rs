@@ -34,7 +34,13 @@ impl Connector {
         let tcp = tcp_connector(route);
         let tunnel = route.network.and_then(egress::tunnel);
         let proxy = HttpsConnectorBuilder::new().with_tls_config(tls).https_or_http().enable_http1();
-        Connector { proxy: proxy.wrap_connector(tcp.clone()), tcp, timeout: route.connect_timeout, proxies, tunnel }
+        Connector {
+            proxy: proxy.wrap_connector(tcp.clone()),
+            tcp,
+            timeout: route.connect_timeout,
+            proxies,
+            tunnel,
+        }
     }
 }
 

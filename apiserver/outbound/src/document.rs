@@ -13,14 +13,20 @@ use crate::error::CallError;
 
 /// Undoes a `Content-Encoding` of gzip. The result may be at most `bytes_max` long.
 pub fn decompress(headers: &HeaderMap, body: Bytes, bytes_max: usize) -> Result<Bytes, CallError> {
-    let is_gzip = headers.get(CONTENT_ENCODING).is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"gzip"));
+    let is_gzip = headers
+        .get(CONTENT_ENCODING)
+        .is_some_and(|coding| coding.as_bytes().eq_ignore_ascii_case(b"gzip"));
     if !is_gzip || body.is_empty() {
         return Ok(body);
     }
     let mut plain = Vec::new();
     let read = MultiGzDecoder::new(&*body).take(bytes_max as u64 + 1).read_to_end(&mut plain);
     read.map_err(|error| CallError::BadResponse(format!("gzip: {error}")))?;
-    if plain.len() > bytes_max { Err(CallError::too_long(bytes_max)) } else { Ok(plain.into()) }
+    if plain.len() > bytes_max {
+        Err(CallError::too_long(bytes_max))
+    } else {
+        Ok(plain.into())
+    }
 }
 
 /// Parses a webhook's response, whatever its `Content-Type`. A body that does not start with `{` is YAML, which also
@@ -28,7 +34,10 @@ pub fn decompress(headers: &HeaderMap, body: Bytes, bytes_max: usize) -> Result<
 pub fn parse_review(response: &Response<Bytes>) -> Result<Value, CallError> {
     let body = response.body();
     if body.is_empty() {
-        let content_type = response.headers().get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok());
+        let content_type = response
+            .headers()
+            .get(CONTENT_TYPE)
+            .and_then(|content_type| content_type.to_str().ok());
         return Err(CallError::BadResponse(format!(
             "0-length response with status code: {} and content type: {}",
             response.status().as_u16(),
@@ -60,12 +69,17 @@ pub fn review_status(review: &Value, mut response: Value) -> Result<Value, CallE
     let text = |key| review.get(key).and_then(Value::as_str).unwrap_or_default();
     let group = text("apiVersion").split('/').next().unwrap_or_default();
     let kind = text("kind");
-    if response["kind"].as_str().is_some_and(|received| !received.is_empty() && received != kind) {
+    if response["kind"]
+        .as_str()
+        .is_some_and(|received| !received.is_empty() && received != kind)
+    {
         return Err(CallError::BadResponse(format!("the response is not of kind {kind}")));
     }
     let status = response["status"].take();
     // All versions of a review have the same status. The catalog lacks ImageReview, which is alpha.
-    let Some(schema) = catalog().kind(group, "v1", kind) else { return Ok(status) };
+    let Some(schema) = catalog().kind(group, "v1", kind) else {
+        return Ok(status);
+    };
     let decoded = codec::decode_value(&json!({"status": status}), &schema);
     Ok(decoded.map_err(|error| CallError::BadResponse(error.to_string()))?.value["status"].take())
 }
@@ -76,7 +90,10 @@ pub fn parse_case_insensitive(json: &[u8]) -> Result<Value, CallError> {
         Value::Object(members) => members,
         _ => Map::new(),
     };
-    Ok(members.into_iter().map(|(name, value)| (name.to_ascii_lowercase(), value)).collect())
+    Ok(members
+        .into_iter()
+        .map(|(name, value)| (name.to_ascii_lowercase(), value))
+        .collect())
 }
 
 #[cfg(test)]

@@ -49,11 +49,19 @@ impl ConnectProxy {
         let field = |name: &str| tls[name].as_str().filter(|text| !text.is_empty());
 
         let ca = field("caBundle").map(|path| Pem::File(PathBuf::from(path)));
-        let pair = field("clientCert").zip(field("clientKey")).map(|(cert, key)| KeyPair::from_files(cert, key));
+        let pair = field("clientCert")
+            .zip(field("clientKey"))
+            .map(|(cert, key)| KeyPair::from_files(cert, key));
         let certificates = TrustSource::verifying(ca.as_ref())?.presenting(pair.as_ref())?;
 
-        let server_name = field("tlsServerName").map(|name| ServerName::try_from(name.to_owned())).transpose();
-        Ok(ConnectProxy { url: url.parse()?, certificates, server_name: server_name.context("tlsServerName")? })
+        let server_name = field("tlsServerName")
+            .map(|name| ServerName::try_from(name.to_owned()))
+            .transpose();
+        Ok(ConnectProxy {
+            url: url.parse()?,
+            certificates,
+            server_name: server_name.context("tlsServerName")?,
+        })
     }
 
     async fn dial(&self, to: Uri) -> Result<Stream, BoxError> {
@@ -72,7 +80,9 @@ static TUNNELS: OnceLock<Vec<(Network, Tunnel)>> = OnceLock::new();
 
 /// Loads the configuration file. Call once, before any client is created.
 pub fn configure(path: &Path) -> anyhow::Result<()> {
-    TUNNELS.set(load(path)?).map_err(|_| anyhow!("egress selector is already configured"))
+    TUNNELS
+        .set(load(path)?)
+        .map_err(|_| anyhow!("egress selector is already configured"))
 }
 
 /// Fails if [`configure`] would refuse the file.
@@ -88,11 +98,17 @@ fn load(path: &Path) -> anyhow::Result<Vec<(Network, Tunnel)>> {
 /// [`configure`].
 pub fn isolate() -> anyhow::Result<()> {
     let closed = [Network::ControlPlane, Network::Cluster].map(|network| (network, Tunnel::Closed));
-    TUNNELS.set(closed.into()).map_err(|_| anyhow!("egress selector is already configured"))
+    TUNNELS
+        .set(closed.into())
+        .map_err(|_| anyhow!("egress selector is already configured"))
 }
 
 pub(crate) fn tunnel(network: Network) -> Option<Tunnel> {
-    TUNNELS.get()?.iter().find(|(configured, _)| *configured == network).map(|(_, tunnel)| tunnel.clone())
+    TUNNELS
+        .get()?
+        .iter()
+        .find(|(configured, _)| *configured == network)
+        .map(|(_, tunnel)| tunnel.clone())
 }
 
 /// Returns a plaintext gRPC channel to `url` on the control plane network. It connects lazily, and reconnects after
@@ -147,7 +163,9 @@ fn shape() -> Value {
 
 /// Returns the errors that release 0.3 has accepted. Upstream: `ValidateEgressSelectorConfiguration`.
 fn tolerated_errors(file: configuration::File) -> Vec<String> {
-    let Ok((document, duplicates)) = file.decode::<Value>() else { return Vec::new() };
+    let Ok((document, duplicates)) = file.decode::<Value>() else {
+        return Vec::new();
+    };
     let mut errors: Vec<String> = duplicates.iter().map(ToString::to_string).collect();
     let Ignored { unknown, mistyped } = Ignored::find(&document, &shape());
     errors.extend(unknown.iter().map(|(path, _)| format!("the unknown field {path} is ignored")));
@@ -210,7 +228,12 @@ impl Tunnel {
                     let socket = socket.clone();
                     async { UnixStream::connect(socket).await.map(TokioIo::new) }
                 });
-                Stream::new(Connect::new(Uri::from_static("http://localhost"), connector).oneshot(to).await?, false)
+                Stream::new(
+                    Connect::new(Uri::from_static("http://localhost"), connector)
+                        .oneshot(to)
+                        .await?,
+                    false,
+                )
             }
             Tunnel::Konnectivity(socket) => {
                 let address = to.authority().map(ToString::to_string).unwrap_or_default();

@@ -92,7 +92,11 @@ impl CallError {
         let address = to.authority().map_or("", |authority| authority.as_str());
         let mut innermost = error;
         for cause in std::iter::successors(Some(error), |cause| (*cause).source()) {
-            if cause.downcast_ref().and_then(io::Error::raw_os_error).is_some_and(|code| NO_FILES.contains(&code)) {
+            if cause
+                .downcast_ref()
+                .and_then(io::Error::raw_os_error)
+                .is_some_and(|code| NO_FILES.contains(&code))
+            {
                 return CallError::NotSent("too many open files");
             }
             if cause.downcast_ref().is_some_and(is_not_processed)
@@ -132,8 +136,11 @@ impl CallError {
         let is_text = header(http::header::CONTENT_TYPE).is_none_or(|content_type| content_type.starts_with("text/"));
         let code = response.status();
         let body = response.body();
-        let quoted =
-            if is_text { String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)]) } else { "unknown".into() };
+        let quoted = if is_text {
+            String::from_utf8_lossy(&body[..body.len().min(QUOTED_BYTES_MAX)])
+        } else {
+            "unknown".into()
+        };
         let status: Value = serde_json::from_slice(body).unwrap_or_default();
         let text = match status["message"].as_str() {
             Some(message) => message.chars().take(QUOTED_BYTES_MAX).collect(),
@@ -157,13 +164,19 @@ impl From<CallError> for GuardError<CallError> {
 
 /// Only the streams above the last ID of a GOAWAY get it as their error.
 fn is_not_processed(error: &h2::Error) -> bool {
-    let reason = if error.is_go_away() { h2::Reason::NO_ERROR } else { h2::Reason::REFUSED_STREAM };
+    let reason = if error.is_go_away() {
+        h2::Reason::NO_ERROR
+    } else {
+        h2::Reason::REFUSED_STREAM
+    };
     error.is_remote() && error.reason() == Some(reason)
 }
 
 /// Returns the certificate verification failure in `error`, if any.
 fn certificate_error(error: &(dyn Error + 'static)) -> Option<String> {
-    let rustls::Error::InvalidCertificate(failure) = error.downcast_ref()? else { return None };
+    let rustls::Error::InvalidCertificate(failure) = error.downcast_ref()? else {
+        return None;
+    };
     let reason = match failure {
         CertificateError::Other(reason) => &reason.to_string(),
         CertificateError::UnknownIssuer | CertificateError::BadSignature => {

@@ -64,8 +64,13 @@ impl ExecConfig {
         directory: &std::path::Path,
         cluster: impl FnOnce() -> Value,
     ) -> anyhow::Result<Self> {
-        let (file, unknown) = configuration::File::from(exec.clone()).decode::<RawExecConfig>().context("exec")?;
-        let version = file.api_version.strip_prefix(GROUP).filter(|version| matches!(*version, "v1" | "v1beta1"));
+        let (file, unknown) = configuration::File::from(exec.clone())
+            .decode::<RawExecConfig>()
+            .context("exec")?;
+        let version = file
+            .api_version
+            .strip_prefix(GROUP)
+            .filter(|version| matches!(*version, "v1" | "v1beta1"));
         let Some(version) = version else {
             bail!("exec plugin: invalid apiVersion {:?}", file.api_version);
         };
@@ -103,11 +108,21 @@ impl ExecConfig {
             request["spec"]["cluster"] = cluster.clone();
         }
         let mut command = Command::new(&self.command);
-        command.args(&self.arguments).envs(self.environment.iter().cloned()).env(EXEC_INFO_ENV, request.to_string());
+        command
+            .args(&self.arguments)
+            .envs(self.environment.iter().cloned())
+            .env(EXEC_INFO_ENV, request.to_string());
         // The plugin's stderr goes to this server's log.
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit()).kill_on_drop(true);
+        command
+            .stdin(Stdio::null())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::inherit())
+            .kill_on_drop(true);
         let name = self.command.display();
-        let output = command.output().await.with_context(|| format!("exec: executable {name} cannot run"))?;
+        let output = command
+            .output()
+            .await
+            .with_context(|| format!("exec: executable {name} cannot run"))?;
         if !output.status.success() {
             bail!("exec: executable {name} failed with {}", output.status);
         }
@@ -165,7 +180,10 @@ impl Plugin {
 
     pub async fn credentials(&self) -> anyhow::Result<Arc<Credentials>> {
         let mut current = self.current.lock().await;
-        if let Some(valid) = current.as_ref().filter(|c| c.expires.is_none_or(|expires_at| unix_now() <= expires_at)) {
+        if let Some(valid) = current
+            .as_ref()
+            .filter(|c| c.expires.is_none_or(|expires_at| unix_now() <= expires_at))
+        {
             return Ok(valid.clone());
         }
         let new = Arc::new(self.exec.run().await?);
@@ -255,7 +273,12 @@ mod tests {
             let message = with_causes(&exec(&script, json!({})).unwrap().run().await.err().unwrap());
             assert!(message.contains(expected), "{script}: {message}");
         }
-        let missing = exec("", json!({"command": "/no/such/program"})).unwrap().run().await.err().unwrap();
+        let missing = exec("", json!({"command": "/no/such/program"}))
+            .unwrap()
+            .run()
+            .await
+            .err()
+            .unwrap();
         assert!(missing.to_string().contains("/no/such/program cannot run"), "{missing}");
     }
 

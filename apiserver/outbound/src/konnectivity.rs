@@ -24,8 +24,18 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Opens a connection to `address` (`host:port`) through the server at `socket`.
 pub async fn dial(socket: &str, address: String) -> Result<DuplexStream, BoxError> {
     let (sender, queued) = mpsc::channel(PACKETS_QUEUED_MAX);
-    let dial = Dial { protocol: "tcp".to_owned(), address, attempt: rand::random_range(1..i64::MAX) };
-    sender.send(Packet { kind: Kind::Dial.into(), dial: Some(dial), ..Packet::default() }).await?;
+    let dial = Dial {
+        protocol: "tcp".to_owned(),
+        address,
+        attempt: rand::random_range(1..i64::MAX),
+    };
+    sender
+        .send(Packet {
+            kind: Kind::Dial.into(),
+            dial: Some(dial),
+            ..Packet::default()
+        })
+        .await?;
     let mut server = ProxyServiceClient::new(crate::unix::channel(socket));
     let mut received = server.proxy(ReceiverStream::new(queued)).await?.into_inner();
     let dialed = received
@@ -47,10 +57,17 @@ async fn relay(stream: DuplexStream, connection: i64, sender: mpsc::Sender<Packe
         let mut buffer = vec![0; BUFFER_BYTES];
         while let Ok(count @ 1..) = reader.read(&mut buffer).await {
             let data = Some(Data { connection, bytes: buffer[..count].to_vec() });
-            sender.send(Packet { kind: Kind::Data.into(), data, ..Packet::default() }).await.ok()?;
+            sender
+                .send(Packet { kind: Kind::Data.into(), data, ..Packet::default() })
+                .await
+                .ok()?;
         }
         sender
-            .send(Packet { kind: Kind::Close.into(), close: Some(Close { connection }), ..Packet::default() })
+            .send(Packet {
+                kind: Kind::Close.into(),
+                close: Some(Close { connection }),
+                ..Packet::default()
+            })
             .await
             .ok()?;
         tokio::time::sleep(CLOSE_TIMEOUT).await;

@@ -165,7 +165,9 @@ fn string_field<'a>(value: &'a Value, key: &str) -> Option<&'a str> {
 fn named_entry<'a>(document: &'a Value, list: &str, field: &str, name: &str) -> anyhow::Result<&'a Value> {
     let entries = document[list].as_array().map(Vec::as_slice).unwrap_or_default();
     let entry = entries.iter().find(|e| e["name"].as_str() == Some(name));
-    entry.map(|e| &e[field]).with_context(|| format!("{field} {name:?} does not exist"))
+    entry
+        .map(|e| &e[field])
+        .with_context(|| format!("{field} {name:?} does not exist"))
 }
 
 /// Builds the cluster information that is passed to an exec plugin.
@@ -220,7 +222,9 @@ fn read_pem(pem: &Pem) -> Option<Vec<u8>> {
 fn pem_field(value: &Value, key: &str, directory: &Path) -> anyhow::Result<Option<Pem>> {
     let inline = format!("{key}-data");
     if let Some(data) = string_field(value, &inline) {
-        return decode_base64(data).map(|pem| Some(Pem::Text(to_utf8_bytes(&pem).into_owned()))).context(inline);
+        return decode_base64(data)
+            .map(|pem| Some(Pem::Text(to_utf8_bytes(&pem).into_owned())))
+            .context(inline);
     }
     Ok(string_field(value, key).map(|file| Pem::File(directory.join(file))))
 }
@@ -254,7 +258,9 @@ impl HostCredentials {
             let name = string_field(entry, "name").unwrap_or_default();
             let user = Kubeconfig::from_entries(name, &Value::Null, &entry["user"], directory)?;
             // As upstream, a missing file fails only the calls that need it.
-            users.identities.extend(user.client_certificate.as_ref().and_then(|pair| pair.load().ok()));
+            users
+                .identities
+                .extend(user.client_certificate.as_ref().and_then(|pair| pair.load().ok()));
             users.by_host.insert(name.to_owned(), user);
         }
         let entries = document["users"].as_array().into_iter().flatten();
@@ -272,6 +278,11 @@ impl HostCredentials {
             names.extend(exact.match_indices('.').map(|(dot, _)| format!("*{}", &exact[dot..])));
         }
         names.push("*".to_owned());
-        names.iter().chain(&self.fallback).find_map(|name| self.by_host.get(name)).cloned().unwrap_or_default()
+        names
+            .iter()
+            .chain(&self.fallback)
+            .find_map(|name| self.by_host.get(name))
+            .cloned()
+            .unwrap_or_default()
     }
 }

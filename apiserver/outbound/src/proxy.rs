@@ -40,7 +40,10 @@ impl Proxy {
         if scheme.starts_with("socks") && uri.port().is_none() {
             uri = format!("{scheme}://{host}:1080").parse().map_err(|_| ProxyError::Malformed)?;
         }
-        Ok(Proxy { uri, credentials: (!user_info.is_empty()).then_some(credentials) })
+        Ok(Proxy {
+            uri,
+            credentials: (!user_info.is_empty()).then_some(credentials),
+        })
     }
 
     pub fn is_socks(&self) -> bool {
@@ -79,7 +82,9 @@ impl Proxies {
 
     fn from_variables(ProxyVariables { http, https, no_proxy }: ProxyVariables) -> Self {
         let [http, https] = [("HTTP_PROXY", http), ("HTTPS_PROXY", https)].map(|(variable, url)| {
-            Proxy::parse(&url?).inspect_err(|error| tracing::error!(variable, %error, "proxy is not used")).ok()
+            Proxy::parse(&url?)
+                .inspect_err(|error| tracing::error!(variable, %error, "proxy is not used"))
+                .ok()
         });
         Proxies(Arc::new(ByScheme { http, https, no_proxy: Some(no_proxy) }))
     }
@@ -95,10 +100,16 @@ impl Proxies {
     }
 
     pub fn proxy_for(&self, to: &Uri) -> Option<&Proxy> {
-        let (proxy, port) = if to.scheme_str() == Some("http") { (&self.0.http, 80) } else { (&self.0.https, 443) };
+        let (proxy, port) = if to.scheme_str() == Some("http") {
+            (&self.0.http, 80)
+        } else {
+            (&self.0.https, 443)
+        };
         let host = to.host().unwrap_or_default();
         let port = to.port_u16().unwrap_or(port);
-        proxy.as_ref().filter(|_| !self.0.no_proxy.as_ref().is_some_and(|no_proxy| no_proxy.contains(host, port)))
+        proxy
+            .as_ref()
+            .filter(|_| !self.0.no_proxy.as_ref().is_some_and(|no_proxy| no_proxy.contains(host, port)))
     }
 
     /// Returns the `Proxy-Authorization` header for plain HTTP requests, which the proxy forwards without a tunnel.

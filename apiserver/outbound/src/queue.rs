@@ -49,7 +49,10 @@ struct PendingCall<'a> {
 
 impl Default for CallQueue {
     fn default() -> Self {
-        CallQueue { in_flight: Semaphore::new(IN_FLIGHT_MAX), pending: Mutex::default() }
+        CallQueue {
+            in_flight: Semaphore::new(IN_FLIGHT_MAX),
+            pending: Mutex::default(),
+        }
     }
 }
 
@@ -69,7 +72,10 @@ impl CallQueue {
             return None;
         }
         pending.total += 1;
-        let first_call = || Owner { pending: 0, in_flight: Arc::new(Semaphore::new(OWNER_IN_FLIGHT_MAX)) };
+        let first_call = || Owner {
+            pending: 0,
+            in_flight: Arc::new(Semaphore::new(OWNER_IN_FLIGHT_MAX)),
+        };
         let own = pending.owners.entry(owner.to_owned()).or_insert_with(first_call);
         own.pending += 1;
         Some((PendingCall { queue: self, owner }, own.in_flight.clone()))
@@ -102,8 +108,10 @@ mod tests {
     fn burst<'a>(queue: &'a CallQueue, owner: &'a str) -> ((usize, usize), impl Sized + use<'a>) {
         let mut calls: Vec<_> = (0..PENDING_MAX).map(|_| maybe_done(Box::pin(queue.acquire(owner)))).collect();
         let mut context = Context::from_waker(Waker::noop());
-        let waiting =
-            calls.iter_mut().filter_map(|call| call.poll_unpin(&mut context).is_pending().then_some(())).count();
+        let waiting = calls
+            .iter_mut()
+            .filter_map(|call| call.poll_unpin(&mut context).is_pending().then_some(()))
+            .count();
         ((calls.iter().filter(|call| matches!(call, MaybeDone::Done(Ok(_)))).count(), waiting), calls)
     }
 

@@ -21,7 +21,12 @@ pub enum Redirects {
 
 /// Returns the `Location` of a redirect response.
 pub fn redirect_target<B>(response: &Response<B>) -> Option<&str> {
-    response.headers().get(LOCATION).filter(|_| response.status().is_redirection())?.to_str().ok()
+    response
+        .headers()
+        .get(LOCATION)
+        .filter(|_| response.status().is_redirection())?
+        .to_str()
+        .ok()
 }
 
 /// Whether a redirect repeats the request. The others turn it into a GET.
@@ -38,13 +43,20 @@ pub fn resolve(from: &Uri, host: Option<&str>, location: &str) -> Result<Uri, Ca
     let default_port = if from.scheme_str() == Some("http") { 80 } else { 443 };
     let server = |name: &Authority| (name.host().to_ascii_lowercase(), name.port_u16().unwrap_or(default_port));
     let names = [from.authority().cloned(), host.and_then(|host| host.parse().ok())];
-    let is_own_name = names.iter().flatten().any(|name| Some(server(name)) == next.authority().map(server));
+    let is_own_name = names
+        .iter()
+        .flatten()
+        .any(|name| Some(server(name)) == next.authority().map(server));
     if is_own_name && next.scheme() == from.scheme() {
         let mut parts = next.into_parts();
         parts.authority = from.authority().cloned();
         return Uri::from_parts(parts).map_err(|_| not_https());
     }
-    if next.scheme_str() == Some("https") { Ok(next) } else { Err(not_https()) }
+    if next.scheme_str() == Some("https") {
+        Ok(next)
+    } else {
+        Err(not_https())
+    }
 }
 
 /// Resolves a URL reference (RFC 3986, section 5.2).
@@ -79,7 +91,9 @@ mod tests {
             ("https://hook.ns.svc:444/", Some("https://hook.ns.svc:444/")),
             ("http://hook.ns.svc:443/", None),
         ] {
-            let resolved = resolve(&from, Some("hook.ns.svc:443"), location).ok().map(|url| url.to_string());
+            let resolved = resolve(&from, Some("hook.ns.svc:443"), location)
+                .ok()
+                .map(|url| url.to_string());
             assert_eq!(resolved.as_deref(), expected, "{location}");
         }
     }

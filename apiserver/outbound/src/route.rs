@@ -22,8 +22,12 @@ pub enum Protocols {
 }
 
 impl Route {
-    pub const DIRECT: Route =
-        Route { network: None, protocols: Protocols::Any, connect_timeout: Duration::from_secs(10), allowed: |_| true };
+    pub const DIRECT: Route = Route {
+        network: None,
+        protocols: Protocols::Any,
+        connect_timeout: Duration::from_secs(10),
+        allowed: |_| true,
+    };
     pub const CONTROL_PLANE: Route = Route { network: Some(Network::ControlPlane), ..Route::DIRECT };
     pub const CLUSTER: Route = Route { network: Some(Network::Cluster), ..Route::DIRECT };
 }

@@ -22,7 +22,11 @@ impl Ignored {
         match (value, shape) {
             (Value::Object(fields), Value::Object(known)) => {
                 for (name, value) in fields.iter() {
-                    let path = if path.is_empty() { name.to_string() } else { format!("{path}.{name}") };
+                    let path = if path.is_empty() {
+                        name.to_string()
+                    } else {
+                        format!("{path}.{name}")
+                    };
                     match known.get(name.as_str()) {
                         Some(shape) => self.visit(value, shape, &path),
                         None => self.unknown.push((path, value.clone())),

@@ -26,7 +26,10 @@ impl Stream {
     /// Wraps a connection after its TLS handshake.
     pub fn established(io: impl Io + Connection + 'static) -> Self {
         let connected = io.connected();
-        Stream { is_http2: connected.is_negotiated_h2(), ..Stream::new(io, connected.is_proxied()) }
+        Stream {
+            is_http2: connected.is_negotiated_h2(),
+            ..Stream::new(io, connected.is_proxied())
+        }
     }
 }
 

@@ -76,7 +76,11 @@ fn credentials_require_an_existing_user_and_https() {
 fn user_extra_becomes_impersonation_headers() {
     let user = r#"{as: root, as-groups: [dev], as-user-extra: {"example.com/100% é": [a, b]}}"#;
     let config = Kubeconfig::parse(FILE.replace("{token: abc}", user).as_bytes(), Path::new("/")).unwrap();
-    let headers: Vec<_> = config.impersonation.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
+    let headers: Vec<_> = config
+        .impersonation
+        .iter()
+        .map(|(name, value)| (name.as_str(), value.as_str()))
+        .collect();
     let extra = "impersonate-extra-example.com%2F100%25%20%C3%A9";
     assert_eq!(headers, [("impersonate-user", "root"), ("impersonate-group", "dev"), (extra, "a"), (extra, "b")]);
     assert!(http::HeaderName::try_from(extra).is_ok());
@@ -84,7 +88,9 @@ fn user_extra_becomes_impersonation_headers() {
 
 /// Posts a review to the client's server.
 async fn post(client: &Client) -> Result<Value, CallError> {
-    client.post(&Endpoint::new(client.base.clone(), TIMEOUT), r#"{"b": 2}"#.into()).await
+    client
+        .post(&Endpoint::new(client.base.clone(), TIMEOUT), r#"{"b": 2}"#.into())
+        .await
 }
 
 async fn read_head(stream: &mut (impl AsyncRead + Unpin)) -> String {
@@ -109,8 +115,10 @@ async fn self_signed_certificate_is_trusted_when_configured_as_ca() {
     server.responses.set("/review", 200, json!({"a": 1}));
     assert_eq!(post(&Client::from_kubeconfig(&kubeconfig(&server)).unwrap()).await.unwrap(), json!({"a": 1}));
     let other = TestServer::start_self_signed(MockResponses::default()).await;
-    let wrong =
-        Kubeconfig { certificate_authority: Some(Pem::Text(other.ca_pem.clone().into_bytes())), ..kubeconfig(&server) };
+    let wrong = Kubeconfig {
+        certificate_authority: Some(Pem::Text(other.ca_pem.clone().into_bytes())),
+        ..kubeconfig(&server)
+    };
     let error = post(&Client::from_kubeconfig(&wrong).unwrap()).await.unwrap_err();
     assert!(error.to_string().contains("certificate"), "{error}");
 }
@@ -146,7 +154,10 @@ async fn start_proxy() -> (String, Arc<Mutex<Vec<String>>>) {
                     client.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await.unwrap();
                     tokio::spawn(async move { copy_bidirectional(&mut client, &mut server).await });
                 }
-                None => client.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}").await.unwrap(),
+                None => client
+                    .write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 2\r\n\r\n{}")
+                    .await
+                    .unwrap(),
             }
         }
     });
@@ -160,16 +171,30 @@ async fn requests_go_through_the_configured_proxy() {
     server.responses.set("/review", 200, json!({}));
     let secure = Kubeconfig { proxy_url: Some(url.clone()), ..kubeconfig(&server) };
     post(&Client::from_kubeconfig(&secure).unwrap()).await.unwrap();
-    let plain =
-        Kubeconfig { server: "http://hook.example/x".to_owned(), proxy_url: Some(url), ..Kubeconfig::default() };
+    let plain = Kubeconfig {
+        server: "http://hook.example/x".to_owned(),
+        proxy_url: Some(url),
+        ..Kubeconfig::default()
+    };
     post(&Client::from_kubeconfig(&plain).unwrap()).await.unwrap();
     let heads = heads.lock().clone();
     let port = server.url.rsplit(':').next().unwrap();
     assert!(heads[0].starts_with(&format!("connect localhost:{port} http/1.1")), "{heads:?}");
     assert!(heads[1].starts_with("post http://hook.example/x http/1.1"), "{heads:?}");
-    assert!(heads.iter().all(|head| head.contains("proxy-authorization: basic dxnlcjpzzwnyzxq=")), "{heads:?}");
+    assert!(
+        heads
+            .iter()
+            .all(|head| head.contains("proxy-authorization: basic dxnlcjpzzwnyzxq=")),
+        "{heads:?}"
+    );
     let unknown = Kubeconfig { proxy_url: Some("ftp://x".to_owned()), ..kubeconfig(&server) };
-    assert!(Client::from_kubeconfig(&unknown).err().unwrap().to_string().contains("must be http, https, or socks5"));
+    assert!(
+        Client::from_kubeconfig(&unknown)
+            .err()
+            .unwrap()
+            .to_string()
+            .contains("must be http, https, or socks5")
+    );
 }
 
 #[tokio::test]
@@ -226,7 +251,10 @@ async fn endless_response_client(head: String) -> Client {
     tokio::spawn(async move {
         while let Ok((mut stream, _)) = listener.accept().await {
             assert!(stream.read(&mut [0; 4096]).await.unwrap() > 0);
-            stream.write_all(format!("HTTP/1.1 {head}\r\nConnection: close\r\n\r\n").as_bytes()).await.unwrap();
+            stream
+                .write_all(format!("HTTP/1.1 {head}\r\nConnection: close\r\n\r\n").as_bytes())
+                .await
+                .unwrap();
             while stream.write_all(&[b' '; 4096]).await.is_ok() {}
         }
     });
@@ -284,7 +312,11 @@ async fn the_timeout_starts_when_the_call_is_sent() {
 #[test]
 fn a_lack_of_file_descriptors_is_no_failure_of_the_server() {
     let error = CallError::from_connection_error(&std::io::Error::from_raw_os_error(24), &http::Uri::default());
-    assert!(kuorum_schema::request::GuardError::<CallError>::from(error).into_failure().is_err());
+    assert!(
+        kuorum_schema::request::GuardError::<CallError>::from(error)
+            .into_failure()
+            .is_err()
+    );
 }
 
 #[tokio::test]

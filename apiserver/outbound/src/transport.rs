@@ -71,7 +71,13 @@ impl Transport {
         proxies: Proxies,
         route: Route,
     ) -> Self {
-        Transport { certificates, server_name, proxies, route, current: ArcSwapOption::empty() }
+        Transport {
+            certificates,
+            server_name,
+            proxies,
+            route,
+            current: ArcSwapOption::empty(),
+        }
     }
 
     /// Returns the pools for the current certificates and the exec plugin's certificate, rebuilding them if either has
@@ -102,7 +108,9 @@ impl Transport {
     fn build_pool(&self, trust: &Trust, protocols: Protocols, idle_max: usize) -> Result<Pool, TrustError> {
         let proxy_trust = Trust { roots: trust.roots.clone(), identity: None };
         let connector = Connector::new(proxy_trust.client_config()?, self.proxies.clone(), self.route);
-        let mut builder = HttpsConnectorBuilder::new().with_tls_config(trust.client_config()?).https_or_http();
+        let mut builder = HttpsConnectorBuilder::new()
+            .with_tls_config(trust.client_config()?)
+            .https_or_http();
         if let Some(name) = &self.server_name {
             builder = builder.with_server_name_resolver(FixedServerNameResolver::new(name.clone()));
         }
@@ -124,7 +132,10 @@ impl Transport {
             .http2_keep_alive_interval(PING_INTERVAL)
             .http2_initial_stream_window_size(STREAM_WINDOW_BYTES)
             .http2_initial_connection_window_size(CONNECTION_WINDOW_BYTES)
-            .build(TimeoutConnector { connector, timeout: self.route.connect_timeout + HANDSHAKE_TIMEOUT }))
+            .build(TimeoutConnector {
+                connector,
+                timeout: self.route.connect_timeout + HANDSHAKE_TIMEOUT,
+            }))
     }
 }
 
@@ -147,6 +158,11 @@ impl Service<Uri> for TimeoutConnector {
 
     fn call(&mut self, to: Uri) -> Self::Future {
         let connected = tokio::time::timeout(self.timeout, self.connector.call(to));
-        Box::pin(async { connected.await.map_err(|_| "net/http: TLS handshake timeout")?.map(Stream::established) })
+        Box::pin(async {
+            connected
+                .await
+                .map_err(|_| "net/http: TLS handshake timeout")?
+                .map(Stream::established)
+        })
     }
 }

@@ -75,9 +75,15 @@ impl Location {
             Some((plural, group)) => (format!("/apis/{}/{version}", escape(group)), plural),
             None => (format!("/api/{version}"), id.resource.as_str()),
         };
-        let namespace =
-            if id.namespace.is_empty() { String::new() } else { format!("/namespaces/{}", escape(&id.namespace)) };
-        Self { collection: format!("{root}{namespace}/{}", escape(plural)), name: escape(&id.name) }
+        let namespace = if id.namespace.is_empty() {
+            String::new()
+        } else {
+            format!("/namespaces/{}", escape(&id.namespace))
+        };
+        Self {
+            collection: format!("{root}{namespace}/{}", escape(plural)),
+            name: escape(&id.name),
+        }
     }
 
     pub fn of(id: &ObjectId, object: &Value) -> Self {
@@ -89,7 +95,11 @@ impl Location {
     }
 
     pub fn write(&self, api: &dyn Api, method: Method, body: &Value) -> Result<Response> {
-        let name = if method == Method::POST { String::new() } else { format!("/{}", self.name) };
+        let name = if method == Method::POST {
+            String::new()
+        } else {
+            format!("/{}", self.name)
+        };
         api.call(method, &format!("{}{name}?fieldManager={FIELD_MANAGER}", self.collection), Some(body))
     }
 

@@ -43,7 +43,12 @@ pub struct Outcome {
 
 impl Outcome {
     fn failed(reason: impl ToString) -> Self {
-        Self { action: Action::Blocked(reason.to_string()), warnings: Vec::new(), is_partial: false, uid: None }
+        Self {
+            action: Action::Blocked(reason.to_string()),
+            warnings: Vec::new(),
+            is_partial: false,
+            uid: None,
+        }
     }
 
     fn fall_short(&mut self, warning: String) {
@@ -58,7 +63,10 @@ impl Plan {
         let mut outcomes = Vec::new();
         let mut uids = Uids::new();
         let mut failed = HashSet::new();
-        let existing = self.steps.iter().filter_map(|step| Some((uid(&step.object), uid(step.live.as_ref()?))));
+        let existing = self
+            .steps
+            .iter()
+            .filter_map(|step| Some((uid(&step.object), uid(step.live.as_ref()?))));
         uids.extend(existing.map(|(old, new)| (old.to_owned(), new.to_owned())));
         for steps in self.steps.chunk_by(|a, b| a.place.wave == b.place.wave) {
             let wave = Wave::new(api, self.options, &uids, &failed);
@@ -105,7 +113,13 @@ struct Wave<'a> {
 
 impl<'a> Wave<'a> {
     fn new(api: &'a dyn Api, options: Options, uids: &'a Uids, failed: &'a HashSet<&'a ObjectId>) -> Self {
-        Self { api, options, uids, failed, settled: Instant::now() + SETTLE_TIMEOUT }
+        Self {
+            api,
+            options,
+            uids,
+            failed,
+            settled: Instant::now() + SETTLE_TIMEOUT,
+        }
     }
 
     fn take(&self, step: &Step, may_change_addresses: bool) -> Outcome {
@@ -121,11 +135,18 @@ impl<'a> Wave<'a> {
 
     fn try_take(&self, step: &Step, may_change_addresses: bool) -> Result<Outcome> {
         let uid_now = step.live.as_ref().map(|live| uid(live).to_owned());
-        let mut outcome =
-            Outcome { action: step.action.clone(), warnings: Vec::new(), is_partial: false, uid: uid_now };
+        let mut outcome = Outcome {
+            action: step.action.clone(),
+            warnings: Vec::new(),
+            is_partial: false,
+            uid: uid_now,
+        };
         // An owner that the plan keeps has a new UID if the garbage collector has deleted it since.
         if matches!(step.action, Action::Keep { .. })
-            && step.live.as_ref().is_some_and(|live| step.new_owners(live, self.uids).is_some())
+            && step
+                .live
+                .as_ref()
+                .is_some_and(|live| step.new_owners(live, self.uids).is_some())
         {
             outcome.action = Action::Patch;
         }

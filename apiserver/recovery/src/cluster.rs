@@ -21,7 +21,9 @@ pub fn check_cluster(reader: &Reader, selection: &Selection, api: &dyn Api) -> R
     if live.code.is_success() || live.code == StatusCode::NOT_FOUND {
         let copies = reader.in_all_clusters(&id)?;
         let matching = copies.iter().find(|(_, namespace)| uid(namespace) == uid(&live.body));
-        let advice = matching.map(|(prefix, _)| format!(", which has --etcd-prefix {prefix}")).unwrap_or_default();
+        let advice = matching
+            .map(|(prefix, _)| format!(", which has --etcd-prefix {prefix}"))
+            .unwrap_or_default();
         let prefix = &reader.prefix;
         return Err(Error::OtherCluster(format!(
             "the history under {prefix} is of another cluster than the one in the kubeconfig{advice}"

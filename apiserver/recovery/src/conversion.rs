@@ -74,21 +74,32 @@ impl Converter {
 
     /// Gives an object the `apiVersion` in which it can be looked up, without converting its other fields.
     pub fn relabel(&self, id: &ObjectId, object: &mut Value) {
-        if let Some(kind) = self.0.get(&id.resource).and_then(|versions| choose(versions.served.iter(), object)) {
-            PartialObjectMetadata::of_mut(object).api_version_mut().set(kind.api_version.as_str());
+        if let Some(kind) = self
+            .0
+            .get(&id.resource)
+            .and_then(|versions| choose(versions.served.iter(), object))
+        {
+            PartialObjectMetadata::of_mut(object)
+                .api_version_mut()
+                .set(kind.api_version.as_str());
         }
     }
 
     /// Returns whether an object is a custom resource whose status is no subresource.
     pub fn has_plain_status(&self, id: &ObjectId, object: &Value) -> bool {
-        let kind = self.0.get(&id.resource).and_then(|versions| choose(versions.served.iter(), object));
+        let kind = self
+            .0
+            .get(&id.resource)
+            .and_then(|versions| choose(versions.served.iter(), object));
         kind.is_some_and(|kind| kind.custom.is_some() && !kind.descriptor.has_status())
     }
 
     /// Converts an object, or leaves it in its version if there is an obstacle.
     pub fn convert(&self, id: &ObjectId, object: &mut Value, api: &dyn Api) -> Result<Conversion> {
         let blocked = |reason: String| Ok(Conversion { obstacle: Some(reason), warnings: Vec::new() });
-        let Some(Versions { former, served }) = self.0.get(&id.resource) else { return Ok(Conversion::default()) };
+        let Some(Versions { former, served }) = self.0.get(&id.resource) else {
+            return Ok(Conversion::default());
+        };
         read_as_then(former, object);
         let Some(kind) = choose(served.iter(), object) else {
             return blocked("the cluster serves no version of its resource".to_owned());
@@ -124,7 +135,11 @@ impl Versions {
         let kinds = |crd: &Value| build_kinds(crd, crd.to_string().into(), None);
         let live = Location::new(id, "v1").get(api)?;
         let former = former.map(kinds).unwrap_or_default();
-        let current = if live.code.is_success() && !is_replaced { kinds(&live.body) } else { former.clone() };
+        let current = if live.code.is_success() && !is_replaced {
+            kinds(&live.body)
+        } else {
+            former.clone()
+        };
         let is_established = current.iter().any(|kind| !kind.descriptor.kind.is_empty());
         let served = current.into_iter().filter(|kind| kind.is_served()).collect();
         Ok(is_established.then_some(Self { former, served }))
@@ -138,7 +153,9 @@ fn choose<'a>(kinds: impl Iterator<Item = &'a Arc<Kind>>, object: &Value) -> Opt
 
 /// Prunes and defaults a custom resource as the API did when it served it, which the stored form does not show.
 fn read_as_then(former: &[Arc<Kind>], object: &mut Value) {
-    let Some(kind) = choose(former.iter().filter(|kind| kind.is_served()), object) else { return };
+    let Some(kind) = choose(former.iter().filter(|kind| kind.is_served()), object) else {
+        return;
+    };
     kind.custom.iter().for_each(|version| version.prune_and_default(object));
     if kind.api_version != api_version(object) && kind.conversion_webhook().is_none() {
         custom::convert(object, kind);
@@ -171,7 +188,12 @@ fn change_version(kind: &Kind, object: &mut Value, api: &dyn Api) -> Result<Resu
 
 /// Removes the fields of a custom resource that the API would drop in silence, and names them.
 fn prune(kind: &Kind, object: &mut Value) -> Option<String> {
-    let stored = kind.custom.as_ref()?.stored.as_deref().filter(|_| kind.conversion_webhook().is_none());
+    let stored = kind
+        .custom
+        .as_ref()?
+        .stored
+        .as_deref()
+        .filter(|_| kind.conversion_webhook().is_none());
     let prune = |object: Value, kind: &Kind| kuorum_schema::custom::prune(&object, &kind.schema).unwrap_or(object);
     let mut whole = object.clone();
     *object = std::iter::once(kind).chain(stored).fold(whole.clone(), prune);
@@ -192,7 +214,12 @@ fn collect_lost(whole: &Value, pruned: &Value, path: &str, lost: &mut BTreeSet<S
             None => drop(lost.insert(path)),
         }
     }
-    for (item, kept) in whole.as_array().into_iter().flatten().zip(pruned.as_array().into_iter().flatten()) {
+    for (item, kept) in whole
+        .as_array()
+        .into_iter()
+        .flatten()
+        .zip(pruned.as_array().into_iter().flatten())
+    {
         collect_lost(item, kept, &format!("{path}[]"), lost);
     }
 }
@@ -206,5 +233,7 @@ fn validate(kind: &Kind, id: &ObjectId, stored: &Value) -> Option<String> {
     kind.default(&mut object);
     kind.prepare_create(&mut object, &context);
     let errors = kind.validate_create(&object, &context);
-    errors.first().map(|error| format!("today's validation is likely to reject it: {}", error.full_message()))
+    errors
+        .first()
+        .map(|error| format!("today's validation is likely to reject it: {}", error.full_message()))
 }

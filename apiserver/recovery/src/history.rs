@@ -26,8 +26,9 @@ pub struct View {
 
 /// Returns `create`, `update`, `terminate` (a deletion that waits for finalizers or a grace period) or `delete`.
 pub fn operation(previous: Option<&Version>, version: &Version) -> &'static str {
-    let was_intact =
-        previous.and_then(|previous| previous.object.as_ref()).is_some_and(|object| !is_terminating(object));
+    let was_intact = previous
+        .and_then(|previous| previous.object.as_ref())
+        .is_some_and(|object| !is_terminating(object));
     match &version.object {
         None => "delete",
         Some(_) if version.is_create => "create",
@@ -52,7 +53,11 @@ impl View {
             })
         };
         let (old, new) = (text(old, new, " (before)"), text(new, old, " (after)"));
-        TextDiff::configure().timeout(DIFF_TIMEOUT).diff_lines(&old, &new).unified_diff().to_string()
+        TextDiff::configure()
+            .timeout(DIFF_TIMEOUT)
+            .diff_lines(&old, &new)
+            .unified_diff()
+            .to_string()
     }
 
     /// As in `kubectl diff`, a masked value that `other` has differently gets a label, so that the change is visible.

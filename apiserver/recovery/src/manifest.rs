@@ -32,11 +32,15 @@ pub(crate) fn for_update(stored: &Value) -> Value {
     let mut object = stored.clone();
     let meta = object_meta_mut(&mut object);
     if is_terminating(stored) {
-        let kept =
-            object_meta(stored).finalizers().iter().filter(|name| !matches!(*name, "foregroundDeletion" | "orphan"));
+        let kept = object_meta(stored)
+            .finalizers()
+            .iter()
+            .filter(|name| !matches!(*name, "foregroundDeletion" | "orphan"));
         meta.finalizers_mut().set(kept.collect::<Value>());
     }
-    SET_BY_THE_SERVER.into_iter().for_each(|field| meta.set_member(field, Value::Null));
+    SET_BY_THE_SERVER
+        .into_iter()
+        .for_each(|field| meta.set_member(field, Value::Null));
     object
 }
 
@@ -61,11 +65,15 @@ pub(crate) fn for_create(id: &ObjectId, stored: &Value) -> Value {
             }
             for label in ["controller-uid", "batch.kubernetes.io/controller-uid"] {
                 job.metadata_mut().or_insert().labels_mut().remove_key(label);
-                object_meta_mut(job.spec_mut().or_insert().template_mut().or_insert()).labels_mut().remove_key(label);
+                object_meta_mut(job.spec_mut().or_insert().template_mut().or_insert())
+                    .labels_mut()
+                    .remove_key(label);
             }
         }
         "secrets" if Secret::of(stored).r#type() == "kubernetes.io/service-account-token" => {
-            object_meta_mut(&mut object).annotations_mut().remove_key("kubernetes.io/service-account.uid");
+            object_meta_mut(&mut object)
+                .annotations_mut()
+                .remove_key("kubernetes.io/service-account.uid");
             Secret::of_mut(&mut object).data_mut().remove_key("token");
         }
         _ => volumes::unbind(id, &mut object),
@@ -98,10 +106,16 @@ pub(crate) fn later_owners(former: &Value, live: &Value) -> Vec<String> {
 /// Gives the owner references their owners' new UIDs. Removes and describes those whose owner is gone, for which the
 /// garbage collector would delete the object again.
 pub(crate) fn rewrite_owners(object: &mut Value, uids: &Uids) -> Vec<String> {
-    let lost = object_meta(object).owner_references().iter().filter(|owner| !uids.contains_key(owner.uid()));
-    let warnings =
-        lost.map(|owner| format!("it returns without its owner {}/{}", owner.kind(), owner.name())).collect();
-    object_meta_mut(object).owner_references_mut().retain(|owner| uids.contains_key(owner.uid()));
+    let lost = object_meta(object)
+        .owner_references()
+        .iter()
+        .filter(|owner| !uids.contains_key(owner.uid()));
+    let warnings = lost
+        .map(|owner| format!("it returns without its owner {}/{}", owner.kind(), owner.name()))
+        .collect();
+    object_meta_mut(object)
+        .owner_references_mut()
+        .retain(|owner| uids.contains_key(owner.uid()));
     for owner in object_meta_mut(object).owner_references_mut().items() {
         let new = uids[owner.uid()].as_str();
         owner.uid_mut().set(new);
@@ -121,7 +135,12 @@ pub(crate) fn release_address(service: &mut Service, status: &Status) -> Option<
         spec.cluster_ips_mut().remove();
         return Some(format!("cluster IP {}", spec.cluster_ip_mut().remove()?.as_str()?));
     }
-    let index = cause.field().strip_prefix("spec.ports[")?.strip_suffix("].nodePort")?.parse().ok()?;
+    let index = cause
+        .field()
+        .strip_prefix("spec.ports[")?
+        .strip_suffix("].nodePort")?
+        .parse()
+        .ok()?;
     Some(format!("node port {}", spec.ports_mut().items().nth(index)?.node_port_mut().remove()?))
 }
 
@@ -153,8 +172,14 @@ pub(crate) fn former_managers(stored: &Value, live: &Value, uids: &Uids) -> Opti
         return None;
     }
     let is_former = |entry: &ManagedFieldsEntry| former.iter().any(|other| identity(other) == identity(entry));
-    let others = current.filter(|entry| !is_ours(entry) && !is_former(entry)).map(ToValue::to_value);
-    let managers: Value = former.iter().map(|entry| with_new_owners(entry, stored, live, uids)).chain(others).collect();
+    let others = current
+        .filter(|entry| !is_ours(entry) && !is_former(entry))
+        .map(ToValue::to_value);
+    let managers: Value = former
+        .iter()
+        .map(|entry| with_new_owners(entry, stored, live, uids))
+        .chain(others)
+        .collect();
     Some(json!({"metadata": {"uid": uid(live), "managedFields": managers}}))
 }
 
@@ -165,11 +190,16 @@ pub(crate) fn identity(entry: &ManagedFieldsEntry) -> [&str; 3] {
 /// Managed fields identify an owner reference by its UID.
 fn with_new_owners(entry: &ManagedFieldsEntry, stored: &Value, live: &Value, uids: &Uids) -> Value {
     let mut entry = entry.to_value();
-    if let Some(owners) = entry.pointer_mut("/fieldsV1/f:metadata/f:ownerReferences").and_then(Value::as_object_mut) {
+    if let Some(owners) = entry
+        .pointer_mut("/fieldsV1/f:metadata/f:ownerReferences")
+        .and_then(Value::as_object_mut)
+    {
         let key = |uid: &str| format!("k:{}", json!({"uid": uid}));
         for old in owner_uids(stored) {
             let new = uids.get(old).map_or(old, String::as_str);
-            if let Some(fields) = owners.remove(key(old).as_str()).filter(|_| owner_uids(live).any(|kept| kept == new))
+            if let Some(fields) = owners
+                .remove(key(old).as_str())
+                .filter(|_| owner_uids(live).any(|kept| kept == new))
             {
                 owners.insert(key(new), fields);
             }

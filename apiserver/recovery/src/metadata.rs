@@ -17,7 +17,10 @@ pub(crate) fn owner_uids(object: &Value) -> impl Iterator<Item = &str> {
 }
 
 pub(crate) fn controller(object: &Value) -> Option<&OwnerReference> {
-    object_meta(object).owner_references().iter().find(|owner| owner.controller() == Some(true))
+    object_meta(object)
+        .owner_references()
+        .iter()
+        .find(|owner| owner.controller() == Some(true))
 }
 
 /// Returns an object with nothing but the API version, the UID, the owners and the mark of a deletion.

@@ -17,7 +17,11 @@ pub struct ObjectId {
 
 impl ObjectId {
     pub(crate) fn new(resource: &str, namespace: &str, name: &str) -> Self {
-        Self { resource: resource.to_owned(), namespace: namespace.to_owned(), name: name.to_owned() }
+        Self {
+            resource: resource.to_owned(),
+            namespace: namespace.to_owned(),
+            name: name.to_owned(),
+        }
     }
 
     /// Returns the ID of a Namespace.
@@ -50,7 +54,11 @@ impl ObjectId {
 impl fmt::Display for ObjectId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.resource, self.name.escape_debug())?;
-        if self.namespace.is_empty() { Ok(()) } else { write!(f, " in {}", self.namespace.escape_debug()) }
+        if self.namespace.is_empty() {
+            Ok(())
+        } else {
+            write!(f, " in {}", self.namespace.escape_debug())
+        }
     }
 }
 
@@ -61,5 +69,9 @@ pub(crate) fn directory(resource: &str) -> String {
 }
 
 fn qualified(plural: &str, group: &str) -> String {
-    if group.is_empty() { plural.to_owned() } else { format!("{plural}.{group}") }
+    if group.is_empty() {
+        plural.to_owned()
+    } else {
+        format!("{plural}.{group}")
+    }
 }

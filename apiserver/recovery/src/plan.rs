@@ -163,7 +163,10 @@ impl Plan {
     /// since the garbage collector would delete an object that names a former UID.
     pub fn manifests(&self) -> Vec<Value> {
         let is_wanted = |step: &&Step| step.action.is_write() || matches!(step.action, Action::Blocked(_));
-        let steps = self.steps.iter().filter(|step| !step.is_left_out && step.creation.withheld.is_none());
+        let steps = self
+            .steps
+            .iter()
+            .filter(|step| !step.is_left_out && step.creation.withheld.is_none());
         let manifests = steps.filter(is_wanted).map(|step| {
             let mut object = step.manifest();
             object_meta_mut(&mut object).owner_references_mut().remove();
@@ -190,7 +193,11 @@ impl Step {
     fn new(id: &ObjectId, item: &Item, place: Place, rules: &Rules, options: Options) -> Self {
         let mut object = item.object.clone();
         // `Retain` is often set in haste, when the deletion has begun.
-        let mut notes = item.later.last.as_ref().map_or(Vec::new(), |last| rules::keep_retain(id, &mut object, last));
+        let mut notes = item
+            .later
+            .last
+            .as_ref()
+            .map_or(Vec::new(), |last| rules::keep_retain(id, &mut object, last));
         if let Some(later) = &item.later.intact {
             notes.extend(rules::respect_later(id, &mut object, later, item.role, options));
         }
@@ -302,17 +309,23 @@ impl Step {
     pub(crate) fn new_owners(&self, live: &Value, uids: &Uids) -> Option<Value> {
         let renewed = |reference: &OwnerReference| {
             let mut renewed = Value::clone(reference);
-            OwnerReference::of_mut(&mut renewed).uid_mut().set(uids.get(reference.uid())?.as_str());
+            OwnerReference::of_mut(&mut renewed)
+                .uid_mut()
+                .set(uids.get(reference.uid())?.as_str());
             Some(renewed)
         };
         let current = object_meta(live).owner_references();
-        let mut owners =
-            Vec::from_iter(current.iter().map(|owner| renewed(owner).unwrap_or_else(|| Value::clone(owner))));
+        let mut owners = Vec::from_iter(
+            current
+                .iter()
+                .map(|owner| renewed(owner).unwrap_or_else(|| Value::clone(owner))),
+        );
         if (self.action.is_write() || self.is_recovered) && !self.place.late_owners.is_empty() {
             let former = object_meta(&self.object).owner_references().iter();
             let allowed = former.filter(|owner| owner.controller() != Some(true) || controller(live).is_none());
-            let missing =
-                allowed.filter_map(renewed).filter(|owner| !owners.iter().any(|other| other["uid"] == owner["uid"]));
+            let missing = allowed
+                .filter_map(renewed)
+                .filter(|owner| !owners.iter().any(|other| other["uid"] == owner["uid"]));
             owners.extend(Vec::from_iter(missing));
         }
         (owners != current.as_slice()).then(|| owners.into())
@@ -323,7 +336,10 @@ impl Step {
 fn withhold(steps: &mut [Step], selection: &Selection, options: Options) {
     let is_original = |step: &Step| step.live.as_ref().is_some_and(|live| uid(live) == uid(&step.object));
     let has_target = steps.iter().any(|step| step.role == Role::Target && is_original(step));
-    for step in steps.iter_mut().filter(|step| step.action == Action::Create || step.is_terminating) {
+    for step in steps
+        .iter_mut()
+        .filter(|step| step.action == Action::Create || step.is_terminating)
+    {
         // The history ends before the object's deletion, but the target's cannot have been the cause.
         if has_target
             && !selection.items[&step.id].later.was_deleted
@@ -340,7 +356,9 @@ fn withhold(steps: &mut [Step], selection: &Selection, options: Options) {
 
 /// Says for each recovered claim whether it gets its volume back.
 fn check_claims(steps: &mut [Step], api: &dyn Api) -> Result<()> {
-    let volumes = steps.iter().filter(|step| step.id.resource == VOLUMES && step.action == Action::Create);
+    let volumes = steps
+        .iter()
+        .filter(|step| step.id.resource == VOLUMES && step.action == Action::Create);
     let returning: HashSet<String> = volumes.map(|step| step.id.name.clone()).collect();
     let bindings = concurrently(steps, |step| {
         let claim = PersistentVolumeClaim::of(&step.object);

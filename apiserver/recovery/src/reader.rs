@@ -49,7 +49,9 @@ impl Version {
 impl Reader<'_> {
     /// Resolves `TYPE/NAME`. The type may be that of a CRD that has been deleted.
     pub fn resolve(&self, object: &str, namespace: &str) -> Result<ObjectId> {
-        let parts = object.split_once('/').filter(|(kind, name)| !kind.is_empty() && !name.is_empty());
+        let parts = object
+            .split_once('/')
+            .filter(|(kind, name)| !kind.is_empty() && !name.is_empty());
         let parts = parts.filter(|(_, name)| !name.contains('/'));
         let (kind, name) = parts.ok_or_else(|| Error::NotAnObject(object.to_owned()))?;
         let mut resources = Resources::built_in();
@@ -62,9 +64,10 @@ impl Reader<'_> {
             })?;
         }
         match (resources.find(kind), unreadable.into_iter().find(|(crd, _)| !resources.is_custom(&crd.name))) {
-            (Err(Error::UnknownResource(_)), Some((crd, cause))) => {
-                Err(Error::Unreadable { id: crd, cause: format!("{cause}. No other CRD is called {kind:?}") })
-            }
+            (Err(Error::UnknownResource(_)), Some((crd, cause))) => Err(Error::Unreadable {
+                id: crd,
+                cause: format!("{cause}. No other CRD is called {kind:?}"),
+            }),
             (found, _) => Ok(found?.id(namespace, name)),
         }
     }
@@ -81,16 +84,24 @@ impl Reader<'_> {
 
     /// Returns an object as it was at a revision.
     pub fn object_at(&self, id: &ObjectId, revision: u64) -> Result<Value> {
-        self.get(id, self.locate(id, revision)?)?.ok_or_else(|| Error::Absent { id: id.clone(), revision })
+        self.get(id, self.locate(id, revision)?)?
+            .ok_or_else(|| Error::Absent { id: id.clone(), revision })
     }
 
     /// Returns a known revision at which the object was as at `revision`. The first version of a range is older than
     /// the range.
     pub(crate) fn locate(&self, id: &ObjectId, revision: u64) -> Result<u64> {
         let ranges = self.source.ranges()?;
-        let next = ranges.iter().find(|range| *range.end() >= revision).map(|range| revision.max(*range.start()));
-        let is_unchanged =
-            |object: Value| object_meta(&object).resource_version().parse().is_ok_and(|at: u64| at <= revision);
+        let next = ranges
+            .iter()
+            .find(|range| *range.end() >= revision)
+            .map(|range| revision.max(*range.start()));
+        let is_unchanged = |object: Value| {
+            object_meta(&object)
+                .resource_version()
+                .parse()
+                .is_ok_and(|at: u64| at <= revision)
+        };
         match next {
             Some(next) if next == revision || self.get(id, next)?.is_some_and(is_unchanged) => Ok(next),
             _ => {
@@ -116,19 +127,25 @@ impl Reader<'_> {
         if keys.single.is_empty() && keys.directories.is_empty() {
             return Ok(());
         }
-        self.source.state(revision, keys, &mut |change| match self.id(&change.key).zip(change.value) {
-            Some((id, value)) => {
-                let object = self.decode(&id, &value, change.revision);
-                visit(id.clone(), object.map_err(|cause| self.read_error(id, &value, cause)))
-            }
-            None => Ok(()),
-        })
+        self.source
+            .state(revision, keys, &mut |change| match self.id(&change.key).zip(change.value) {
+                Some((id, value)) => {
+                    let object = self.decode(&id, &value, change.revision);
+                    visit(id.clone(), object.map_err(|cause| self.read_error(id, &value, cause)))
+                }
+                None => Ok(()),
+            })
     }
 
     /// Returns the Unix time of a revision, if the source has it.
     pub(crate) fn time_of(&self, revision: u64) -> Result<Option<u64>> {
         let mut time_ms = 0;
-        if self.source.ranges()?.iter().any(|range| *range.start() < revision && revision <= *range.end()) {
+        if self
+            .source
+            .ranges()?
+            .iter()
+            .any(|range| *range.start() < revision && revision <= *range.end())
+        {
             self.source.changes(&(revision - 1..=revision), &Keys::all(), &mut |change| {
                 time_ms = change.time_ms;
                 Ok(())
@@ -142,14 +159,15 @@ impl Reader<'_> {
         let mut found = Vec::new();
         let suffix = id.key();
         let latest = *self.source.ranges()?.last().ok_or(Error::Compacted)?.end();
-        self.source.state(latest, &Keys::all(), &mut |Change { key, value, revision, .. }| {
-            if key.ends_with(suffix.as_bytes()) {
-                found.extend(
-                    Prefix::identified_by(&key).zip(value.and_then(|value| self.decode(id, &value, revision).ok())),
-                );
-            }
-            Ok(())
-        })?;
+        self.source
+            .state(latest, &Keys::all(), &mut |Change { key, value, revision, .. }| {
+                if key.ends_with(suffix.as_bytes()) {
+                    found.extend(
+                        Prefix::identified_by(&key).zip(value.and_then(|value| self.decode(id, &value, revision).ok())),
+                    );
+                }
+                Ok(())
+            })?;
         Ok(found)
     }
 
@@ -179,7 +197,14 @@ impl Reader<'_> {
             let decoded = value.map(|value| self.decode(&id, &value, revision));
             let unreadable = decoded.as_ref().and_then(|decoded| decoded.as_ref().err()).cloned();
             let object = decoded.map(Result::unwrap_or_default);
-            visit(Version { id, object, unreadable, revision, is_create: create_revision == revision, time_ms })
+            visit(Version {
+                id,
+                object,
+                unreadable,
+                revision,
+                is_create: create_revision == revision,
+                time_ms,
+            })
         };
         let mut seen = Seen::default();
         let mut retries = 0;
@@ -207,7 +232,13 @@ impl Reader<'_> {
         // These keys were deleted in the gap before this range.
         for key in vanished {
             seen.pass_if_new(
-                Change { key, value: None, revision: *range.start(), create_revision: 0, time_ms: 0 },
+                Change {
+                    key,
+                    value: None,
+                    revision: *range.start(),
+                    create_revision: 0,
+                    time_ms: 0,
+                },
                 visit,
             )?;
         }
@@ -215,13 +246,19 @@ impl Reader<'_> {
     }
 
     pub(crate) fn keys<'a>(&self, ids: impl IntoIterator<Item = &'a ObjectId>) -> Keys {
-        Keys { single: ids.into_iter().map(|id| self.prefix.key(id.key())).collect(), ..Keys::default() }
+        Keys {
+            single: ids.into_iter().map(|id| self.prefix.key(id.key())).collect(),
+            ..Keys::default()
+        }
     }
 
     /// Returns the keys of each resource in a namespace, or in all if that is empty.
     pub(crate) fn directories<'a>(&self, scopes: impl IntoIterator<Item = (&'a str, &'a str)>) -> Keys {
         let key = |(resource, namespace)| self.prefix.key(ObjectId::new(resource, namespace, "").key());
-        Keys { directories: scopes.into_iter().map(key).collect(), ..Keys::default() }
+        Keys {
+            directories: scopes.into_iter().map(key).collect(),
+            ..Keys::default()
+        }
     }
 
     fn id(&self, key: &[u8]) -> Option<ObjectId> {
@@ -229,7 +266,10 @@ impl Reader<'_> {
     }
 
     fn read_error(&self, id: ObjectId, stored: &Bytes, cause: String) -> Error {
-        let has_keys = self.encryption.provider(&(REGISTRY.to_owned() + &directory(&id.resource))).is_some();
+        let has_keys = self
+            .encryption
+            .provider(&(REGISTRY.to_owned() + &directory(&id.resource)))
+            .is_some();
         match stored.starts_with(ENCRYPTED_PREFIX) && !has_keys {
             true => Error::NoKeys { id, cause },
             false => Error::Unreadable { id, cause },
@@ -240,8 +280,10 @@ impl Reader<'_> {
         // Front-ends authenticate the key with the default prefix, whatever their --etcd-prefix.
         let resource = REGISTRY.to_owned() + &directory(&id.resource);
         let key = REGISTRY.to_owned() + &id.key();
-        let plaintext =
-            self.encryption.decrypt(&resource, key.as_bytes(), stored).map_err(|error| error.to_string())?;
+        let plaintext = self
+            .encryption
+            .decrypt(&resource, key.as_bytes(), stored)
+            .map_err(|error| error.to_string())?;
         let (_, json) = kuorum_cache::value::unpack(&plaintext).map_err(|error| error.to_string())?;
         // The parser would replace damaged characters, as it does in a request.
         str::from_utf8(json).map_err(|_| "it is not UTF-8")?;
@@ -260,15 +302,24 @@ struct Seen(HashMap<Bytes, (u64, bool)>);
 
 impl Seen {
     fn existing(&self) -> BTreeSet<Bytes> {
-        self.0.iter().filter(|(_, (_, exists))| *exists).map(|(key, _)| key.clone()).collect()
+        self.0
+            .iter()
+            .filter(|(_, (_, exists))| *exists)
+            .map(|(key, _)| key.clone())
+            .collect()
     }
 
     fn pass_if_new(&mut self, change: Change, visit: Visit<'_>) -> Result<()> {
-        if self.0.get(&change.key).is_some_and(|(revision, _)| *revision >= change.revision) {
+        if self
+            .0
+            .get(&change.key)
+            .is_some_and(|(revision, _)| *revision >= change.revision)
+        {
             return Ok(());
         }
         // A key that is a slice of a message would keep all of it in memory.
-        self.0.insert(Bytes::copy_from_slice(&change.key), (change.revision, change.value.is_some()));
+        self.0
+            .insert(Bytes::copy_from_slice(&change.key), (change.revision, change.value.is_some()));
         visit(change)
     }
 }

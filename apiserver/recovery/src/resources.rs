@@ -30,9 +30,15 @@ impl Resource {
     /// Matches `NAME`, `NAME.GROUP` and `NAME.VERSION.GROUP`. Unless `exactly`, the start of the group is enough.
     fn is_called(&self, text: &str, exactly: bool) -> bool {
         let (name, qualifier) = text.split_once('.').unwrap_or((text, ""));
-        let versioned = qualifier.split_once('.').filter(|(version, _)| self.versions.contains(*version));
+        let versioned = qualifier
+            .split_once('.')
+            .filter(|(version, _)| self.versions.contains(*version));
         let group = versioned.map_or(qualifier, |(_, group)| group);
-        let is_group = if exactly { self.group == group } else { self.group.starts_with(group) };
+        let is_group = if exactly {
+            self.group == group
+        } else {
+            self.group.starts_with(group)
+        };
         is_group && self.names.contains(name)
     }
 }
@@ -56,7 +62,11 @@ impl Resources {
                 group: descriptor.group.to_owned(),
                 kind: descriptor.kind.to_owned(),
                 versions: [descriptor.version.to_owned()].into(),
-                names: names.iter().chain(descriptor.short_names).map(|name| name.to_lowercase()).collect(),
+                names: names
+                    .iter()
+                    .chain(descriptor.short_names)
+                    .map(|name| name.to_lowercase())
+                    .collect(),
             }
         });
         Self { built_in: built_in.collect(), custom: BTreeMap::new() }
@@ -71,7 +81,9 @@ impl Resources {
         }
         let spec = crd.spec();
         let names = crd.spec().names();
-        let all_names = [names.plural(), names.singular(), names.kind()].into_iter().chain(names.short_names());
+        let all_names = [names.plural(), names.singular(), names.kind()]
+            .into_iter()
+            .chain(names.short_names());
         let mut resource = Resource {
             stored_as: crd.metadata().name().to_owned(),
             is_namespaced: spec.scope() == "Namespaced",
@@ -108,7 +120,9 @@ impl Resources {
             return Ok(resource);
         }
         let matching = |exactly| Vec::from_iter(self.custom.values().filter(|custom| custom.is_called(&name, exactly)));
-        let found = Some(matching(true)).filter(|found| !found.is_empty()).unwrap_or_else(|| matching(false));
+        let found = Some(matching(true))
+            .filter(|found| !found.is_empty())
+            .unwrap_or_else(|| matching(false));
         match found[..] {
             [] => Err(Error::UnknownResource(name)),
             [resource] => Ok(resource),
@@ -122,7 +136,9 @@ impl Resources {
     /// Returns the object that an owner reference of an object in `namespace` names.
     pub fn owner(&self, reference: &OwnerReference, namespace: &str) -> Option<ObjectId> {
         let group = reference.api_version().split_once('/').map_or("", |(group, _)| group);
-        let resource = self.iter().find(|resource| resource.group == group && resource.kind == reference.kind())?;
+        let resource = self
+            .iter()
+            .find(|resource| resource.group == group && resource.kind == reference.kind())?;
         Some(resource.id(namespace, reference.name()))
     }
 }

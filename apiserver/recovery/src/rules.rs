@@ -162,7 +162,10 @@ impl<'a> Rules<'a> {
     }
 
     pub fn creation(&self, id: &ObjectId, item: &Item) -> Creation {
-        let mut creation = Creation { withheld: self.reason_to_withhold(id, item), ..Creation::default() };
+        let mut creation = Creation {
+            withheld: self.reason_to_withhold(id, item),
+            ..Creation::default()
+        };
         let object = &item.object;
         let grants_access = permissions::grants_access(id, object);
         if grants_access && item.later.removed_at.is_some() {
@@ -196,7 +199,10 @@ impl<'a> Rules<'a> {
     /// Anybody may name a cluster-scoped target as an owner. That brings back neither their namespace, nor what was
     /// deleted on its own outside a target namespace.
     fn is_foreign(&self, id: &ObjectId, item: &Item) -> bool {
-        let Some(target) = self.target.filter(|target| target.namespace.is_empty() && target.resource != CRDS) else {
+        let Some(target) = self
+            .target
+            .filter(|target| target.namespace.is_empty() && target.resource != CRDS)
+        else {
             return false;
         };
         match item.role {
@@ -289,7 +295,11 @@ pub(crate) fn respect_live(
     let mut notes = Vec::new();
     volumes::keep_binding(id, object, live);
     match id.resource.as_str() {
-        JOBS => Job::of_mut(object).spec_mut().or_insert().suspend_mut().copy_from(Job::of(live).spec()),
+        JOBS => Job::of_mut(object)
+            .spec_mut()
+            .or_insert()
+            .suspend_mut()
+            .copy_from(Job::of(live).spec()),
         DAEMON_SETS => notes.extend(workloads::stay_halted(DaemonSet::of_mut(object), DaemonSet::of(live))),
         CRDS if object["spec"]["versions"] != live["spec"]["versions"] && options.overwrite && role == Role::Target => {
             notes.push("its custom resources lose the fields that its former schema lacks".to_owned());

@@ -27,7 +27,9 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     }
     let mut resources = Resources::built_in();
     // Each read of a backup is a pass over its base, so sets of keys are read together where they can be.
-    let keys = reader.directories([(CRDS, "")]).with(reader.keys([&ObjectId::of_namespace("kube-system")]));
+    let keys = reader
+        .directories([(CRDS, "")])
+        .with(reader.keys([&ObjectId::of_namespace("kube-system")]));
     unreadable::state_or_nearest(reader, selection.revision, &keys, &mut |id, object| match (&*id.resource, object) {
         (CRDS, Some(crd)) => resources.add_crd(&crd),
         (CRDS, None) => resources.add_unreadable_crd(&id.name),
@@ -47,7 +49,10 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
     loader.load_irreplaceable()?;
 
     let mut selection = Selection { resources: loader.resources, ..loader.selection };
-    selection.items.iter_mut().for_each(|(id, item)| item.later.was_deleted = deleted.contains(id));
+    selection
+        .items
+        .iter_mut()
+        .for_each(|(id, item)| item.later.was_deleted = deleted.contains(id));
     if selection.deleted_at_ms.is_none() {
         selection.time_ms = reader.time_of(selection.revision)?;
     }
@@ -60,13 +65,16 @@ pub fn select(reader: &Reader, target: &ObjectId, revision: Option<u64>, skip_un
 fn before_namespace_deletion(reader: &Reader, target: &ObjectId, revision: u64) -> Result<Option<Selection>> {
     let namespace = ObjectId::of_namespace(&target.namespace);
     if target.namespace.is_empty()
-        || !reader.get(&namespace, revision).is_ok_and(|found| found.as_ref().is_some_and(is_terminating))
+        || !reader
+            .get(&namespace, revision)
+            .is_ok_and(|found| found.as_ref().is_some_and(is_terminating))
     {
         return Ok(None);
     }
     let earlier = choose_moment(reader, &namespace, Some(revision))?;
-    let existed =
-        reader.get(target, earlier.revision).is_ok_and(|found| found.is_some_and(|object| !is_terminating(&object)));
+    let existed = reader
+        .get(target, earlier.revision)
+        .is_ok_and(|found| found.is_some_and(|object| !is_terminating(&object)));
     Ok((existed && !earlier.is_partial).then_some(earlier))
 }
 
@@ -82,7 +90,9 @@ fn locate_with_contents(reader: &Reader, target: &ObjectId, revision: u64) -> Re
 
 fn choose_moment(reader: &Reader, target: &ObjectId, revision: Option<u64>) -> Result<Selection> {
     let mut selection = Selection::default();
-    let revision = revision.map(|revision| locate_with_contents(reader, target, revision)).transpose()?;
+    let revision = revision
+        .map(|revision| locate_with_contents(reader, target, revision))
+        .transpose()?;
     if let Some(revision) = revision {
         let object = match reader.get(target, revision) {
             // Loading the target deals with this.
@@ -170,8 +180,11 @@ impl Loader<'_> {
         match target.resource.as_str() {
             NAMESPACES => {
                 let namespaced = self.resources.iter().filter(|resource| resource.is_namespaced);
-                let resources = namespaced.map(|resource| resource.stored_as.as_str()).filter(|r| rules::is_state(r));
-                self.reader.directories(resources.map(|resource| (resource, target.name.as_str())))
+                let resources = namespaced
+                    .map(|resource| resource.stored_as.as_str())
+                    .filter(|r| rules::is_state(r));
+                self.reader
+                    .directories(resources.map(|resource| (resource, target.name.as_str())))
             }
             CRDS => self.reader.directories([(target.name.as_str(), "")]),
             _ => Keys::default(),
@@ -189,8 +202,11 @@ impl Loader<'_> {
                 selected.filter(|(_, item)| item.left_out.is_none() || matches!(item.role, Role::Target | Role::Owner))
             {
                 containers.extend((!id.namespace.is_empty()).then(|| ObjectId::of_namespace(&id.namespace)));
-                containers
-                    .extend(self.resources.is_custom(&id.resource).then(|| ObjectId::new(CRDS, "", &id.resource)));
+                containers.extend(
+                    self.resources
+                        .is_custom(&id.resource)
+                        .then(|| ObjectId::new(CRDS, "", &id.resource)),
+                );
                 owners.extend(object_meta(&item.object).owner_references().iter().filter_map(|reference| {
                     Some((self.resources.owner(reference, &id.namespace)?, Some(reference.uid().to_owned())))
                 }));
@@ -216,14 +232,15 @@ impl Loader<'_> {
     /// Reads in full the revisions and pods that the controllers of the selected workloads would not recreate.
     fn load_irreplaceable(&mut self) -> Result<()> {
         let Selection { revision, items, .. } = &mut self.selection;
-        self.reader.state(*revision, &self.reader.keys(&workloads::irreplaceable(items)), &mut |id, object| {
-            if let Some(item) = items.get_mut(&id) {
-                item.object = object?;
-                item.left_out = None;
-                item.is_adopted = true;
-            }
-            Ok(())
-        })
+        self.reader
+            .state(*revision, &self.reader.keys(&workloads::irreplaceable(items)), &mut |id, object| {
+                if let Some(item) = items.get_mut(&id) {
+                    item.object = object?;
+                    item.left_out = None;
+                    item.is_adopted = true;
+                }
+                Ok(())
+            })
     }
 }
 
@@ -235,6 +252,13 @@ impl Item {
             workloads::summarize(id, &object, &mut summary);
             object = summary;
         }
-        Self { role, object, left_out, unreadable: None, is_adopted: false, later: Later::default() }
+        Self {
+            role,
+            object,
+            left_out,
+            unreadable: None,
+            is_adopted: false,
+            later: Later::default(),
+        }
     }
 }

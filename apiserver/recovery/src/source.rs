@@ -87,7 +87,12 @@ impl Keys {
     /// Returns the longest prefix of all keys.
     pub fn common_prefix(&self) -> Bytes {
         let common = |a: Bytes, b: Bytes| a.slice(..a.iter().zip(b.iter()).take_while(|(a, b)| a == b).count());
-        self.directories.iter().chain(&self.single).cloned().reduce(common).unwrap_or_default()
+        self.directories
+            .iter()
+            .chain(&self.single)
+            .cloned()
+            .reduce(common)
+            .unwrap_or_default()
     }
 
     /// Returns ranges `[start, end)` that cover the keys, one for each directory.

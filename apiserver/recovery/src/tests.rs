@@ -79,7 +79,11 @@ fn recover(history: &History, api: &MockApi, target: &str) -> Vec<Outcome> {
 }
 
 fn names(plan: &Plan, wanted: impl Fn(&Action) -> bool) -> Vec<&str> {
-    plan.steps.iter().filter(|step| wanted(&step.action)).map(|step| step.id.name.as_str()).collect()
+    plan.steps
+        .iter()
+        .filter(|step| wanted(&step.action))
+        .map(|step| step.id.name.as_str())
+        .collect()
 }
 
 #[test]
@@ -133,9 +137,17 @@ fn recovery_resumes_after_an_interruption_at_any_write() {
     for writes in 0..12 {
         let api = MockApi::default();
         api.fail_after(writes);
-        assert!(recover(&history, &api, NAMESPACE).iter().any(|outcome| matches!(outcome.action, Action::Blocked(_))));
+        assert!(
+            recover(&history, &api, NAMESPACE)
+                .iter()
+                .any(|outcome| matches!(outcome.action, Action::Blocked(_)))
+        );
         api.fail_after(usize::MAX);
-        assert!(recover(&history, &api, NAMESPACE).iter().all(|outcome| outcome.warnings.is_empty()));
+        assert!(
+            recover(&history, &api, NAMESPACE)
+                .iter()
+                .all(|outcome| outcome.warnings.is_empty())
+        );
         assert_eq!(api.writes(), 12);
         let password = api.get(PASSWORD);
         assert_eq!(password["metadata"]["ownerReferences"][0]["uid"], api.get(DATABASE)["metadata"]["uid"]);
@@ -251,7 +263,10 @@ fn objects_lose_what_ties_them_to_their_former_uid() {
     history.delete_all("/shop");
     let plan = plan(&history, &api, NAMESPACE, None, false);
     assert_eq!(
-        names(&plan, Action::is_write).into_iter().filter(|name| name.starts_with("db")).collect::<Vec<_>>(),
+        names(&plan, Action::is_write)
+            .into_iter()
+            .filter(|name| name.starts_with("db"))
+            .collect::<Vec<_>>(),
         ["db-0", "db"]
     );
     plan.apply(&api);
@@ -267,7 +282,11 @@ fn cycle_of_owners_is_closed_again() {
     let [a, b] = ["a", "b"].map(|name| object(&format!("core/configmaps/shop/{name}"), "ConfigMap", json!({})));
     history.put([owned(a.clone(), &b), owned(b, &a)]);
     history.delete_all("/shop");
-    let warnings = Vec::from_iter(recover(&history, &api, NAMESPACE).into_iter().flat_map(|outcome| outcome.warnings));
+    let warnings = Vec::from_iter(
+        recover(&history, &api, NAMESPACE)
+            .into_iter()
+            .flat_map(|outcome| outcome.warnings),
+    );
     assert_eq!(warnings, [""; 0]);
     assert_eq!(Vec::from_iter(owner_uids(&api.get("core/configmaps/shop/a"))), ["new configmaps/b"]);
     assert_eq!(Vec::from_iter(owner_uids(&api.get("core/configmaps/shop/b"))), ["new configmaps/a"]);
@@ -307,7 +326,11 @@ fn errors_tell_a_missing_object_from_one_that_was_not_deleted_or_is_encrypted() 
     assert!(matches!(error(&history, SETTINGS, Some(1)), Error::Absent { .. }));
     history.write(PASSWORD, Some("k8s:enc:aescbc:v1:key:...".into()));
     history.delete(NAMESPACE);
-    assert!(error(&history, NAMESPACE, None).to_string().contains("--encryption-provider-config"));
+    assert!(
+        error(&history, NAMESPACE, None)
+            .to_string()
+            .contains("--encryption-provider-config")
+    );
     let selection = select(&history.reader(), &id(NAMESPACE), None, true).unwrap();
     assert_eq!((selection.warnings.len(), selection.is_partial), (1, true));
 }

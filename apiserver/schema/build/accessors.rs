@@ -26,7 +26,11 @@ pub fn parse(catalog: &str) -> Vec<Type<'_>> {
             }
             ["E", ..] => {}
             [line_type, definition, _, notation, ..] => {
-                types.push(Type { definition, alias_of: (line_type == "N").then_some(notation), fields: Vec::new() });
+                types.push(Type {
+                    definition,
+                    alias_of: (line_type == "N").then_some(notation),
+                    fields: Vec::new(),
+                });
             }
             _ => panic!("malformed line in the catalog: {line}"),
         }
@@ -58,7 +62,10 @@ pub fn modules(types: &[Type]) -> String {
         *modules.entry(module).or_default() += &format!("accessors!({name} {number} {{\n{fields}}});\n");
     }
     let attributes = "#[allow(clippy::should_implement_trait, clippy::wrong_self_convention)]";
-    modules.iter().map(|(name, types)| format!("{attributes}\npub mod {name} {{\nuse super::*;\n{types}}}\n")).collect()
+    modules
+        .iter()
+        .map(|(name, types)| format!("{attributes}\npub mod {name} {{\nuse super::*;\n{types}}}\n"))
+        .collect()
 }
 
 fn is_stable(module: &str) -> bool {
@@ -66,7 +73,11 @@ fn is_stable(module: &str) -> bool {
 }
 
 fn is_list_kind(definition: &Type) -> bool {
-    definition.fields.iter().map(|field| field.name).eq(["kind", "apiVersion", "metadata", "items"])
+    definition
+        .fields
+        .iter()
+        .map(|field| field.name)
+        .eq(["kind", "apiVersion", "metadata", "items"])
 }
 
 fn accessor(types: &[Type], field: &Field) -> String {
@@ -75,8 +86,11 @@ fn accessor(types: &[Type], field: &Field) -> String {
         read = format!("Option<{read}>");
     }
     let name = snake_case(field.name);
-    let getter =
-        if matches!(&*name, "type" | "ref" | "enum" | "continue") { format!("r#{name}") } else { name.clone() };
+    let getter = if matches!(&*name, "type" | "ref" | "enum" | "continue") {
+        format!("r#{name}")
+    } else {
+        name.clone()
+    };
     format!("{} {getter} -> {read}, {name}_mut -> {write}, {};\n", constant_name(field.name), !field.pointer)
 }
 
@@ -96,7 +110,11 @@ fn rust_types(types: &[Type], notation: &str) -> (String, String) {
             Type { alias_of: Some(notation), .. } => rust_types(types, notation),
             Type { definition, .. } => {
                 let (module, name) = rust_name(definition);
-                if is_stable(&module) { borrowed(&format!("{module}::{name}")) } else { borrowed("Value") }
+                if is_stable(&module) {
+                    borrowed(&format!("{module}::{name}"))
+                } else {
+                    borrowed("Value")
+                }
             }
         },
         ("b", _) => copied("bool"),
@@ -115,7 +133,11 @@ fn rust_name(definition: &str) -> (String, &str) {
 
 /// `Port` and `$ref` are the only names that differ from another one in case or punctuation alone.
 fn constant_name(name: &str) -> String {
-    let suffix = if name.starts_with(|first: char| !first.is_ascii_lowercase()) { "_" } else { "" };
+    let suffix = if name.starts_with(|first: char| !first.is_ascii_lowercase()) {
+        "_"
+    } else {
+        ""
+    };
     snake_case(name).to_ascii_uppercase() + suffix
 }
 

@@ -5,7 +5,12 @@ pub fn source(table: &str) -> String {
     let mut lines = table.lines().map(|line| line.split('\t').collect::<Vec<_>>());
     let header = lines.next().expect("the table has a header");
     let releases = &header[3..];
-    let minor = |at: usize| releases.get(at).and_then(|release| release.split('.').nth(1)).expect("a release");
+    let minor = |at: usize| {
+        releases
+            .get(at)
+            .and_then(|release| release.split('.').nth(1))
+            .expect("a release")
+    };
     let oldest = minor(0);
     let latest = minor(releases.len() - 1);
     let tags: Vec<String> = releases.iter().map(|release| format!("v{release}")).collect();
@@ -27,7 +32,9 @@ pub fn source(table: &str) -> String {
 }
 
 fn row(cells: &[&str]) -> String {
-    let [name, support, requires, releases @ ..] = cells else { panic!("malformed line of gates: {cells:?}") };
+    let [name, support, requires, releases @ ..] = cells else {
+        panic!("malformed line of gates: {cells:?}")
+    };
     let support = match *support {
         "works" => "Works",
         "elsewhere" => "Elsewhere",
@@ -35,8 +42,11 @@ fn row(cells: &[&str]) -> String {
         "always off" => "Always(false)",
         other => panic!("{name}: unknown support {other:?}"),
     };
-    let requires: String =
-        requires.split(',').filter(|gate| *gate != "-").map(|gate| format!("Gate::{gate},")).collect();
+    let requires: String = requires
+        .split(',')
+        .filter(|gate| *gate != "-")
+        .map(|gate| format!("Gate::{gate},"))
+        .collect();
     let specs: String = releases.iter().map(|cell| spec(cell) + ",").collect();
     format!(
         "Row {{ gate: Gate::{name}, name: {name:?}, support: Support::{support}, requires: &[{requires}], specs: [{specs}] }},\n"

@@ -28,6 +28,8 @@ fn main() {
 
 fn gzip(bytes: &[u8]) -> Vec<u8> {
     let mut compressed = Vec::new();
-    GzEncoder::new(bytes, Compression::best()).read_to_end(&mut compressed).expect("memory can be read");
+    GzEncoder::new(bytes, Compression::best())
+        .read_to_end(&mut compressed)
+        .expect("memory can be read");
     compressed
 }

@@ -25,7 +25,10 @@ const BASE64: u64 = 22;
 /// Appends the CBOR encoding of an object, a list or a watch event to `out`.
 pub fn encode(value: &Value, out: &mut Vec<u8>) {
     out.extend_from_slice(MAGIC);
-    match value.as_object().filter(|members| members.contains_key("object") && !members.contains_key("kind")) {
+    match value
+        .as_object()
+        .filter(|members| members.contains_key("object") && !members.contains_key("kind"))
+    {
         Some(event) => {
             encode_length(MAP, event.len(), out);
             encode_members(event, out);
@@ -101,7 +104,12 @@ fn has_text_for_bytes(value: &Cbor, schema: Option<&Schema>) -> bool {
 
 /// Returns the members of a map, which may have a tag.
 fn members(value: &Cbor) -> impl Iterator<Item = (&str, &Cbor)> {
-    let entries = value.as_tag().map_or(value, |(_, content)| content).as_map().into_iter().flatten();
+    let entries = value
+        .as_tag()
+        .map_or(value, |(_, content)| content)
+        .as_map()
+        .into_iter()
+        .flatten();
     entries.filter_map(|(name, value)| Some((name.as_text().or_else(|| str::from_utf8(name.as_bytes()?).ok())?, value)))
 }
 
@@ -161,7 +169,10 @@ fn from_json(value: &Value, schema: Option<&Schema>) -> Cbor {
         Value::String(value) => text(value),
         Value::Array(items) => Cbor::Array(items.iter().map(|item| from_json(item, child_type(schema, ""))).collect()),
         Value::Object(members) => Cbor::Map(
-            members.iter().map(|(name, value)| (text(name), from_json(value, child_type(schema, name)))).collect(),
+            members
+                .iter()
+                .map(|(name, value)| (text(name), from_json(value, child_type(schema, name))))
+                .collect(),
         ),
     }
 }
@@ -203,7 +214,9 @@ fn to_json(value: Cbor) -> Result<Value, DecodeError> {
 fn tagged_to_json(tag: u64, content: Cbor) -> Result<Value, DecodeError> {
     match (tag, content) {
         (1, Cbor::Integer(seconds)) => {
-            let seconds = i64::try_from(seconds).ok().filter(|seconds| Timestamp::SECONDS.contains(seconds));
+            let seconds = i64::try_from(seconds)
+                .ok()
+                .filter(|seconds| Timestamp::SECONDS.contains(seconds));
             let seconds = seconds.ok_or_else(|| syntax_error("cbor: time out of range"))?;
             Ok(Value::from(Timestamp { seconds, nanos: 0 }.to_rfc3339()))
         }
@@ -289,7 +302,9 @@ mod tests {
             Just(Value::Null),
             any::<bool>().prop_map(Value::from),
             any::<i64>().prop_map(Value::from),
-            any::<f64>().prop_filter("finite", |number| number.is_finite()).prop_map(Value::from),
+            any::<f64>()
+                .prop_filter("finite", |number| number.is_finite())
+                .prop_map(Value::from),
             ".*".prop_map(Value::from),
         ];
         leaf.prop_recursive(4, 32, 8, |inner| {

@@ -105,7 +105,11 @@ pub fn decode_update(json: &[u8], schema: &Schema, old: &Value) -> Result<Decode
 
 /// Decodes a JSON document of any type.
 pub(crate) fn decode_any(json: &[u8]) -> Result<Value, DecodeError> {
-    let any = Schema { node: Node::Any(AnyKind::Json), go_type: "interface {}".into(), enum_values: Box::default() };
+    let any = Schema {
+        node: Node::Any(AnyKind::Json),
+        go_type: "interface {}".into(),
+        enum_values: Box::default(),
+    };
     Ok(decode_json(json, &any)?.value)
 }
 

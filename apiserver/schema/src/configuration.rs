@@ -58,8 +58,11 @@ impl File {
         if let Some(json) = text::decode(text).ok().filter(|text| text.trim_start().starts_with('{'))
             && let Some(document) = document::parse_strictly(json.as_bytes())
         {
-            let duplicates =
-                document.duplicates.iter().map(|path| StrictError::DuplicateField(path.to_owned())).collect();
+            let duplicates = document
+                .duplicates
+                .iter()
+                .map(|path| StrictError::DuplicateField(path.to_owned()))
+                .collect();
             return Ok(File { value: document.value, duplicates });
         }
         let document = yaml::to_json(text)?;
@@ -116,7 +119,11 @@ pub struct ConfigDecodeError {
 
 impl fmt::Display for ConfigDecodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.path.is_empty() { f.write_str(&self.message) } else { write!(f, "{}: {}", self.path, self.message) }
+        if self.path.is_empty() {
+            f.write_str(&self.message)
+        } else {
+            write!(f, "{}: {}", self.path, self.message)
+        }
     }
 }
 
@@ -163,7 +170,12 @@ impl ValueDeserializer<'_> {
 
     fn visit_fields<'de, V: Visitor<'de>>(self, fields: Map, visitor: V) -> Result<V::Value, ConfigDecodeError> {
         let ValueDeserializer { path, unknown, .. } = self;
-        let fields = Fields { fields: fields.into_iter(), current: None, path: &path, unknown };
+        let fields = Fields {
+            fields: fields.into_iter(),
+            current: None,
+            path: &path,
+            unknown,
+        };
         visitor.visit_map(fields).map_err(|error| error.with_path(&path))
     }
 }
@@ -217,7 +229,11 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'_> {
     }
 
     fn deserialize_option<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigDecodeError> {
-        if self.value.is_null() { visitor.visit_none() } else { visitor.visit_some(self) }
+        if self.value.is_null() {
+            visitor.visit_none()
+        } else {
+            visitor.visit_some(self)
+        }
     }
 
     fn deserialize_seq<V: Visitor<'de>>(mut self, visitor: V) -> Result<V::Value, ConfigDecodeError> {
@@ -255,7 +271,8 @@ impl<'de> Deserializer<'de> for ValueDeserializer<'_> {
             return visit_scalar(self.value, visitor).map_err(|p| p.with_path(&self.path));
         };
         let text: StringDeserializer<ConfigDecodeError> = text.into_string().into_deserializer();
-        text.deserialize_enum(name, variants, visitor).map_err(|error| error.with_path(&self.path))
+        text.deserialize_enum(name, variants, visitor)
+            .map_err(|error| error.with_path(&self.path))
     }
 
     fn deserialize_newtype_struct<V: Visitor<'de>>(
@@ -289,7 +306,8 @@ impl<'de> SeqAccess<'de> for Items<'_> {
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, ConfigDecodeError> {
         let Some((at, value)) = self.items.next() else { return Ok(None) };
         let path = format!("{}[{at}]", self.path);
-        seed.deserialize(ValueDeserializer { value, path, unknown: self.unknown }).map(Some)
+        seed.deserialize(ValueDeserializer { value, path, unknown: self.unknown })
+            .map(Some)
     }
 }
 
@@ -313,7 +331,11 @@ impl<'de> MapAccess<'de> for Fields<'_> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ConfigDecodeError> {
         let (name, value) = self.current.take().unwrap_or_default();
-        let path = if self.path.is_empty() { name } else { format!("{}.{name}", self.path) };
+        let path = if self.path.is_empty() {
+            name
+        } else {
+            format!("{}.{name}", self.path)
+        };
         seed.deserialize(ValueDeserializer { value, path, unknown: self.unknown })
     }
 }
@@ -349,7 +371,10 @@ mod tests {
     }
 
     fn read(text: &str) -> Result<Settings, String> {
-        File::parse(text.as_bytes()).unwrap().decode_strictly().map_err(|error| error.to_string())
+        File::parse(text.as_bytes())
+            .unwrap()
+            .decode_strictly()
+            .map_err(|error| error.to_string())
     }
 
     #[test]

@@ -32,7 +32,10 @@ pub(crate) const FORMATTED_STRING: &str = "strfmt.Format";
 pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Value) -> Arc<Schema> {
     let mut object = compile_object(open_api_v3_schema, true);
     // Only in an embedded resource does a null type or metadata differ from an absent one.
-    object.fields.iter_mut().for_each(|field| field.keeps_null &= !is_object_field(&field.key));
+    object
+        .fields
+        .iter_mut()
+        .for_each(|field| field.keeps_null &= !is_object_field(&field.key));
     object.kinds = Box::new([GroupVersionKind {
         group: group.to_owned().into(),
         version: version.to_owned().into(),
@@ -40,7 +43,11 @@ pub fn compile(group: &str, version: &str, kind: &str, open_api_v3_schema: &Valu
         releases: Releases::ALL,
     }]);
     let go_type = Text::Owned(format!("{version}.{kind}"));
-    Arc::new(Schema { node: Node::Object(object), go_type, enum_values: Box::default() })
+    Arc::new(Schema {
+        node: Node::Object(object),
+        go_type,
+        enum_values: Box::default(),
+    })
 }
 
 /// Fills in the defaults of a custom resource of type `schema`. Idempotent.
@@ -69,10 +76,14 @@ pub fn apply_defaults(value: &mut Value, schema: &Schema) {
             }
         }
         (Value::Object(members), Node::Map(map)) => {
-            members.values_mut().for_each(|value| apply_element_defaults(value, &map.null_value, map.values.resolve()));
+            members
+                .values_mut()
+                .for_each(|value| apply_element_defaults(value, &map.null_value, map.values.resolve()));
         }
         (Value::Array(items), Node::List(list)) => {
-            items.iter_mut().for_each(|item| apply_element_defaults(item, &list.null_item, list.items.resolve()));
+            items
+                .iter_mut()
+                .for_each(|item| apply_element_defaults(item, &list.null_item, list.items.resolve()));
         }
         _ => {}
     }
@@ -133,11 +144,14 @@ pub fn restore_nulls(sent: &Value, decoded: &mut Value, schema: &Schema) {
             }
         }
         (Value::Object(sent), Value::Object(decoded), Node::Map(map)) if map.drops_null => {
-            sent.iter().for_each(|(name, value)| restore_member(name, value, decoded, map.values.resolve()));
+            sent.iter()
+                .for_each(|(name, value)| restore_member(name, value, decoded, map.values.resolve()));
         }
         (Value::Array(sent), Value::Array(decoded), Node::List(list)) => {
             let items = list.items.resolve();
-            sent.iter().zip(decoded).for_each(|(sent, decoded)| restore_nulls(sent, decoded, items));
+            sent.iter()
+                .zip(decoded)
+                .for_each(|(sent, decoded)| restore_nulls(sent, decoded, items));
         }
         _ => {}
     }
@@ -181,8 +195,11 @@ fn compile_object(json: &Value, resource: bool) -> Object {
         };
         let text = |name| builtin_field(name, scalar(ScalarKind::String), |value| value.as_str().map(Value::from));
         fields.extend([text("apiVersion"), text("kind")]);
-        fields
-            .extend(catalog().definition(OBJECT_META).map(|metadata| builtin_field("metadata", metadata, as_metadata)));
+        fields.extend(
+            catalog()
+                .definition(OBJECT_META)
+                .map(|metadata| builtin_field("metadata", metadata, as_metadata)),
+        );
         fields.sort_by(|a, b| a.key.cmp(&b.key));
     }
     let mut object = Object::new(Text::Borrowed(""), fields.into());
@@ -197,7 +214,10 @@ fn compile_object(json: &Value, resource: bool) -> Object {
 
 /// Returns whether any nested schema has a default.
 fn has_inner_default(json: &Value) -> bool {
-    let properties = json["properties"].as_object().into_iter().flat_map(|properties| properties.values());
+    let properties = json["properties"]
+        .as_object()
+        .into_iter()
+        .flat_map(|properties| properties.values());
     let mut inner = properties.chain(json.get("items")).chain(json.get("additionalProperties"));
     inner.any(|schema| default_of(schema).is_some() || has_inner_default(schema))
 }
@@ -228,7 +248,11 @@ fn compile_field(name: &str, schema: TypeRef, json: &Value, required: bool) -> F
 pub fn compile_value(json: &Value) -> Arc<Schema> {
     if json["x-kubernetes-int-or-string"] == true {
         let go_type = Text::Borrowed(INT_OR_STRING);
-        return Arc::new(Schema { node: Node::Any(AnyKind::Json), go_type, enum_values: Box::default() });
+        return Arc::new(Schema {
+            node: Node::Any(AnyKind::Json),
+            go_type,
+            enum_values: Box::default(),
+        });
     }
     let node = match json["type"].as_str() {
         Some("object") => match &json["additionalProperties"] {
@@ -252,7 +276,9 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
         Some("array") => Node::List(List {
             items: TypeRef::Inline(compile_items(json)),
             list_type: json["x-kubernetes-list-type"].as_str().and_then(ListType::from_name),
-            map_keys: strings(&json["x-kubernetes-list-map-keys"]).map(|key| key.to_owned().into()).collect(),
+            map_keys: strings(&json["x-kubernetes-list-map-keys"])
+                .map(|key| key.to_owned().into())
+                .collect(),
             pointer_items: true,
             null_item: null_replacement(&json["items"]),
         }),
@@ -264,7 +290,9 @@ pub fn compile_value(json: &Value) -> Arc<Schema> {
         _ if json["properties"].is_object() => Node::Object(compile_object(json, false)),
         _ => return any(),
     };
-    let enum_values = strings(&json["enum"]).map(|value| (value.to_owned().into(), Releases::ALL)).collect();
+    let enum_values = strings(&json["enum"])
+        .map(|value| (value.to_owned().into(), Releases::ALL))
+        .collect();
     let is_formatted = json["type"] == "string" && json["format"].as_str().is_some_and(|format| format != "byte");
     let go_type = Text::Borrowed(if is_formatted { FORMATTED_STRING } else { UNTYPED });
     let schema = Schema { node, go_type, enum_values };
@@ -306,7 +334,11 @@ fn default_of(json: &Value) -> Option<Value> {
 }
 
 fn scalar(kind: ScalarKind) -> Arc<Schema> {
-    Arc::new(Schema { node: Node::Scalar(kind), go_type: Text::Borrowed("string"), enum_values: Box::default() })
+    Arc::new(Schema {
+        node: Node::Scalar(kind),
+        go_type: Text::Borrowed("string"),
+        enum_values: Box::default(),
+    })
 }
 
 fn any() -> Arc<Schema> {
@@ -314,11 +346,19 @@ fn any() -> Arc<Schema> {
 }
 
 fn untyped(node: Node) -> Arc<Schema> {
-    Arc::new(Schema { node, go_type: Text::Borrowed(UNTYPED), enum_values: Box::default() })
+    Arc::new(Schema {
+        node,
+        go_type: Text::Borrowed(UNTYPED),
+        enum_values: Box::default(),
+    })
 }
 
 fn map_type(json: &Value) -> MapType {
-    if json["x-kubernetes-map-type"] == "atomic" { MapType::Atomic } else { MapType::Granular }
+    if json["x-kubernetes-map-type"] == "atomic" {
+        MapType::Atomic
+    } else {
+        MapType::Granular
+    }
 }
 
 fn strings(json: &Value) -> impl Iterator<Item = &str> {
@@ -359,7 +399,14 @@ mod tests {
         let size = size.field("size").unwrap();
         assert!(size.required() && size.default() == Some(&json!(3)));
         assert_eq!(schema.at_path(&["spec", "set"]).unwrap().as_list().unwrap().list_type(), ListType::Set);
-        assert!(schema.at_path(&["spec", "free"]).unwrap().as_object().unwrap().preserve_unknown_fields());
+        assert!(
+            schema
+                .at_path(&["spec", "free"])
+                .unwrap()
+                .as_object()
+                .unwrap()
+                .preserve_unknown_fields()
+        );
         assert_eq!(schema.at_path(&["metadata", "labels"]).unwrap().go_type(), "map[string]string");
     }
 
@@ -376,7 +423,11 @@ mod tests {
         // Metadata is typed, here as everywhere.
         assert!(decode_json(br#"{"metadata":{"generation":1.0}}"#, &schema).is_ok());
         let error = decode_json(br#"{"metadata":{"labels":{"a":1}}}"#, &schema).unwrap_err();
-        assert!(error.to_string().starts_with("json: cannot unmarshal number into Go struct field ObjectMeta."));
+        assert!(
+            error
+                .to_string()
+                .starts_with("json: cannot unmarshal number into Go struct field ObjectMeta.")
+        );
     }
 
     #[test]

@@ -26,7 +26,9 @@ pub fn first(der: &[u8]) -> Option<(u8, &[u8], &[u8])> {
 
 /// The content of the first value of `der`, if it has this tag, and what follows it.
 pub fn element(der: &[u8], tag: u8) -> Option<(&[u8], &[u8])> {
-    first(der).filter(|(found, ..)| *found == tag).map(|(_, content, rest)| (content, rest))
+    first(der)
+        .filter(|(found, ..)| *found == tag)
+        .map(|(_, content, rest)| (content, rest))
 }
 
 /// The bytes of a string of whole bytes, which has the number of unused bits before them.

@@ -42,7 +42,9 @@ impl Release {
 
     /// Returns the supported release that is nearest to `1.<minor>`.
     pub fn nearest(minor: u32) -> Release {
-        Release::all().find(|release| u32::from(release.0) >= minor).unwrap_or(Release::LATEST)
+        Release::all()
+            .find(|release| u32::from(release.0) >= minor)
+            .unwrap_or(Release::LATEST)
     }
 
     pub const fn minor(self) -> u8 {
@@ -70,7 +72,9 @@ impl FromStr for Release {
     type Err = UnsupportedRelease;
 
     fn from_str(text: &str) -> Result<Release, UnsupportedRelease> {
-        Release::all().find(|release| release.to_string() == text).ok_or_else(|| UnsupportedRelease(text.to_owned()))
+        Release::all()
+            .find(|release| release.to_string() == text)
+            .ok_or_else(|| UnsupportedRelease(text.to_owned()))
     }
 }
 
@@ -87,7 +91,10 @@ impl Releases {
     /// Parses the catalog's notation: `1.37-`, `-1.36` or `1.37-1.38`. The empty string is [`Releases::ALL`].
     pub fn parse(text: &str) -> Releases {
         let (first, last) = text.split_once('-').unwrap_or_default();
-        Releases { first: first.parse().unwrap_or(Release::OLDEST), last: last.parse().unwrap_or(Release::LATEST) }
+        Releases {
+            first: first.parse().unwrap_or(Release::OLDEST),
+            last: last.parse().unwrap_or(Release::LATEST),
+        }
     }
 
     pub fn contains(self, release: Release) -> bool {
@@ -232,7 +239,11 @@ impl Features {
     /// Turns a gate on or off. Nothing changes if the release lacks the gate or locks it, or if it is not built.
     #[must_use]
     pub fn with(self, gate: Gate, enabled: bool) -> Features {
-        if gate.can_change_in(self.release) { self.set(gate, enabled) } else { self }
+        if gate.can_change_in(self.release) {
+            self.set(gate, enabled)
+        } else {
+            self
+        }
     }
 
     fn set(mut self, gate: Gate, enabled: bool) -> Features {

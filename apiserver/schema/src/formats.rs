@@ -106,7 +106,9 @@ fn is_variant(digit: u8) -> bool {
 }
 
 fn isbn_digits(text: &str) -> Vec<u8> {
-    text.bytes().filter(|byte| *byte != b'-' && !byte.is_ascii_whitespace()).collect()
+    text.bytes()
+        .filter(|byte| *byte != b'-' && !byte.is_ascii_whitespace())
+        .collect()
 }
 
 fn is_isbn10(text: &str) -> bool {
@@ -118,7 +120,12 @@ fn is_isbn10(text: &str) -> bool {
     };
     let weighted = |(at, byte)| value((at, byte)).map(|digit| digit * (at as u32 + 1));
     digits.len() == 10
-        && digits.iter().enumerate().map(weighted).sum::<Option<u32>>().is_some_and(|sum| sum.is_multiple_of(11))
+        && digits
+            .iter()
+            .enumerate()
+            .map(weighted)
+            .sum::<Option<u32>>()
+            .is_some_and(|sum| sum.is_multiple_of(11))
 }
 
 fn is_isbn13(text: &str) -> bool {
@@ -165,13 +172,18 @@ fn is_social_security_number(text: &str) -> bool {
 
 /// Returns whether `text` equals `shape`, in which a zero stands for any digit.
 fn has_shape(text: &str, shape: &str) -> bool {
-    text.bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte }).eq(shape.bytes())
+    text.bytes()
+        .map(|byte| if byte.is_ascii_digit() { b'0' } else { byte })
+        .eq(shape.bytes())
 }
 
 fn is_rgb_color(text: &str) -> bool {
     let inner = text.strip_prefix("rgb(").and_then(|rest| rest.strip_suffix(')'));
     let parts: Vec<&str> = inner.unwrap_or_default().split(',').map(str::trim_ascii).collect();
-    parts.len() == 3 && parts.iter().all(|part| part.parse::<u8>().is_ok_and(|level| level.to_string() == *part))
+    parts.len() == 3
+        && parts
+            .iter()
+            .all(|part| part.parse::<u8>().is_ok_and(|level| level.to_string() == *part))
 }
 
 fn is_base64(text: &str) -> bool {
@@ -190,9 +202,13 @@ fn is_date(text: &str) -> bool {
 fn is_date_time(text: &str) -> bool {
     let mut parts = text.split(['T', 't']);
     let date = parts.next().unwrap_or_default();
-    let Some((clock, rest)) = parts.next().and_then(|time| time.split_at_checked(8)) else { return false };
+    let Some((clock, rest)) = parts.next().and_then(|time| time.split_at_checked(8)) else {
+        return false;
+    };
     let before_offset = || rest.rsplit_once(['+', '-']).filter(|(_, offset)| has_shape(offset, "00:00"));
-    let Some(fraction) = rest.strip_suffix(['Z', 'z']).or_else(|| Some(before_offset()?.0)) else { return false };
+    let Some(fraction) = rest.strip_suffix(['Z', 'z']).or_else(|| Some(before_offset()?.0)) else {
+        return false;
+    };
     let digits = fraction.strip_prefix(|c| c != '\n').filter(|digits| !digits.is_empty());
     is_date(date)
         && has_shape(clock, "00:00:00")

@@ -73,10 +73,15 @@ fn find(value: &Value, known: &Value, place: &Place, wanted: Conditions) -> Cond
     let mut found = 0;
     match (value, &place.elements) {
         (Value::Array(items), Some(each)) => {
-            items.iter().enumerate().for_each(|(at, item)| found |= find(item, &known[at], each, wanted));
+            items
+                .iter()
+                .enumerate()
+                .for_each(|(at, item)| found |= find(item, &known[at], each, wanted));
         }
         (Value::Object(entries), Some(each)) => {
-            entries.iter().for_each(|(key, entry)| found |= find(entry, &known[key], each, wanted));
+            entries
+                .iter()
+                .for_each(|(key, entry)| found |= find(entry, &known[key], each, wanted));
         }
         _ => {
             for step in place.steps(wanted) {
@@ -133,7 +138,10 @@ fn report(value: &Value, place: &Place, refused: Conditions, path: &mut String, 
     };
     match (value, &place.elements) {
         (Value::Array(items), Some(each)) => {
-            items.iter().enumerate().for_each(|(at, item)| visit(format_args!("[{at}]"), item, each, false));
+            items
+                .iter()
+                .enumerate()
+                .for_each(|(at, item)| visit(format_args!("[{at}]"), item, each, false));
         }
         (Value::Object(entries), Some(each)) => {
             for (key, entry) in entries {

@@ -141,18 +141,28 @@ pub fn validate_fully_qualified_domain_name(value: &str) -> Option<(&str, String
     if !name.contains('.') {
         return Some((name, "should be a domain with at least two segments separated by dots".to_owned()));
     }
-    name.split('.').map(|label| (label, validate_dns1123_label(label).join(","))).find(|(_, errors)| !errors.is_empty())
+    name.split('.')
+        .map(|label| (label, validate_dns1123_label(label).join(",")))
+        .find(|(_, errors)| !errors.is_empty())
 }
 
 /// Validates `domain/path`, as in the name of a finalizer or a CSI driver's attribute. Each error is paired with the
 /// offending part. Upstream: `IsDomainPrefixedPath`.
 pub fn validate_domain_prefixed_path(value: &str) -> Vec<(&str, String)> {
-    let Some((host, path)) = value.split_once('/').filter(|(host, path)| !host.is_empty() && !path.is_empty()) else {
+    let Some((host, path)) = value
+        .split_once('/')
+        .filter(|(host, path)| !host.is_empty() && !path.is_empty())
+    else {
         return vec![(value, r#"must be a domain-prefixed path (such as "acme.io/foo")"#.to_owned())];
     };
-    let mut errors: Vec<(&str, String)> =
-        validate_dns1123_subdomain(host).into_iter().map(|error| (host, error)).collect();
-    if !path.bytes().all(|b| b.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&b)) {
+    let mut errors: Vec<(&str, String)> = validate_dns1123_subdomain(host)
+        .into_iter()
+        .map(|error| (host, error))
+        .collect();
+    if !path
+        .bytes()
+        .all(|b| b.is_ascii_alphanumeric() || b"/-._~%!$&'()*+,;=:".contains(&b))
+    {
         errors.push((path, regex_error("Invalid path", r"[A-Za-z0-9/\-._~%!$&'()*+,;=:]+", &[])));
     }
     errors
@@ -295,7 +305,11 @@ pub fn validate_config_map_key(value: &str) -> Vec<String> {
     if value.len() > SUBDOMAIN_BYTES_MAX {
         errors.push(max_characters_error(SUBDOMAIN_BYTES_MAX));
     }
-    if value.is_empty() || !value.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_')) {
+    if value.is_empty()
+        || !value
+            .bytes()
+            .all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'.' | b'_'))
+    {
         errors.push(regex_error(
             "a valid config key must consist of alphanumeric characters, '-', '_' or '.'",
             "[-._a-zA-Z0-9]+",
@@ -320,8 +334,9 @@ pub fn validate_http_header_name(value: &str) -> Vec<String> {
 
 /// Validates a percentage such as `25%`. Upstream: `IsValidPercent`.
 pub fn validate_percent(value: &str) -> Vec<String> {
-    let valid =
-        value.strip_suffix('%').is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()));
+    let valid = value
+        .strip_suffix('%')
+        .is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()));
     if valid {
         return Vec::new();
     }

@@ -82,7 +82,10 @@ pub struct Subresource {
 /// Each call decompresses all descriptions, so batch the lookups and cache the result.
 pub fn field_descriptions(fields: &[(&str, &str)]) -> Vec<Option<String>> {
     let all = descriptions::Descriptions::decompress();
-    fields.iter().map(|(definition, field)| all.field(definition, field).map(str::to_owned)).collect()
+    fields
+        .iter()
+        .map(|(definition, field)| all.field(definition, field).map(str::to_owned))
+        .collect()
 }
 
 /// Returns the description of a field in the tables of `release`, if it is not that of [`field_descriptions`].
@@ -120,7 +123,9 @@ impl OpenApiVersion {
 impl Resource {
     /// Returns the path of the OpenAPI v3 document for this resource: `api/v1`, `apis/apps/v1`.
     pub fn document_path(&self) -> String {
-        operations::base_path(&self.group, &self.version).trim_start_matches('/').to_owned()
+        operations::base_path(&self.group, &self.version)
+            .trim_start_matches('/')
+            .to_owned()
     }
 
     fn is_custom(&self) -> bool {
@@ -144,13 +149,21 @@ impl Resource {
     }
 
     fn definition_named(&self, kind: &str) -> String {
-        let built_in = if self.is_custom() { None } else { definition_of(&self.group, &self.version, kind) };
+        let built_in = if self.is_custom() {
+            None
+        } else {
+            definition_of(&self.group, &self.version, kind)
+        };
         built_in.unwrap_or_else(|| {
             let mut parts: Vec<&str> = self.group.split('.').rev().collect();
             parts.extend([self.version.as_str(), kind]);
             let name = parts.join(".");
             // A document has each name once, and the built-in type keeps its own.
-            if self.is_custom() && catalog().definition(&name).is_some() { format!("{name}_v2") } else { name }
+            if self.is_custom() && catalog().definition(&name).is_some() {
+                format!("{name}_v2")
+            } else {
+                name
+            }
         })
     }
 }

@@ -78,11 +78,22 @@ pub fn compile_within(pattern: &str, bytes: usize) -> Result<Pattern, PatternErr
     if let Ok(regex) = RegexBuilder::new(&translated).size_limit(bytes.min(REGEX_BYTES_MAX)).build() {
         return Ok(Pattern(Engine::Regex(regex)));
     }
-    let hir = regex_syntax::ParserBuilder::new().nest_limit(DEPTH_MAX).build().parse(&translated).map_err(|error| {
-        // The other lines show the translated pattern.
-        let message = error.to_string();
-        PatternError::Invalid(message.lines().last().unwrap_or_default().trim_start_matches("error: ").to_owned())
-    })?;
+    let hir = regex_syntax::ParserBuilder::new()
+        .nest_limit(DEPTH_MAX)
+        .build()
+        .parse(&translated)
+        .map_err(|error| {
+            // The other lines show the translated pattern.
+            let message = error.to_string();
+            PatternError::Invalid(
+                message
+                    .lines()
+                    .last()
+                    .unwrap_or_default()
+                    .trim_start_matches("error: ")
+                    .to_owned(),
+            )
+        })?;
     Ok(Pattern(Engine::Program(Program::compile(&hir, bytes / INSTRUCTION_BYTES)?)))
 }
 

@@ -74,7 +74,9 @@ pub fn decode(message: &[u8], schema: &Schema) -> Result<Value, DecodeError> {
 /// Like [`decode`], for a message that replaces the stored object `old`. Clients send its managed fields back unchanged,
 /// so their field sets are shared instead of parsed.
 pub fn decode_update(message: &[u8], schema: &Schema, old: &Value) -> Result<Value, DecodeError> {
-    let old_entries = old[name::METADATA][name::MANAGED_FIELDS].as_array().map_or(&[][..], Vec::as_slice);
+    let old_entries = old[name::METADATA][name::MANAGED_FIELDS]
+        .as_array()
+        .map_or(&[][..], Vec::as_slice);
     let value = decode_field_value(message, schema, 0, &mut Context { old_entries, ..Context::default() })?;
     if codec::depth(&value) <= codec::depth_max(schema) {
         return Ok(value);
@@ -87,7 +89,10 @@ pub fn decode_update(message: &[u8], schema: &Schema, old: &Value) -> Result<Val
 pub fn decode_with_unknown_fields(message: &[u8], schema: &Schema) -> Result<(Value, Vec<String>), DecodeError> {
     let mut context = Context::default();
     let value = decode_field_value(message, schema, 0, &mut context)?;
-    let unknown = context.unknown.iter().map(|(owner, number)| format!("field {number} of {}", short_name(owner)));
+    let unknown = context
+        .unknown
+        .iter()
+        .map(|(owner, number)| format!("field {number} of {}", short_name(owner)));
     Ok((value, unknown.collect()))
 }
 
@@ -444,7 +449,11 @@ fn decode_scalar(bytes: &[u8], kind: ScalarKind) -> Result<Value, DecodeError> {
                 return Err(syntax_error("Time.MarshalJSON: year outside of range [0,9999]"));
             };
             let time = Timestamp { seconds, nanos };
-            Ok(Value::from(if kind == ScalarKind::Time { time.to_rfc3339() } else { time.to_rfc3339_micro() }))
+            Ok(Value::from(if kind == ScalarKind::Time {
+                time.to_rfc3339()
+            } else {
+                time.to_rfc3339_micro()
+            }))
         }
         ScalarKind::Bool | ScalarKind::Int32 | ScalarKind::Int64 | ScalarKind::Float64 => {
             Err(syntax_error("proto: wrong wireType for a number"))
@@ -477,7 +486,11 @@ fn decode_raw_json(bytes: &[u8], kind: AnyKind, context: &mut Context<'_>) -> Re
                 return Ok(fields);
             }
             let value = codec::parse(json).map_err(|e| DecodeError::Syntax(format!("raw {kind:?}: {e}")))?;
-            return Ok(if kind == AnyKind::RawExtension { codec::raw::keep_text(value, json) } else { value });
+            return Ok(if kind == AnyKind::RawExtension {
+                codec::raw::keep_text(value, json)
+            } else {
+                value
+            });
         }
     }
     Ok(Value::Null)

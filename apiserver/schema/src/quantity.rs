@@ -60,8 +60,12 @@ pub struct Quantity {
 
 impl Quantity {
     /// The quantity zero.
-    pub const ZERO: Quantity =
-        Quantity { mantissa: 0, scale: 0, format: Format::DecimalSi, spelling: Spelling::CANONICAL };
+    pub const ZERO: Quantity = Quantity {
+        mantissa: 0,
+        scale: 0,
+        format: Format::DecimalSi,
+        spelling: Spelling::CANONICAL,
+    };
 
     /// A whole number.
     pub fn from_i64(value: i64, format: Format) -> Self {
@@ -89,7 +93,11 @@ impl Quantity {
         let parts = QuantityParts::split(text)?;
         let (radix, exponent, format) = interpret_suffix(parts.suffix)?;
         let quantity = Quantity::from_parts(&parts, radix, exponent, format)?;
-        Ok(if parts.keeps_spelling(radix, exponent) { text.to_owned() } else { quantity.canonical() })
+        Ok(if parts.keeps_spelling(radix, exponent) {
+            text.to_owned()
+        } else {
+            quantity.canonical()
+        })
     }
 
     fn from_parts(
@@ -233,7 +241,11 @@ impl Neg for Quantity {
     type Output = Quantity;
 
     fn neg(self) -> Quantity {
-        Quantity { mantissa: -self.mantissa, spelling: Spelling::CANONICAL, ..self }
+        Quantity {
+            mantissa: -self.mantissa,
+            spelling: Spelling::CANONICAL,
+            ..self
+        }
     }
 }
 

@@ -33,7 +33,10 @@ pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, EncodingError> {
                     Some(0xC2..=0xF4) => "invalid trailing UTF-8 octet",
                     _ => "invalid leading UTF-8 octet",
                 };
-                EncodingError { reason, line: before.iter().filter(|byte| **byte == b'\n').count() + 1 }
+                EncodingError {
+                    reason,
+                    line: before.iter().filter(|byte| **byte == b'\n').count() + 1,
+                }
             })
         }
     }
@@ -50,7 +53,11 @@ fn utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Result<String, Encoding
             Err(_) => return failed(&text, "expected low surrogate area"),
         }
     }
-    if rest.is_empty() { Ok(text) } else { failed(&text, "incomplete UTF-16 character") }
+    if rest.is_empty() {
+        Ok(text)
+    } else {
+        failed(&text, "incomplete UTF-16 character")
+    }
 }
 
 /// Like [`decode`], but passes invalid input through, for parsers that report their own errors (PEM).

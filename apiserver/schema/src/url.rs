@@ -67,7 +67,9 @@ impl Url {
             return Err("empty url".into());
         }
         let (scheme, rest) = split_scheme(text).ok_or("missing protocol scheme")?;
-        let (rest, query) = rest.split_once('?').map_or((rest, None), |(rest, query)| (rest, Some(query.to_owned())));
+        let (rest, query) = rest
+            .split_once('?')
+            .map_or((rest, None), |(rest, query)| (rest, Some(query.to_owned())));
         let mut url = Url { scheme: scheme.to_ascii_lowercase(), query, ..Url::default() };
         if !rest.starts_with('/') {
             if !scheme.is_empty() {
@@ -84,8 +86,9 @@ impl Url {
         let path = match rest.strip_prefix("//").filter(|_| may_have_host) {
             Some(rest) => {
                 let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-                let (user, host) =
-                    authority.rsplit_once('@').map_or((None, authority), |(user, host)| (Some(user), host));
+                let (user, host) = authority
+                    .rsplit_once('@')
+                    .map_or((None, authority), |(user, host)| (Some(user), host));
                 check_host(host, &url.scheme)?;
                 user.map_or(Ok(()), check_user)?;
                 url.user = user.map(str::to_owned);
@@ -169,7 +172,11 @@ fn check_host(host: &str, scheme: &str) -> Result<(), String> {
         None if !matches!(scheme, "http" | "https") => host.split_at(host.rfind(':').unwrap_or(host.len())),
         None => host.split_at(host.find(':').unwrap_or(host.len())),
     };
-    if !(port.is_empty() || port.strip_prefix(':').is_some_and(|port| port.bytes().all(|b| b.is_ascii_digit()))) {
+    if !(port.is_empty()
+        || port
+            .strip_prefix(':')
+            .is_some_and(|port| port.bytes().all(|b| b.is_ascii_digit())))
+    {
         return Err(format!("invalid port {port:?} after host"));
     }
     check_escapes(name, |byte| byte == b'%' || !byte.is_ascii())?;
@@ -184,7 +191,10 @@ fn check_host(host: &str, scheme: &str) -> Result<(), String> {
 }
 
 fn check_user(user: &str) -> Result<(), String> {
-    if !user.chars().all(|c| c.is_ascii_alphanumeric() || "-._:~!$&'()*+,;=%@".contains(c)) {
+    if !user
+        .chars()
+        .all(|c| c.is_ascii_alphanumeric() || "-._:~!$&'()*+,;=%@".contains(c))
+    {
         return Err("net/url: invalid userinfo".into());
     }
     check_escapes(user, |_| true)
@@ -192,7 +202,9 @@ fn check_user(user: &str) -> Result<(), String> {
 
 /// Requires every `%` to start the escape of an allowed byte.
 fn check_escapes(text: &str, is_allowed: fn(u8) -> bool) -> Result<(), String> {
-    let mut escapes = text.match_indices('%').map(|(at, _)| text[at..].chars().take(3).collect::<String>());
+    let mut escapes = text
+        .match_indices('%')
+        .map(|(at, _)| text[at..].chars().take(3).collect::<String>());
     let invalid =
         escapes.find(|escape| !matches!(percent_decode(escape).as_deref(), Some(&[byte]) if is_allowed(byte)));
     invalid.map_or(Ok(()), |escape| Err(format!("invalid URL escape {escape:?}")))

@@ -47,7 +47,10 @@ pub fn split_documents(stream: &str) -> Vec<&str> {
     let mut start = 0;
     let mut offset = 0;
     for line in stream.split_inclusive('\n') {
-        if line.strip_prefix("---").is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace)) {
+        if line
+            .strip_prefix("---")
+            .is_some_and(|rest| rest.chars().next().is_none_or(char::is_whitespace))
+        {
             documents.push(&stream[start..offset]);
             start = offset;
         }
@@ -224,7 +227,12 @@ impl<'t> Builder<'t> {
             self.fail(YamlError::Decode(message));
             Scalar::Null
         });
-        let sized = SizedNode { node: Node::Scalar(resolved), nodes: 1, bytes: text.len() + NODE_BYTES, depth: 0 };
+        let sized = SizedNode {
+            node: Node::Scalar(resolved),
+            nodes: 1,
+            bytes: text.len() + NODE_BYTES,
+            depth: 0,
+        };
         self.finish(sized, properties.anchor, line);
     }
 
@@ -234,7 +242,12 @@ impl<'t> Builder<'t> {
             Some(None) => {
                 self.fail(YamlError::Decode(format!("anchor '{anchor}' value contains itself")));
                 self.finish(
-                    SizedNode { node: Node::Scalar(Scalar::Null), nodes: 1, bytes: NODE_BYTES, depth: 0 },
+                    SizedNode {
+                        node: Node::Scalar(Scalar::Null),
+                        nodes: 1,
+                        bytes: NODE_BYTES,
+                        depth: 0,
+                    },
                     None,
                     line,
                 );
@@ -261,7 +274,8 @@ impl<'t> Builder<'t> {
             self.anchors.insert(anchor, None);
         }
         self.decoded += 1;
-        self.stack.push(Frame { anchor, nodes: 1, bytes: NODE_BYTES, depth: 1, line, kind });
+        self.stack
+            .push(Frame { anchor, nodes: 1, bytes: NODE_BYTES, depth: 1, line, kind });
     }
 
     fn close_collection(&mut self) {
@@ -270,8 +284,12 @@ impl<'t> Builder<'t> {
             FrameKind::Sequence(items) => Value::from(items),
             FrameKind::Mapping { fields, .. } => Value::Object(fields),
         };
-        let sized =
-            SizedNode { node: Node::Collection(value), nodes: frame.nodes, bytes: frame.bytes, depth: frame.depth };
+        let sized = SizedNode {
+            node: Node::Collection(value),
+            nodes: frame.nodes,
+            bytes: frame.bytes,
+            depth: frame.depth,
+        };
         self.finish(sized, frame.anchor, frame.line);
     }
 
@@ -314,9 +332,12 @@ impl<'t> Builder<'t> {
             Some(KeyState::Merge) => self.merge(sized.node),
             Some(KeyState::Name { name, formatted }) => {
                 let value = self.value_of(sized.node);
-                let Some(Frame { kind: FrameKind::Mapping { fields, .. }, .. }) = self.stack.last_mut() else { return };
+                let Some(Frame { kind: FrameKind::Mapping { fields, .. }, .. }) = self.stack.last_mut() else {
+                    return;
+                };
                 if fields.insert(name, value).is_some() {
-                    self.duplicates.push(format!("line {}: key {formatted} already set in map", line + 1));
+                    self.duplicates
+                        .push(format!("line {}: key {formatted} already set in map", line + 1));
                 }
             }
         }

@@ -83,7 +83,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
             let _ = pin!(tokio::task::yield_now()).poll(cx);
             return Poll::Pending;
         }
-        let pieces = bufs.iter().flat_map(|buf| buf.chunks(COPY_BYTES_MAX)).take(COPIES_MAX).map(IoSlice::new);
+        let pieces = bufs
+            .iter()
+            .flat_map(|buf| buf.chunks(COPY_BYTES_MAX))
+            .take(COPIES_MAX)
+            .map(IoSlice::new);
         let pieces: SmallVec<[_; COPIES_MAX]> = pieces.collect();
         loop {
             // Encrypts into the TLS buffer, which accepts nothing when it is full.
@@ -103,7 +107,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> AsyncWrite for Coalesced<S> {
     /// Deferred: see [`Flusher::drive`].
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {
         let mut shared = self.0.lock();
-        if shared.flushed_by_task { Poll::Ready(Ok(())) } else { Pin::new(&mut shared.stream).poll_flush(cx) }
+        if shared.flushed_by_task {
+            Poll::Ready(Ok(()))
+        } else {
+            Pin::new(&mut shared.stream).poll_flush(cx)
+        }
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Result<()>> {

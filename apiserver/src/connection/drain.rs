@@ -201,7 +201,9 @@ mod tests {
     async fn ended_while_stale(seconds: u64) -> usize {
         let mut connections = Connections::default();
         let drains: Vec<Arc<Drain>> = std::iter::repeat_with(Arc::default).take(5000).collect();
-        drains.iter().for_each(|drain| connections.spawn(false, drain.clone(), std::future::pending()));
+        drains
+            .iter()
+            .for_each(|drain| connections.spawn(false, drain.clone(), std::future::pending()));
         let since = Instant::now() + Duration::from_millis(1);
         let stale = since..since + Duration::from_secs(seconds);
         let draining = connections.drain_while_stale(move || stale.contains(&Instant::now()));

@@ -51,10 +51,15 @@ impl Handshakes {
     pub async fn accept(self: &Arc<Self>, socket: TcpStream, client: IpAddr) -> io::Result<TlsStream<TcpStream>> {
         let start = LazyConfigAcceptor::new(Default::default(), socket).await?;
         // The other half of the timeout is for completing the handshake.
-        let accept = tokio::time::timeout(HANDSHAKE_TIMEOUT / 2, self.sign(start, client)).await.ok().flatten();
+        let accept = tokio::time::timeout(HANDSHAKE_TIMEOUT / 2, self.sign(start, client))
+            .await
+            .ok()
+            .flatten();
         let result = if accept.is_some() { "served" } else { "dropped" };
         metrics::counter!("kuorum_tls_handshakes_total", "result" => result).increment(1);
-        accept.ok_or_else(|| io::Error::other("the handshake was dropped from the queue"))?.await
+        accept
+            .ok_or_else(|| io::Error::other("the handshake was dropped from the queue"))?
+            .await
     }
 
     /// Waits for a turn, and then does the expensive part. Returns `None` if the queue is full or the client has left.

@@ -52,7 +52,9 @@ pub fn track(app: &App, mut response: Response) -> http::Response<TrackedBody> {
     let limits = response.extensions_mut().remove();
     let limits = limits.unwrap_or_else(|| SendLimits::until(Instant::now() + app.config.request_timeout));
     let abort = current_abort();
-    let is_small = http_body::Body::size_hint(response.body()).upper().is_some_and(|bytes| bytes <= SMALL_BYTES_MAX);
+    let is_small = http_body::Body::size_hint(response.body())
+        .upper()
+        .is_some_and(|bytes| bytes <= SMALL_BYTES_MAX);
     let ends_when_drained = abort.stream.is_some() && !is_small;
     let delivery = app.deliveries.begin(limits, abort);
     response.map(|body| TrackedBody { body, delivery, ends_when_drained })

@@ -58,7 +58,10 @@ impl From<Rejection> for io::Error {
 
 impl ProxyProtocol {
     pub fn new(sources: &[TrustedSource]) -> Self {
-        ProxyProtocol { sources: sources.to_vec(), lookups: TtlCache::new(sources.len()) }
+        ProxyProtocol {
+            sources: sources.to_vec(),
+            lookups: TtlCache::new(sources.len()),
+        }
     }
 
     /// Consumes the header, if there is one, and returns the client that it names. A health check's may name none.
@@ -73,7 +76,9 @@ impl ProxyProtocol {
         };
 
         self.check_source(peer).await?;
-        tokio::time::timeout(HEADER_TIMEOUT, read_header(socket, bytes_max)).await.map_err(|_| Rejection::Slow)?
+        tokio::time::timeout(HEADER_TIMEOUT, read_header(socket, bytes_max))
+            .await
+            .map_err(|_| Rejection::Slow)?
     }
 
     async fn check_source(&self, peer: IpAddr) -> Result<(), Rejection> {
@@ -173,7 +178,11 @@ mod tests {
 
     async fn rejection(protocol: &ProxyProtocol, bytes: &[u8]) -> String {
         let (_client, mut server) = connection_with(bytes).await;
-        protocol.accept(&mut server, IpAddr::from([127, 0, 0, 1])).await.unwrap_err().to_string()
+        protocol
+            .accept(&mut server, IpAddr::from([127, 0, 0, 1]))
+            .await
+            .unwrap_err()
+            .to_string()
     }
 
     fn trusting(source: &str) -> ProxyProtocol {
@@ -207,7 +216,11 @@ mod tests {
         let oversized = [&V2[..14], [0xff; V2_BYTES_MAX].as_slice()].concat();
         assert_eq!(rejection(&protocol, &oversized).await, "PROXY header of more than 2048 bytes");
 
-        assert!(rejection(&trusting("127.0.0.2"), V1).await.contains("not in --proxy-protocol-trusted-sources"));
+        assert!(
+            rejection(&trusting("127.0.0.2"), V1)
+                .await
+                .contains("not in --proxy-protocol-trusted-sources")
+        );
 
         tokio::time::pause();
         assert_eq!(rejection(&protocol, &V1[..20]).await, "PROXY header is incomplete after 3s");
@@ -216,7 +229,9 @@ mod tests {
     #[tokio::test]
     async fn a_name_that_does_not_resolve_is_not_trusted() {
         let protocol = trusting("localhost");
-        protocol.lookups.put("localhost".to_owned(), Err("no answer".to_owned()), Duration::from_secs(3600));
+        protocol
+            .lookups
+            .put("localhost".to_owned(), Err("no answer".to_owned()), Duration::from_secs(3600));
         assert!(rejection(&protocol, V1).await.ends_with("cannot be checked: no answer"));
     }
 }

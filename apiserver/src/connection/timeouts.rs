@@ -24,7 +24,10 @@ pub struct Timeouts {
 }
 
 /// The same values as in kube-apiserver.
-pub const TIMEOUTS: Timeouts = Timeouts { headers: Duration::from_secs(32), idle: Duration::from_secs(90) };
+pub const TIMEOUTS: Timeouts = Timeouts {
+    headers: Duration::from_secs(32),
+    idle: Duration::from_secs(90),
+};
 
 impl Timeouts {
     /// Returns a stream that records reads, and the timer that reacts to them.
@@ -32,7 +35,11 @@ impl Timeouts {
         let has_read = Arc::new(AtomicBool::new(false));
         (
             ReadTracker { stream, has_read: has_read.clone() },
-            HeaderTimer { timeouts: self, has_read, has_responded: AtomicBool::new(false) },
+            HeaderTimer {
+                timeouts: self,
+                has_read,
+                has_responded: AtomicBool::new(false),
+            },
         )
     }
 }

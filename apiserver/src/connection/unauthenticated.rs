@@ -67,8 +67,10 @@ impl ConnectionLimit {
 
 impl Connections {
     fn evict(&mut self) {
-        let oldest =
-            self.by_address.iter().filter_map(|(address, all)| Some((all.len(), *all.keys().next()?, *address)));
+        let oldest = self
+            .by_address
+            .iter()
+            .filter_map(|(address, all)| Some((all.len(), *all.keys().next()?, *address)));
         if let Some((_, id, address)) = oldest.max_by_key(|(count, id, _)| (*count, std::cmp::Reverse(*id))) {
             self.remove(address, id);
             metrics::counter!("kuorum_unauthenticated_connections_evicted_total").increment(1);

@@ -9,7 +9,11 @@ use kuorum_apiserver_core::status::ApiError;
 
 /// Dumps a priority and fairness table. Responds with 404 if the feature is disabled.
 pub async fn dump_fairness(Path(table): Path<String>, request: Request) -> HandlerResponse {
-    let text = request.app.overload.fairness().and_then(|fairness| fairness.dump(&table, request.query()));
+    let text = request
+        .app
+        .overload
+        .fairness()
+        .and_then(|fairness| fairness.dump(&table, request.query()));
     HandlerResponse(text.map_or_else(respond::page_not_found, |text| {
         respond::with_bytes(StatusCode::OK, text, "text/plain; charset=utf-8")
     }))

@@ -26,7 +26,11 @@ pub async fn index(request: Request) -> Result<HandlerResponse, ApiError> {
     let mut paths: Vec<String> = OTHER_PATHS.iter().map(|&path| path.to_owned()).collect();
     paths.extend(health::paths(&request.app).chain(zpages::paths(&request.app)));
     for group in served.registry.groups().iter().filter(|group| !group.versions.is_empty()) {
-        let base = if group.name.is_empty() { "/api".to_owned() } else { format!("/apis/{}", group.name) };
+        let base = if group.name.is_empty() {
+            "/api".to_owned()
+        } else {
+            format!("/apis/{}", group.name)
+        };
         paths.extend(group.versions.iter().map(|version| format!("{base}/{}", version.version)));
         paths.extend((!group.name.is_empty()).then_some(base));
     }
@@ -98,7 +102,9 @@ pub async fn root(request: Request) -> Result<HandlerResponse, ApiError> {
     let accept = Accept::negotiate(headers, pretty, Offer::DOCUMENT)?;
     let body = match path {
         "/api" => encode(&groups::api_versions(&request.app.external_address)),
-        _ => merged.map_or_else(|| documents.group_list(), |merged| &merged.group_list).clone(),
+        _ => merged
+            .map_or_else(|| documents.group_list(), |merged| &merged.group_list)
+            .clone(),
     };
     let mut response = respond::json(StatusCode::OK, body.to_vec(), &accept);
     response.headers_mut().append(VARY, HeaderValue::from_static("Accept"));
@@ -111,7 +117,9 @@ pub async fn group(request: Request) -> Result<HandlerResponse, ApiError> {
     custom::wait_for_discovery(&request).await?;
     let served = request.app.kinds.load_full();
     let merged = request.app.extensions.merged(&served);
-    let extended = merged.as_ref().and_then(|merged| merged.discovery(&served.documents).groups.get(path));
+    let extended = merged
+        .as_ref()
+        .and_then(|merged| merged.discovery(&served.documents).groups.get(path));
     let Some(body) = extended.or_else(|| served.documents.get(&served.registry, path)) else {
         return match path.strip_prefix("/apis/").and_then(|rest| rest.split('/').next()) {
             Some(name) if name.is_empty() || served.registry.group(name).is_none_or(|group| group.custom) => {
@@ -124,8 +132,10 @@ pub async fn group(request: Request) -> Result<HandlerResponse, ApiError> {
     if !is_group && request.parts().method != Method::GET {
         return Err(ApiError::method_not_allowed());
     }
-    let offer =
-        Offer { cbor: !is_group && request.app.features().enabled(Gate::CBORServingAndStorage), ..Offer::DOCUMENT };
+    let offer = Offer {
+        cbor: !is_group && request.app.features().enabled(Gate::CBORServingAndStorage),
+        ..Offer::DOCUMENT
+    };
     let accept = Accept::negotiate(&request.parts().headers, request.query().get("pretty"), offer)?;
     Ok(HandlerResponse(respond::json(StatusCode::OK, body.to_vec(), &accept)))
 }

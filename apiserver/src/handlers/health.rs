@@ -44,7 +44,11 @@ fn run_all(app: &App, endpoint: &str, checks: Vec<&Check>, query: &Query<'_>) ->
             failed.push(check.name);
         }
     }
-    let unknown: Vec<String> = excluded.iter().filter(|e| !health::is_known(e)).map(|e| format!("{e:?}")).collect();
+    let unknown: Vec<String> = excluded
+        .iter()
+        .filter(|e| !health::is_known(e))
+        .map(|e| format!("{e:?}"))
+        .collect();
     if !unknown.is_empty() {
         let _ = writeln!(lines, "warn: some health checks cannot be excluded: no matches for {}", unknown.join(","));
     }

@@ -38,7 +38,12 @@ pub async fn scrape(request: Request) -> HandlerResponse {
             gauge!("kuorum_feature_gate_not_built", "name" => gate.name()).set(1.0);
         }
         if app.features().enabled(Gate::StructuredAuthenticationConfigurationJWKSMetrics) {
-            app.authenticator.tokens.oidc.load().iter().for_each(|issuer| issuer.record_metrics());
+            app.authenticator
+                .tokens
+                .oidc
+                .load()
+                .iter()
+                .for_each(|issuer| issuer.record_metrics());
         }
     })];
     texts.extend(app.overload.recorders().iter().map(|recorder| recorder.render()));
@@ -95,14 +100,22 @@ fn record_memory(app: &App) {
 /// Returns the cache of each stored kind.
 fn resources(app: &App) -> Vec<(Arc<Kind>, Resource)> {
     let served = app.kinds.load();
-    served.registry.stored().filter_map(|kind| Some((kind.clone(), app.resource(kind).ok()?))).collect()
+    served
+        .registry
+        .stored()
+        .filter_map(|kind| Some((kind.clone(), app.resource(kind).ok()?)))
+        .collect()
 }
 
 fn record_objects((kind, resource): (Arc<Kind>, Resource)) {
     let group = kind.descriptor.group.to_owned();
     let plural = kind.descriptor.plural.to_owned();
     if resource.is_evicted() {
-        let reason = if matches!(resource.policy(), CachePolicy::Never(_)) { "flag" } else { "memory" };
+        let reason = if matches!(resource.policy(), CachePolicy::Never(_)) {
+            "flag"
+        } else {
+            "memory"
+        };
         gauge!("kuorum_uncached_resource", "resource" => kind.qualified_resource(), "reason" => reason).set(1.0);
     }
     if resource.is_uncached() {

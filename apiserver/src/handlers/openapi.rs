@@ -16,8 +16,14 @@ use kuorum_schema::openapi::Encoding;
 pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     let path = request.info().path;
     let headers = &request.parts().headers;
-    let encoding = if path == "/openapi/v3" { Some(Encoding::Json) } else { negotiate_encoding(headers, path) };
-    let Some(encoding) = encoding else { return Ok(HandlerResponse(empty(StatusCode::NOT_ACCEPTABLE))) };
+    let encoding = if path == "/openapi/v3" {
+        Some(Encoding::Json)
+    } else {
+        negotiate_encoding(headers, path)
+    };
+    let Some(encoding) = encoding else {
+        return Ok(HandlerResponse(empty(StatusCode::NOT_ACCEPTABLE)));
+    };
     custom::wait_for_discovery(&request).await?;
     let served = request.app.kinds.load_full();
     let documents = served.documents.openapi.clone();
@@ -43,7 +49,11 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
             "/openapi/v3" => merged.map_or_else(|| documents.index(), |merged| merged.v3_index(&documents)),
             other => documents.v3(other.strip_prefix("/openapi/v3/")?, encoding)?,
         };
-        let body = if compressed { document.gzip } else { Bytes::from(document.decompress()) };
+        let body = if compressed {
+            document.gzip
+        } else {
+            Bytes::from(document.decompress())
+        };
         Some((body, document.hash))
     });
     let Some((body, hash)) = built.await.map_err(ApiError::internal)? else {
@@ -56,7 +66,9 @@ pub async fn document(request: Request) -> Result<HandlerResponse, ApiError> {
     let mut response = with_etag(headers, &format!("\"{hash}\""), || {
         let mut response = respond::with_bytes(StatusCode::OK, body, content_type(path, encoding));
         if compressed {
-            response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            response
+                .headers_mut()
+                .insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
             response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
         }
         response
@@ -105,12 +117,19 @@ fn content_type(path: &str, encoding: Encoding) -> &'static str {
 
 /// Returns the encoding that `Accept` prefers, or JSON if the header is missing.
 fn negotiate_encoding(headers: &HeaderMap, path: &str) -> Option<Encoding> {
-    let accept = headers.get(ACCEPT).and_then(|v| v.to_str().ok()).filter(|t| !t.is_empty()).unwrap_or("*/*");
+    let accept = headers
+        .get(ACCEPT)
+        .and_then(|v| v.to_str().ok())
+        .filter(|t| !t.is_empty())
+        .unwrap_or("*/*");
     negotiate::clauses(accept).iter().find_map(|clause| {
         if clause.matches_media_type("application/json") {
             return Some(Encoding::Json);
         }
-        protobuf_types(path).iter().any(|media| clause.matches_media_type(media)).then_some(Encoding::Protobuf)
+        protobuf_types(path)
+            .iter()
+            .any(|media| clause.matches_media_type(media))
+            .then_some(Encoding::Protobuf)
     })
 }
 

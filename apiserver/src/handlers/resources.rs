@@ -79,7 +79,9 @@ async fn dispatch(
 ) -> Result<Response, ApiError> {
     let app = &request.app;
     let info = request.info();
-    let Some(kind) = &resolved.kind else { return respond_unknown_kind(app, info) };
+    let Some(kind) = &resolved.kind else {
+        return respond_unknown_kind(app, info);
+    };
     if info.verb == Verb::Proxy {
         return Err(ApiError::no_such_path());
     }
@@ -91,7 +93,10 @@ async fn dispatch(
     if route.connects() {
         return Box::pin(subresources::connect::respond(request, admission, kind, payload)).await;
     }
-    let offer = Offer { views: route.views(kind), cbor: app.features().enabled(Gate::CBORServingAndStorage) };
+    let offer = Offer {
+        views: route.views(kind),
+        cbor: app.features().enabled(Gate::CBORServingAndStorage),
+    };
     let accept = negotiate(request, route, offer)?;
     validate_name(info.name())?;
     let resource_request = &ResourceRequest {

@@ -29,13 +29,20 @@ struct Page {
     gate: Gate,
 }
 
-const STATUSZ: Page = Page { path: "/statusz", kind: "Statusz", gate: Gate::ComponentStatusz };
+const STATUSZ: Page = Page {
+    path: "/statusz",
+    kind: "Statusz",
+    gate: Gate::ComponentStatusz,
+};
 const FLAGZ: Page = Page { path: "/flagz", kind: "Flagz", gate: Gate::ComponentFlagz };
 
 /// Returns the pages that are served, for the index at `/`.
 pub fn paths(app: &App) -> impl Iterator<Item = String> {
     let features = app.features();
-    [FLAGZ, STATUSZ].into_iter().filter(move |page| features.enabled(page.gate)).map(|page| page.path.to_owned())
+    [FLAGZ, STATUSZ]
+        .into_iter()
+        .filter(move |page| features.enabled(page.gate))
+        .map(|page| page.path.to_owned())
 }
 
 /// `/statusz`: the versions, the uptime, and the paths that help with debugging.
@@ -89,7 +96,9 @@ fn masked(value: &str) -> String {
         r"|(?<query>\?).+",
     );
     static SECRETS: LazyLock<Regex> = LazyLock::new(|| Regex::new(PATTERN).expect("the pattern is valid"));
-    SECRETS.replace_all(value, "${scheme}${comma}${query}CLASSIFIED${host}${bare_host}").into_owned()
+    SECRETS
+        .replace_all(value, "${scheme}${comma}${query}CLASSIFIED${host}${bare_host}")
+        .into_owned()
 }
 
 /// What a client asks for.
@@ -131,17 +140,31 @@ impl Page {
 
     /// Picks the first clause of `Accept` that can be served. An object must be asked for by group, version and kind.
     fn negotiate(&self, request: &Request) -> Result<Representation, ApiError> {
-        let header = request.parts().headers.get(ACCEPT).and_then(|value| value.to_str().ok()).unwrap_or_default();
+        let header = request
+            .parts()
+            .headers
+            .get(ACCEPT)
+            .and_then(|value| value.to_str().ok())
+            .unwrap_or_default();
         if header.trim().is_empty() {
             return Ok(Representation::Text);
         }
         let mut formats = vec![Format::Json, Format::Yaml];
-        formats.extend(request.app.features().enabled(Gate::CBORServingAndStorage).then_some(Format::Cbor));
+        formats.extend(
+            request
+                .app
+                .features()
+                .enabled(Gate::CBORServingAndStorage)
+                .then_some(Format::Cbor),
+        );
         let chosen = negotiate::clauses(header).iter().find_map(|clause| {
             match ["g", "v", "as"].map(|key| clause.parameter(key)) {
                 ["", "", ""] => clause.matches_media_type(TEXT).then_some(Representation::Text),
                 [GROUP, version, kind] if kind == self.kind => Some(Representation::Object {
-                    format: formats.iter().copied().find(|format| clause.matches_media_type(format.content_type()))?,
+                    format: formats
+                        .iter()
+                        .copied()
+                        .find(|format| clause.matches_media_type(format.content_type()))?,
                     version: [VERSION, DEPRECATED_VERSION].into_iter().find(|served| *served == version)?,
                 }),
                 _ => None,

@@ -46,7 +46,11 @@ struct AnnotateOnDrop<'a>(&'a Request, &'a Record);
 
 impl Drop for AnnotateOnDrop<'_> {
     fn drop(&mut self) {
-        self.0.annotations.take().iter().for_each(|(key, value)| self.1.annotate(key, value));
+        self.0
+            .annotations
+            .take()
+            .iter()
+            .for_each(|(key, value)| self.1.annotate(key, value));
     }
 }
 
@@ -59,7 +63,10 @@ fn begin_record(request: &ReceivedRequest, user: &User, deadline: Instant) -> Op
     let id = &request.id;
     let details = || RequestDetails {
         audit_id: String::from_utf8_lossy(id.as_bytes()).into_owned(),
-        request_uri: parts.uri.path_and_query().map_or_else(String::new, |uri| uri.as_str().to_owned()),
+        request_uri: parts
+            .uri
+            .path_and_query()
+            .map_or_else(String::new, |uri| uri.as_str().to_owned()),
         user: audit::user_info(user),
         source_ips: source_ips(&parts.headers, peer),
         user_agent: header_text(&parts.headers, USER_AGENT.as_str()).to_owned(),
@@ -74,7 +81,9 @@ fn begin_record(request: &ReceivedRequest, user: &User, deadline: Instant) -> Op
 pub async fn record_early_rejection(request: &ReceivedRequest, error: &ApiError) {
     if let Some(record) = begin_record(request, User::unknown(), Instant::now() + request.app.config.request_timeout) {
         record.set_response_object(&error.status().to_json());
-        record.emit_early_rejection(response_status(error, &record, request.info())).await;
+        record
+            .emit_early_rejection(response_status(error, &record, request.info()))
+            .await;
     }
 }
 
@@ -123,7 +132,10 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
     }
     let wants_object = record.wants_response_object() && !info.is_long_running();
     let attached = response.extensions_mut().remove().map(|CompactJson(json)| json);
-    let is_status = attached.as_ref().or(response.body().as_full()).is_some_and(|body| is_status(body));
+    let is_status = attached
+        .as_ref()
+        .or(response.body().as_full())
+        .is_some_and(|body| is_status(body));
     let json = match attached {
         None if wants_object || is_status => body_as_json(&mut response).map(Bytes::from),
         attached => attached,
@@ -131,7 +143,9 @@ async fn record_response(record: Arc<Record>, info: &RequestInfo<'_>, mut respon
     if let (true, Some(json)) = (wants_object, &json) {
         record.set_response_object(json);
     }
-    record.emit_completed(ResponseStatus::from_response(code, json.as_deref().filter(|_| is_status))).await;
+    record
+        .emit_completed(ResponseStatus::from_response(code, json.as_deref().filter(|_| is_status)))
+        .await;
     response
 }
 
@@ -155,7 +169,12 @@ fn body_as_json(response: &mut Response) -> Option<Vec<u8>> {
         Ok([one]) => Body::full(one),
         Err(parts) => Body::chunks(parts),
     };
-    match header_text(response.headers(), CONTENT_TYPE.as_str()).split(';').next().unwrap_or_default().trim() {
+    match header_text(response.headers(), CONTENT_TYPE.as_str())
+        .split(';')
+        .next()
+        .unwrap_or_default()
+        .trim()
+    {
         "application/json" => Some(bytes),
         "application/vnd.kubernetes.protobuf" => protobuf_as_json(&bytes),
         _ => None,
@@ -188,8 +207,10 @@ fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> &'a str {
 
 /// Returns the source IPs: those reported by proxies, then the peer address, which cannot be spoofed.
 fn source_ips(headers: &HeaderMap, peer: &Peer) -> Vec<String> {
-    let mut ips: Vec<std::net::IpAddr> =
-        header_text(headers, "x-forwarded-for").split(',').filter_map(|part| part.trim().parse().ok()).collect();
+    let mut ips: Vec<std::net::IpAddr> = header_text(headers, "x-forwarded-for")
+        .split(',')
+        .filter_map(|part| part.trim().parse().ok())
+        .collect();
     if let Ok(real) = header_text(headers, "x-real-ip").parse()
         && !ips.contains(&real)
     {

@@ -23,7 +23,9 @@ impl<N: Stage<Request>> Stage<Arc<ReceivedRequest>> for Authentication<N> {
                 if is_revocable {
                     let app = request.app.clone();
                     let peer = request.peer.clone();
-                    response.body_mut().end_after(async move { app.authenticator.revoked(&peer).await });
+                    response
+                        .body_mut()
+                        .end_after(async move { app.authenticator.revoked(&peer).await });
                 }
                 Ok(response)
             }
@@ -48,7 +50,14 @@ async fn authenticate(request: &Arc<ReceivedRequest>) -> Result<Request, ApiErro
         request.warnings.add(warning);
     }
     if app.auditor.get().is_some() {
-        caller.annotations.iter().for_each(|(key, value)| request.annotations.add(key.to_string(), value));
+        caller
+            .annotations
+            .iter()
+            .for_each(|(key, value)| request.annotations.add(key.to_string(), value));
     }
-    Ok(Request { received: request.clone(), user: caller.user.clone(), deadline })
+    Ok(Request {
+        received: request.clone(),
+        user: caller.user.clone(),
+        deadline,
+    })
 }

@@ -18,7 +18,13 @@ impl<N: Stage<Request>> Stage<Request> for CpuIsolation<N> {
         // A probe must not queue behind other requests of the same user.
         let _permit = match health::is_probe(request.info().path) {
             true => None,
-            false => request.app.executor.charge_to(request.owner(), input_bytes(request, &payload)).await,
+            false => {
+                request
+                    .app
+                    .executor
+                    .charge_to(request.owner(), input_bytes(request, &payload))
+                    .await
+            }
         };
         self.0.run(request, payload).await
     }

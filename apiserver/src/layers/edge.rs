@@ -49,7 +49,11 @@ impl<N> Edge<N> {
         let directives = options.strict_transport_security().ok().flatten();
         Edge {
             strict_transport_security: directives.and_then(|text| HeaderValue::from_str(&text).ok()),
-            origins: options.cors_allowed_origins.iter().filter_map(|origin| pattern::compile(origin).ok()).collect(),
+            origins: options
+                .cors_allowed_origins
+                .iter()
+                .filter_map(|origin| pattern::compile(origin).ok())
+                .collect(),
             next,
         }
     }
@@ -69,7 +73,9 @@ impl<N> Edge<N> {
         if let Some(value) = &self.strict_transport_security {
             response_headers.insert(STRICT_TRANSPORT_SECURITY, value.clone());
         }
-        let Some(origin) = self.allowed_origin(request_headers) else { return };
+        let Some(origin) = self.allowed_origin(request_headers) else {
+            return;
+        };
         response_headers.insert(ACCESS_CONTROL_ALLOW_ORIGIN, origin.clone());
         for (name, value) in [
             (ACCESS_CONTROL_ALLOW_METHODS, "POST, GET, OPTIONS, PUT, DELETE, PATCH"),
@@ -101,7 +107,9 @@ fn reject_while_draining(parts: &http::request::Parts) -> Option<Response> {
     }
     let text = "The apiserver is shutting down, please try again later.\n";
     let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, text);
-    response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECONDS));
+    response
+        .headers_mut()
+        .insert(RETRY_AFTER, HeaderValue::from(RETRY_AFTER_SECONDS));
     if parts.version < Version::HTTP_2 {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }
@@ -122,8 +130,10 @@ mod tests {
 
     #[test]
     fn cors_headers_are_set_only_for_allowed_origins() {
-        let options =
-            ServingOptions { cors_allowed_origins: vec!["//example\\.com(:|$)".to_owned()], ..Default::default() };
+        let options = ServingOptions {
+            cors_allowed_origins: vec!["//example\\.com(:|$)".to_owned()],
+            ..Default::default()
+        };
         let edge = Edge::new(&options, ());
         // origin, whether it is allowed
         let table = [

@@ -22,7 +22,9 @@ impl<N> Impersonation<N> {
 
     async fn impersonated_request(&self, request: &Request) -> Result<Option<Request>, ApiError> {
         let permitted = impersonate(request, &self.last_modes).await;
-        let Some(impersonated) = permitted.inspect_err(|_| request.forbid_sniffing())? else { return Ok(None) };
+        let Some(impersonated) = permitted.inspect_err(|_| request.forbid_sniffing())? else {
+            return Ok(None);
+        };
         audit::record_impersonation(&impersonated.user, impersonated.constraint);
         Ok(Some(Request { user: Arc::new(impersonated.user), ..request.clone() }))
     }

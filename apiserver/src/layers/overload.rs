@@ -25,9 +25,13 @@ pub struct Overload<N>(pub N);
 
 impl<N: Stage<Request>> Stage<Request> for Overload<N> {
     async fn run(&self, request: &Request, payload: Payload) -> StageResult {
-        let flow =
-            request.app.overload.fairness().and_then(|fairness| fairness.classify(&request.user, request.info()));
-        flow.iter().for_each(|flow| flow.emit_headers(|name, value| request.add_response_header(name, value)));
+        let flow = request
+            .app
+            .overload
+            .fairness()
+            .and_then(|fairness| fairness.classify(&request.user, request.info()));
+        flow.iter()
+            .for_each(|flow| flow.emit_headers(|name, value| request.add_response_header(name, value)));
         let result = self.admit_and_execute(request, payload, flow.as_ref()).await;
         request.release_body_memory();
         result.unwrap_or_else(|overloaded| Ok(too_many_requests(request, overloaded, flow.as_ref())))
@@ -54,7 +58,11 @@ impl<N: Stage<Request>> Overload<N> {
             };
             drop(permit);
             let turn = Box::pin(wait_for_turn(request, postponed, flow));
-            request.app.overload.wait(|| request.owner(), Cause::LargeResponses, turn).await?;
+            request
+                .app
+                .overload
+                .wait(|| request.owner(), Cause::LargeResponses, turn)
+                .await?;
             payload = Bytes::new().into();
         }
     }
@@ -95,7 +103,12 @@ async fn wait_for_cpu(request: &Request, flow: Option<&Classification>) -> Resul
         until = request.deadline - (until - Instant::now());
     }
     let turn = async {
-        overload.cpu.take_turn(&owner, priority(request, flow), until).await.then_some(()).ok_or(Cause::Cpu.into())
+        overload
+            .cpu
+            .take_turn(&owner, priority(request, flow), until)
+            .await
+            .then_some(())
+            .ok_or(Cause::Cpu.into())
     };
     overload.wait(|| owner.clone(), Cause::Cpu, turn).await
 }
@@ -105,7 +118,8 @@ pub async fn pace_rejection(request: &ReceivedRequest) {
     let cpu = &request.app.overload.cpu;
     if cpu.is_short() {
         let until = queue_deadline(Instant::now() + request.app.config.request_timeout);
-        cpu.take_turn(&Owner::Address(request.peer.address.ip()), Priority::Workload, until).await;
+        cpu.take_turn(&Owner::Address(request.peer.address.ip()), Priority::Workload, until)
+            .await;
     }
 }
 
@@ -116,9 +130,18 @@ async fn wait_for_seats<'a>(request: &'a Request, flow: Option<&Classification>)
     let user = &request.user;
     let deadline = request.deadline;
     let work = |seats_max, metrics: &FlowMetrics| work::estimate(request, seats_max, metrics);
-    let asking = SeatRequest { parts, info, user, classification: flow, deadline, work: &work };
+    let asking = SeatRequest {
+        parts,
+        info,
+        user,
+        classification: flow,
+        deadline,
+        work: &work,
+    };
     let _wait = request.excluded_time.begin_wait();
-    overload.wait(|| request.owner(), Cause::Seats, overload.acquire_seats(&asking)).await
+    overload
+        .wait(|| request.owner(), Cause::Seats, overload.acquire_seats(&asking))
+        .await
 }
 
 /// Subjects a list or watch to the limit on large responses.
@@ -141,8 +164,16 @@ async fn wait_for_turn(
         }
         _ => Reason::QueueFull,
     };
-    let backoff = request.app.overload.fairness().zip(flow).map(|(fairness, flow)| fairness.reject(flow, reason));
-    Err(Overloaded { cause: Cause::LargeResponses, retry_after_seconds: backoff.unwrap_or(1) })
+    let backoff = request
+        .app
+        .overload
+        .fairness()
+        .zip(flow)
+        .map(|(fairness, flow)| fairness.reject(flow, reason));
+    Err(Overloaded {
+        cause: Cause::LargeResponses,
+        retry_after_seconds: backoff.unwrap_or(1),
+    })
 }
 
 /// Keeps the seats until a long body is sent, as kube-apiserver does, or a watch's many initial events.
@@ -165,9 +196,15 @@ fn hold_while_sending(
 fn too_many_requests(request: &Request, overloaded: Overloaded, flow: Option<&Classification>) -> Response {
     request.mark_terminated();
     // A level's backoff reaches 32 s, which is longer than a kubelet or a leader waits.
-    let seconds = if priority(request, flow) > Priority::Workload { 1 } else { overloaded.retry_after_seconds };
+    let seconds = if priority(request, flow) > Priority::Workload {
+        1
+    } else {
+        overloaded.retry_after_seconds
+    };
     let mut response = respond::text(StatusCode::TOO_MANY_REQUESTS, "Too many requests, please try again later.\n");
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from(seconds));
-    response.headers_mut().insert(CAUSE_HEADER, HeaderValue::from_static(overloaded.cause.name()));
+    response
+        .headers_mut()
+        .insert(CAUSE_HEADER, HeaderValue::from_static(overloaded.cause.name()));
     response
 }

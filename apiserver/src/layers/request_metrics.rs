@@ -110,7 +110,9 @@ impl<N> RequestMetrics<N> {
         if let Some(kind) = completed.kind.filter(|kind| kind.descriptor.deprecation.is_some()) {
             labels.record_deprecated(kind);
         }
-        let Some(series) = self.series(&labels, completed.info) else { return };
+        let Some(series) = self.series(&labels, completed.info) else {
+            return;
+        };
         if let Some(running) = &series.running {
             running.increment(1.0);
         }
@@ -119,7 +121,10 @@ impl<N> RequestMetrics<N> {
             let elapsed = started.elapsed();
             series.total.increment(1);
             series.seconds.record(elapsed);
-            series.sli_seconds.iter().for_each(|sli| sli.record(elapsed.saturating_sub(excluded)));
+            series
+                .sli_seconds
+                .iter()
+                .for_each(|sli| sli.record(elapsed.saturating_sub(excluded)));
             series.bytes.iter().for_each(|sizes| sizes.record(bytes as f64));
             series.running.iter().for_each(|running| running.decrement(1.0));
         });
@@ -142,7 +147,13 @@ impl<N> RequestMetrics<N> {
         if handles.by_labels.len() >= SERIES_MAX {
             return None;
         }
-        Some(handles.by_labels.entry(id).or_insert_with(|| Arc::new(Series::new(labels, info))).clone())
+        Some(
+            handles
+                .by_labels
+                .entry(id)
+                .or_insert_with(|| Arc::new(Series::new(labels, info)))
+                .clone(),
+        )
     }
 }
 
@@ -162,7 +173,9 @@ impl Series {
                 .is_empty()
                 .then(|| metrics::histogram!("apiserver_request_sli_duration_seconds", common.clone())),
             bytes: reads.then(|| metrics::histogram!("apiserver_response_sizes", common.clone())),
-            running: info.is_long_running().then(|| metrics::gauge!("apiserver_longrunning_requests", common)),
+            running: info
+                .is_long_running()
+                .then(|| metrics::gauge!("apiserver_longrunning_requests", common)),
         }
     }
 }
@@ -188,9 +201,18 @@ impl<'a> Labels<'a> {
         let client = system_client(&parts.headers);
         let Some(kind) = kind else {
             // Unknown paths share one series, so a path scan cannot inflate cardinality.
-            let health = health::PATHS.iter().chain(&["/metrics"]).find(|path| info.path.starts_with(**path));
+            let health = health::PATHS
+                .iter()
+                .chain(&["/metrics"])
+                .find(|path| info.path.starts_with(**path));
             let verb = if info.is_resource() { "other" } else { method_label(&parts.method) };
-            return Labels { verb, subresource: health.copied().unwrap_or(""), client, code, ..Labels::default() };
+            return Labels {
+                verb,
+                subresource: health.copied().unwrap_or(""),
+                client,
+                code,
+                ..Labels::default()
+            };
         };
         let is_known = |name: &&str| kind.descriptor.subresource(name).is_some();
         Labels {
@@ -239,7 +261,12 @@ impl<'a> Labels<'a> {
 
 /// Returns the `verb` label: the HTTP method, except for lists, watches, connects and server-side apply.
 fn verb(parts: &http::request::Parts, info: &RequestInfo<'_>) -> &'static str {
-    let applies = || parts.headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(APPLY.as_bytes()));
+    let applies = || {
+        parts
+            .headers
+            .get(CONTENT_TYPE)
+            .is_some_and(|kind| kind.as_bytes().starts_with(APPLY.as_bytes()))
+    };
     match (info.verb, info.subresource()) {
         (Verb::Watch, _) => "WATCH",
         (Verb::List, _) => "LIST",
@@ -297,7 +324,12 @@ mod tests {
     fn labels_match_kube_apiserver() {
         let registry = Registry::builtin().unwrap();
         let labels = |method: &str, uri: &str, header: (&str, &str)| {
-            let request = http::Request::builder().method(method).uri(uri).header(header.0, header.1).body(()).unwrap();
+            let request = http::Request::builder()
+                .method(method)
+                .uri(uri)
+                .header(header.0, header.1)
+                .body(())
+                .unwrap();
             let parts = request.into_parts().0;
             let query = Query::parse(parts.uri.query().unwrap_or(""));
             let info = request_info(&parts.method, parts.uri.path(), &query);

@@ -25,9 +25,14 @@ impl Stage<Request> for Router {
 
 /// Returns the URI for the router to match: the path that was authorized, however the client encoded it.
 fn routed_uri(sent: &Uri, info: &RequestInfo<'_>) -> Uri {
-    let ignores_slashes =
-        ["/api", "/version", "/.well-known/", "/openid/", "/debug/api_"].iter().any(|root| info.path.starts_with(root));
-    let path = if ignores_slashes { info.path.trim_end_matches('/') } else { info.path };
+    let ignores_slashes = ["/api", "/version", "/.well-known/", "/openid/", "/debug/api_"]
+        .iter()
+        .any(|root| info.path.starts_with(root));
+    let path = if ignores_slashes {
+        info.path.trim_end_matches('/')
+    } else {
+        info.path
+    };
     if path == sent.path() {
         return sent.clone();
     }

@@ -71,7 +71,9 @@ impl<S: Stage<Arc<ReceivedRequest>, Response> + 'static> HandlerChain for Stack<
         let request = Arc::new(ReceivedRequest::new(app, peer, parts));
         Box::pin(async move {
             let (response, account) = executor.run(async move { stages.run(&request, payload).await }).await;
-            let Some(account) = account.filter(|_| needs_scheduling(&response)) else { return response };
+            let Some(account) = account.filter(|_| needs_scheduling(&response)) else {
+                return response;
+            };
             response.map(|body| {
                 let parts = executor.stream(account, body.into_data_stream().map_ok(BodyPart::into_bytes));
                 // A producer returns an empty part when its time slice is used up.

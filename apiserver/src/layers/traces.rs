@@ -65,7 +65,11 @@ fn describe(request: &ReceivedRequest) {
 /// Returns the path up to the subresource.
 fn without_rest<'a>(info: &RequestInfo<'a>) -> &'a str {
     let path = info.path.trim_end_matches('/');
-    if info.rest().is_empty() { info.path } else { path.strip_suffix(info.rest()).unwrap_or_default() }
+    if info.rest().is_empty() {
+        info.path
+    } else {
+        path.strip_suffix(info.rest()).unwrap_or_default()
+    }
 }
 
 /// Returns the method and the route, such as `GET /api/v1/namespaces/{:namespace}/pods/{:name}`.

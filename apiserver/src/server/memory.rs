@@ -40,7 +40,10 @@ pub struct Shortage {
 
 /// The size does not show what is built from CRDs and RBAC objects. But the heap is known to have filled the limit.
 fn recommended_bytes(size: DataSize, limit_bytes: u64) -> u64 {
-    size.cached_bytes().max(limit_bytes).saturating_mul(2).saturating_add(BASE_BYTES)
+    size.cached_bytes()
+        .max(limit_bytes)
+        .saturating_mul(2)
+        .saturating_add(BASE_BYTES)
 }
 
 /// Sets the budget, before anything is loaded.
@@ -66,12 +69,19 @@ pub async fn follow_limit(app: Arc<App>) {
 
 /// Resolves if the objects cannot be loaded.
 pub async fn shortage(app: &App) -> Shortage {
-    Shortage { size: app.store.out_of_memory().await, limit: Limit::lowest(app.config.memory.memory_limit) }
+    Shortage {
+        size: app.store.out_of_memory().await,
+        limit: Limit::lowest(app.config.memory.memory_limit),
+    }
 }
 
 fn shares(limit: Limit, config: &Config) -> MemoryShares {
     // A member's caches and write buffers take about twice as much.
-    let base = if config.observability.process.has_member { 3 * BASE_BYTES } else { BASE_BYTES };
+    let base = if config.observability.process.has_member {
+        3 * BASE_BYTES
+    } else {
+        BASE_BYTES
+    };
     let base = base.min(limit.bytes / 2);
 
     let data = usize::try_from(limit.bytes - base).unwrap_or(usize::MAX);
@@ -90,7 +100,10 @@ mod tests {
     #[test]
     fn the_message_states_the_need_and_the_limit() {
         let size = DataSize { objects: 300, bytes: 270_000_000 };
-        let shortage = Shortage { size, limit: Limit { source: "RLIMIT_DATA", bytes: 200 * MIB } };
+        let shortage = Shortage {
+            size,
+            limit: Limit { source: "RLIMIT_DATA", bytes: 200 * MIB },
+        };
         let expected = "the resources that must be cached do not fit, because RLIMIT_DATA is 200 MiB; 548 MiB are \
                         recommended for the store's 300 objects (258 MiB)";
         assert_eq!(shortage.to_string(), expected);

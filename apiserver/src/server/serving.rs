@@ -57,9 +57,17 @@ pub async fn wait_for_takeover(app: &App, port: &Port) -> Result<(), Stalled> {
 /// Accepts connections until `shutdown` and the shutdown delay have passed, and then drains them.
 pub async fn serve(app: &Arc<App>, listener: Listener, handshakes: Arc<Handshakes>, shutdown: &CancellationToken) {
     let proxy = Arc::new(ProxyProtocol::new(&app.config.serving.proxy_protocol_trusted_sources));
-    let mut acceptor = Acceptor { app, proxy, handshakes, connections: Connections::default(), is_draining: false };
+    let mut acceptor = Acceptor {
+        app,
+        proxy,
+        handshakes,
+        connections: Connections::default(),
+        is_draining: false,
+    };
     // Before the initial load there are no watches, and Leases are served.
-    let stale = acceptor.connections.drain_while_stale(|| app.store.ready() && app.store.is_stale());
+    let stale = acceptor
+        .connections
+        .drain_while_stale(|| app.store.ready() && app.store.is_stale());
     acceptor.accept_until(&listener, shutdown.run_until_cancelled(stale)).await;
     let grace_period = acceptor.accept_until(&listener, announce_shutdown(app, &listener)).await;
     listener.backlog().for_each(|(socket, client)| acceptor.spawn(socket, client));
@@ -103,7 +111,10 @@ async fn drain(app: &App, connections: Connections, grace_period: Duration) {
     tracing::info!(connections = connections.count(), ?grace_period, "front-end is draining");
     connections.drain(grace_period).await;
     app.drain.cancel();
-    if timeout(app.config.request_timeout + REQUEST_GRACE, connections.closed()).await.is_err() {
+    if timeout(app.config.request_timeout + REQUEST_GRACE, connections.closed())
+        .await
+        .is_err()
+    {
         tracing::warn!(connections = connections.count(), "drain timed out; closing the remaining connections");
     }
 }

@@ -41,17 +41,29 @@ fn available_ranges(app: &App, family: &str) -> Result<Vec<CidrRange>, ApiError>
     let mut available = Vec::new();
     for object in snapshot.iter().filter(|object| !object.deleting()) {
         let cidr = object.value();
-        let ready = ServiceCIDR::of(&cidr).status().conditions().iter().find(|c| c.r#type() == "Ready");
+        let ready = ServiceCIDR::of(&cidr)
+            .status()
+            .conditions()
+            .iter()
+            .find(|c| c.r#type() == "Ready");
         // A ServiceCIDR without a `Ready` condition counts as ready.
         if ready.is_some_and(|condition| condition.status() != "True") {
             continue;
         }
-        let ranges = ServiceCIDR::of(&cidr).spec().cidrs().iter().filter_map(|text| IpRange::parse(text).ok());
-        available.extend(ranges.filter(|range| range.family() == family && range.is_usable()).map(|range| CidrRange {
-            range,
-            key: resource.key("", object.name()),
-            revision: object.revision(),
-        }));
+        let ranges = ServiceCIDR::of(&cidr)
+            .spec()
+            .cidrs()
+            .iter()
+            .filter_map(|text| IpRange::parse(text).ok());
+        available.extend(
+            ranges
+                .filter(|range| range.family() == family && range.is_usable())
+                .map(|range| CidrRange {
+                    range,
+                    key: resource.key("", object.name()),
+                    revision: object.revision(),
+                }),
+        );
     }
     Ok(available)
 }
@@ -113,8 +125,11 @@ pub fn allocate(
         } else {
             let malformed = || ApiError::internal(format!("failed to parse service IP {}", quote(&ips[index])));
             let address = parse_cluster_ip(&ips[index]).ok_or_else(malformed)?;
-            let candidate =
-                if dry_run { find_range(address, &ranges) } else { check_requested(address, &ranges, is_free) };
+            let candidate = if dry_run {
+                find_range(address, &ranges)
+            } else {
+                check_requested(address, &ranges, is_free)
+            };
             candidate.map_err(|reason| {
                 let detail = format!("failed to allocate IP {}: {reason}", ips[index]);
                 invalid(service, &[FieldError::invalid("spec.clusterIPs", &json!(ips), &detail)])
@@ -135,17 +150,24 @@ fn check_requested(
     is_free: impl Fn(&IpAddr) -> bool,
 ) -> Result<&CidrRange, String> {
     let cidr = find_range(address, ranges).map_err(|_| "the provided network does not match the current range")?;
-    if is_free(&address) { Ok(cidr) } else { Err("provided IP is already allocated".to_owned()) }
+    if is_free(&address) {
+        Ok(cidr)
+    } else {
+        Err("provided IP is already allocated".to_owned())
+    }
 }
 
 /// Like [`check_requested`], without checking that the address is free.
 fn find_range(address: IpAddr, ranges: &[CidrRange]) -> Result<&CidrRange, String> {
-    ranges.iter().find(|cidr| cidr.range.is_allocatable(address)).ok_or_else(|| match ranges.first() {
-        Some(CidrRange { range, .. }) => {
-            format!("the provided IP ({address}) is not in the valid range. The range of valid IPs is {range}")
-        }
-        None => "allocator not ready".to_owned(),
-    })
+    ranges
+        .iter()
+        .find(|cidr| cidr.range.is_allocatable(address))
+        .ok_or_else(|| match ranges.first() {
+            Some(CidrRange { range, .. }) => {
+                format!("the provided IP ({address}) is not in the valid range. The range of valid IPs is {range}")
+            }
+            None => "allocator not ready".to_owned(),
+        })
 }
 
 /// Returns the writes that create the IPAddresses that `service` gains over `old` and delete those it loses.

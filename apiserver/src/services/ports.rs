@@ -22,11 +22,19 @@ const NODE_PORTS_MAX: usize = 500;
 
 /// Describes the node port keys to the cache.
 pub fn resource_spec() -> ResourceSpec {
-    ResourceSpec { prefix: NODE_PORTS_PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
+    ResourceSpec {
+        prefix: NODE_PORTS_PREFIX.to_owned(),
+        namespaced: false,
+        fields: Vec::new(),
+    }
 }
 
 fn resource(request: &ResourceRequest<'_>) -> Result<Resource, ApiError> {
-    request.app.store.resource(NODE_PORTS_PREFIX).ok_or_else(|| ApiError::internal("node ports are not registered"))
+    request
+        .app
+        .store
+        .resource(NODE_PORTS_PREFIX)
+        .ok_or_else(|| ApiError::internal("node ports are not registered"))
 }
 
 /// Allocates the ports of one write, avoiding those that other Services hold.
@@ -79,7 +87,12 @@ pub fn allocate(
     dry_run: bool,
 ) -> Result<(), ApiError> {
     let range = request.app.service_ranges.ports;
-    let mut allocator = PortAllocator { others: resource(request)?, range, allocated: BTreeSet::new(), dry_run };
+    let mut allocator = PortAllocator {
+        others: resource(request)?,
+        range,
+        allocated: BTreeSet::new(),
+        dry_run,
+    };
     if has_external_traffic(service) {
         let spec = Service::of(service).spec();
         let ports = spec.ports();
@@ -151,7 +164,11 @@ fn init_node_ports(
             chosen.push(0);
             continue;
         }
-        let mut take = |port| allocator.allocate(port).map_err(|reason| AllocationError::Port(i, port, reason));
+        let mut take = |port| {
+            allocator
+                .allocate(port)
+                .map_err(|reason| AllocationError::Port(i, port, reason))
+        };
         chosen.push(match by_number.get(&number).copied() {
             Some(same) if current == 0 || current == same => same,
             Some(_) => take(current)?,
@@ -183,7 +200,9 @@ fn update_node_ports(
             0 if !allocates => 0,
             0 => allocator.allocate_next().map_err(AllocationError::Full)?,
             current if before.contains(&current) || allocator.allocated.contains(&current) => current,
-            current => allocator.allocate(current).map_err(|reason| AllocationError::Port(i, current, reason))?,
+            current => allocator
+                .allocate(current)
+                .map_err(|reason| AllocationError::Port(i, current, reason))?,
         };
         let protocol = port.protocol();
         if assigned != 0 && !seen.insert((protocol, assigned)) {

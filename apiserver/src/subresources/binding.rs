@@ -71,12 +71,16 @@ async fn assign(
     if !errors.is_empty() {
         // Upstream returns these errors without wrapping them in an `Invalid` status, which yields a 500.
         let texts: Vec<String> = errors.iter().map(FieldError::full_message).collect();
-        let [one] = &texts[..] else { return Err(ApiError::plain_500(format!("[{}]", texts.join(", ")))) };
+        let [one] = &texts[..] else {
+            return Err(ApiError::plain_500(format!("[{}]", texts.join(", "))));
+        };
         return Err(ApiError::plain_500(one.clone()));
     }
     admission.validate(&review, Some(binding), None).await?;
     let decode = |current: Option<&CurrentObject>| {
-        let Some(current) = current else { return Err(ApiError::no_such_path()) };
+        let Some(current) = current else {
+            return Err(ApiError::no_such_path());
+        };
         // The scheduler identifies the pod that it scheduled, so a recreated pod with the same name must not be bound.
         let version = current.object.revision().to_string();
         let requested = binding.metadata();
@@ -90,9 +94,18 @@ async fn assign(
         }
         let pod = bound_pod(request, &current.value, binding, &node)?;
         let errors = binding::validate_bound_pod(Pod::of(&pod), Pod::of(&current.value), request.app.features());
-        if errors.is_empty() { Ok(pod) } else { Err(ApiError::invalid("", "Binding", "", &errors)) }
+        if errors.is_empty() {
+            Ok(pod)
+        } else {
+            Err(ApiError::invalid("", "Binding", "", &errors))
+        }
     };
-    Write { admission: None, ..Write::new(request, admission, options, WriteIntent::Update) }.run(&decode).await?;
+    Write {
+        admission: None,
+        ..Write::new(request, admission, options, WriteIntent::Update)
+    }
+    .run(&decode)
+    .await?;
     Ok(api_response::success(request, StatusCode::CREATED))
 }
 

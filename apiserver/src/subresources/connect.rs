@@ -31,7 +31,10 @@ pub async fn respond(
 ) -> Result<Response, ApiError> {
     let request = &ResourceRequest::new(base, kind);
     let info = base.info();
-    let Some(options_kind) = kind.descriptor.subresource(info.subresource()).and_then(|subresource| subresource.kind)
+    let Some(options_kind) = kind
+        .descriptor
+        .subresource(info.subresource())
+        .and_then(|subresource| subresource.kind)
     else {
         return logs::stream_logs(request).await;
     };
@@ -46,7 +49,12 @@ pub async fn respond(
     if info.subresource() == "proxy" {
         return proxies::proxy_request(request, PodProxyOptions::of(&options).path(), payload).await;
     }
-    if info.verb != Verb::Create && request.app.features().enabled(Gate::AuthorizePodWebsocketUpgradeCreatePermission) {
+    if info.verb != Verb::Create
+        && request
+            .app
+            .features()
+            .enabled(Gate::AuthorizePodWebsocketUpgradeCreatePermission)
+    {
         // A GET can open a WebSocket with the same effect as a POST, so it also requires the `create` permission.
         permission::authorize_in_handler(request.base, Verb::Create.as_str()).await?;
     }
@@ -60,7 +68,11 @@ fn connect_options(request: &ResourceRequest<'_>, kind: &str) -> Result<Value, A
     let mut options = json!({"apiVersion": "v1", "kind": kind});
     match info.subresource() {
         "proxy" => {
-            let rest = if info.rest().is_empty() { String::new() } else { format!("/{}", info.rest()) };
+            let rest = if info.rest().is_empty() {
+                String::new()
+            } else {
+                format!("/{}", info.rest())
+            };
             let path = rest + if info.path.ends_with('/') { "/" } else { "" };
             PodProxyOptions::of_mut(&mut options).path_mut().set(path);
         }

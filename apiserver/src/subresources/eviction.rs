@@ -93,8 +93,13 @@ async fn attempt(
     let mut delete_options = DeleteOptions::from_value(delete_options)?;
     delete_options.dry_run |= options.dry_run;
     delete::check_preconditions(request.kind, request.info.name(), &pod, &delete_options)?;
-    let removal =
-        DeleteAttempt { objects, observed: &observed, current: &pod, options: &delete_options, admission: None };
+    let removal = DeleteAttempt {
+        objects,
+        observed: &observed,
+        current: &pod,
+        options: &delete_options,
+        admission: None,
+    };
     let mut disrupted = pod.value.clone();
     mark_disrupted(Pod::of_mut(&mut disrupted));
     let decision = decide(request.kind, &disrupted, &delete_options, unix_now());
@@ -134,13 +139,19 @@ fn needs_budget(pod: &Pod) -> bool {
 
 /// Returns the charge that decrements the budget covering the pod, if that is needed.
 fn budget_charge(request: &ResourceRequest<'_>, pod: &CurrentObject) -> Result<StatusCharge, ApiError> {
-    let ready = Pod::of(&pod.value).status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True");
+    let ready = Pod::of(&pod.value)
+        .status()
+        .conditions()
+        .iter()
+        .any(|c| c.r#type() == "Ready" && c.status() == "True");
     let pod = pod.object.clone();
     let features = request.app.features();
     StatusCharge::new(request, ("policy", "poddisruptionbudgets"), move |budgets| {
         let budgets = budgets.iter().map(PodDisruptionBudget::of).enumerate();
         let mut covering = budgets.filter(|(_, budget)| covers(budget, pod.labels()));
-        let Some((index, budget)) = covering.next() else { return Ok(Vec::new()) };
+        let Some((index, budget)) = covering.next() else {
+            return Ok(Vec::new());
+        };
         if covering.next().is_some() {
             return Err(ApiError::plain_500(
                 "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.",
@@ -158,8 +169,11 @@ fn covers(budget: &PodDisruptionBudget, labels: kuorum_cache::Labels<'_>) -> boo
     if selector.is_null() {
         return false;
     }
-    let labels: Value =
-        labels.iter().map(|(k, v)| (k.to_owned(), Value::from(v))).collect::<kuorum_schema::Map>().into();
+    let labels: Value = labels
+        .iter()
+        .map(|(k, v)| (k.to_owned(), Value::from(v)))
+        .collect::<kuorum_schema::Map>()
+        .into();
     Selector::from_label_selector(selector).is_ok_and(|s| s.matches(&labels))
 }
 
@@ -182,7 +196,11 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Featur
             "Cannot evict pod as it would violate the pod's disruption budget.",
         )
         .with_cause("DisruptionBudget", message, "");
-        Err(if with_retry_after { error.retry_after(RETRY_AFTER_SECONDS) } else { error })
+        Err(if with_retry_after {
+            error.retry_after(RETRY_AFTER_SECONDS)
+        } else {
+            error
+        })
     };
     let observed_generation = budget.status().observed_generation();
     if observed_generation < budget.metadata().generation() {
@@ -210,9 +228,15 @@ fn check_and_decrement(budget: &PodDisruptionBudget, pod: &str, features: Featur
     status.disruptions_allowed_mut().set(allowed - 1);
     status.disrupted_pods_mut().insert(pod, now());
     if allowed == 1 {
-        let mut condition =
-            object!(Condition { TYPE: DISRUPTION_ALLOWED, STATUS: "False", REASON: "InsufficientPods", MESSAGE: "" });
-        Condition::of_mut(&mut condition).observed_generation_mut().copy_from(budget.status());
+        let mut condition = object!(Condition {
+            TYPE: DISRUPTION_ALLOWED,
+            STATUS: "False",
+            REASON: "InsufficientPods",
+            MESSAGE: ""
+        });
+        Condition::of_mut(&mut condition)
+            .observed_generation_mut()
+            .copy_from(budget.status());
         set_condition(status, condition);
     }
     Ok(decremented)
@@ -251,8 +275,9 @@ mod tests {
 
     #[test]
     fn too_many_pending_evictions_have_a_cause_in_later_releases() {
-        let pending: kuorum_schema::Map =
-            (0..=DISRUPTED_PODS_MAX).map(|i| (format!("p{i}"), Value::from(now()))).collect();
+        let pending: kuorum_schema::Map = (0..=DISRUPTED_PODS_MAX)
+            .map(|i| (format!("p{i}"), Value::from(now())))
+            .collect();
         let budget = json!({"metadata": {"name": "b"}, "status": {"disruptedPods": Value::from(pending)}});
         for (release, has_cause) in [(Release::OLDEST, false), (Release::LATEST, true)] {
             let error = check_and_decrement(PodDisruptionBudget::of(&budget), "p", Features::defaults(release));

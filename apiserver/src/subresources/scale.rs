@@ -143,7 +143,9 @@ async fn update_replicas(
         ..Write::new(request, admission, options, WriteIntent::Update)
     };
     let decode = |current: Option<&CurrentObject>| {
-        let Some(current) = current else { return Err(ApiError::no_such_path()) };
+        let Some(current) = current else {
+            return Err(ApiError::no_such_path());
+        };
         let mut scale = body.new_scale(request, kind, &to_managed_scale(request, &current.value), options)?;
         kind.set_type_meta(&mut scale);
         ensure_namespace_matches(request, &mut scale)?;
@@ -162,13 +164,21 @@ fn with_scale_handler<T>(
     let replicas = &|api_version: &str| {
         managed_fields::kind_in_version(request, api_version).map(|kind| kind.replicas_path().unwrap_or_default())
     };
-    work(&ScaleHandler { managed: managed_fields_of(object), api_version: &request.kind.api_version, replicas })
+    work(&ScaleHandler {
+        managed: managed_fields_of(object),
+        api_version: &request.kind.api_version,
+        replicas,
+    })
 }
 
 /// Builds the Scale of an object, with the managers of its replicas.
 fn to_managed_scale(request: &ResourceRequest<'_>, object: &Value) -> Value {
     let mut scale = to_scale(request.kind, object);
-    if request.kind.scale_paths().is_some_and(|paths| paths.replicas.get(object).is_none()) {
+    if request
+        .kind
+        .scale_paths()
+        .is_some_and(|paths| paths.replicas.get(object).is_none())
+    {
         scale[SPEC][REPLICAS] = ABSENT_REPLICAS.into();
     }
     set_managed_fields(&mut scale, with_scale_handler(request, object, |handler| handler.to_scale()));
@@ -273,7 +283,13 @@ fn to_scale(kind: &Kind, object: &Value) -> Value {
     if !selector.is_empty() {
         ScaleStatus::of_mut(&mut status).selector_mut().set(selector);
     }
-    object!(Scale { API_VERSION: "autoscaling/v1", KIND: "Scale", METADATA: metadata, SPEC: spec, STATUS: status })
+    object!(Scale {
+        API_VERSION: "autoscaling/v1",
+        KIND: "Scale",
+        METADATA: metadata,
+        SPEC: spec,
+        STATUS: status
+    })
 }
 
 /// Formats a selector as a string. A ReplicationController's selector is a plain label map.
@@ -285,7 +301,9 @@ fn selector_text(selector: &Value) -> String {
     } else {
         object!(LabelSelector { MATCH_LABELS: selector })
     };
-    Selector::from_label_selector(&selector).map(|s| s.to_string()).unwrap_or_default()
+    Selector::from_label_selector(&selector)
+        .map(|s| s.to_string())
+        .unwrap_or_default()
 }
 
 fn scale_response(
@@ -304,7 +322,11 @@ fn scale_kind(parent: &Kind) -> Result<Arc<Kind>, ApiError> {
     let schema = kuorum_schema::catalog()
         .kind("autoscaling", "v1", "Scale")
         .ok_or_else(|| ApiError::internal("the catalog has no autoscaling/v1 Scale"))?;
-    let table = if parent.custom.is_some() { kuorum_kinds::scale::CUSTOM_TABLE } else { kuorum_kinds::scale::TABLE };
+    let table = if parent.custom.is_some() {
+        kuorum_kinds::scale::CUSTOM_TABLE
+    } else {
+        kuorum_kinds::scale::TABLE
+    };
     let hooks = Hooks { table: Some(table), ..Hooks::NONE };
     let descriptor = ResourceDescriptor {
         group: "autoscaling",

@@ -37,7 +37,9 @@ const EXPIRATION_SECONDS_MAX: i64 = 1 << 32;
 /// Issues the token. Nothing is stored.
 pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: Payload) -> Result<Response, ApiError> {
     let (mut token_request, options) = action::decode_body(request, payload, (GROUP, "v1", KIND), set_defaults).await?;
-    let Some(issuer) = &request.app.authenticator.issuer else { return Err(ApiError::no_such_path()) };
+    let Some(issuer) = &request.app.authenticator.issuer else {
+        return Err(ApiError::no_such_path());
+    };
     let schema = kuorum_schema::catalog()
         .kind(GROUP, "v1", KIND)
         .ok_or_else(|| ApiError::internal(format!("the catalog has no {KIND}")))?;
@@ -65,9 +67,14 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         Some(signer) => Some(signer.expiration_seconds_max().await.map_err(ApiError::internal)?),
         None => None,
     };
-    let max_seconds = i64::try_from(configured_max).ok().filter(|max_seconds| *max_seconds > 0).or(signer_max);
+    let max_seconds = i64::try_from(configured_max)
+        .ok()
+        .filter(|max_seconds| *max_seconds > 0)
+        .or(signer_max);
     if let Some(max_seconds) = max_seconds.filter(|max_seconds| seconds > *max_seconds) {
-        request.warnings.add(format!("requested expiration of {seconds} seconds shortened to {max_seconds} seconds"));
+        request
+            .warnings
+            .add(format!("requested expiration of {seconds} seconds shortened to {max_seconds} seconds"));
         seconds = max_seconds;
         token_request.spec_mut().or_insert().expiration_seconds_mut().set(seconds);
     }
@@ -94,9 +101,13 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     };
     let token = issuer.token(&spec).await;
     let token = token.map_err(|error| ApiError::plain_500(format!("failed to generate token: {error}")))?;
-    request.annotations.add("authentication.kubernetes.io/issued-credential-id", format!("JTI={}", spec.id));
+    request
+        .annotations
+        .add("authentication.kubernetes.io/issued-credential-id", format!("JTI={}", spec.id));
     let expires = Timestamp { seconds: now.saturating_add(seconds), nanos: 0 }.to_rfc3339();
-    token_request.status_mut().set(object!(TokenRequestStatus { TOKEN: token, EXPIRATION_TIMESTAMP: expires }));
+    token_request
+        .status_mut()
+        .set(object!(TokenRequestStatus { TOKEN: token, EXPIRATION_TIMESTAMP: expires }));
     let mut out = Vec::with_capacity(2048);
     codec::encode(token_request, &schema, &mut out);
     api_response::object(request, StatusCode::CREATED, Bytes::from(out))
@@ -106,7 +117,11 @@ fn set_defaults(object: &mut Value) {
     let token_request = TokenRequest::of_mut(object);
     token_request.status_mut().remove();
     // An explicit zero is not defaulted; validation rejects it.
-    token_request.spec_mut().or_insert().expiration_seconds_mut().set_default(EXPIRATION_SECONDS);
+    token_request
+        .spec_mut()
+        .or_insert()
+        .expiration_seconds_mut()
+        .set_default(EXPIRATION_SECONDS);
 }
 
 /// Checks the TokenRequest's UID, if it has one, against that of the service account.
@@ -119,19 +134,26 @@ fn check_uid(request: &ResourceRequest<'_>, requested: &str, name: &str, uid: &s
     if request.app.features().enabled(Gate::TokenRequestServiceAccountUIDValidation) {
         return Err(ApiError::conflict(GROUP, KIND, name, mismatch));
     }
-    request.annotations.add("authentication.k8s.io/token-request-uid-mismatch", mismatch);
+    request
+        .annotations
+        .add("authentication.k8s.io/token-request-uid-mismatch", mismatch);
     Ok(())
 }
 
 fn set_audiences_and_metadata(request: &ResourceRequest<'_>, token_request: &mut TokenRequest, uid: &str, now: i64) {
     if token_request.spec().audiences().is_empty() {
-        token_request.spec_mut().or_insert().audiences_mut().set(json!(audiences(&request.app.config)));
+        token_request
+            .spec_mut()
+            .or_insert()
+            .audiences_mut()
+            .set(json!(audiences(&request.app.config)));
     }
     let meta = token_request.metadata_mut().or_insert();
     meta.name_mut().set(request.info.name());
     meta.namespace_mut().set(request.info.namespace);
     meta.uid_mut().set(uid);
-    meta.creation_timestamp_mut().set(Timestamp { seconds: now, nanos: 0 }.to_rfc3339());
+    meta.creation_timestamp_mut()
+        .set(Timestamp { seconds: now, nanos: 0 }.to_rfc3339());
 }
 
 fn validate_expiration(token_request: &TokenRequest) -> Result<(), ApiError> {
@@ -145,7 +167,11 @@ fn validate_expiration(token_request: &TokenRequest) -> Result<(), ApiError> {
     if seconds > EXPIRATION_SECONDS_MAX {
         reject("may not specify a duration larger than 2^32 seconds");
     }
-    if errors.is_empty() { Ok(()) } else { Err(ApiError::invalid(GROUP, KIND, "", &errors)) }
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(ApiError::invalid(GROUP, KIND, "", &errors))
+    }
 }
 
 async fn run_mutating_admission(
@@ -195,7 +221,10 @@ async fn resolve_bound_object(
         "" => ("", ""),
         text => text.split_once('/').unwrap_or(("", text)),
     };
-    let reference = |object: &Value| Reference { name: name.to_owned(), uid: object_meta(object).uid().to_owned() };
+    let reference = |object: &Value| Reference {
+        name: name.to_owned(),
+        uid: object_meta(object).uid().to_owned(),
+    };
     let namespace = request.info.namespace;
     let bound_to = match (group, kind) {
         ("", "Pod") => {

@@ -60,7 +60,9 @@ impl ApplyConfiguration {
                 Err(decode_error(request, "strict decoding", &format!("error converting YAML to JSON: {reason}")))
             }
             (FieldValidation::Warn, Some(_)) => {
-                self.duplicates.iter().for_each(|duplicate| request.warnings.add(duplicate.clone()));
+                self.duplicates
+                    .iter()
+                    .for_each(|duplicate| request.warnings.add(duplicate.clone()));
                 Ok(())
             }
             _ => Ok(()),
@@ -115,7 +117,11 @@ impl ApplyConfiguration {
 
 /// Where kube-apiserver's message says YAML, it does so for CBOR too.
 fn decode_error(request: &ResourceRequest<'_>, step: &str, reason: &str) -> ApiError {
-    let subject = if request.app.features().has(Change::PATCH_SYNTAX_MESSAGES) { "patch" } else { "YAML" };
+    let subject = if request.app.features().has(Change::PATCH_SYNTAX_MESSAGES) {
+        "patch"
+    } else {
+        "YAML"
+    };
     ApiError::bad_request(format!("error {step} {subject}: {reason}")).quoting_values(MALFORMED)
 }
 

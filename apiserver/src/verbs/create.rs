@@ -23,8 +23,11 @@ pub async fn create(request: &ResourceRequest<'_>, admission: &Chain, payload: P
         dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);
         Ok(object)
     };
-    let written = Write { manager: Some(&manager), ..Write::new(request, admission, &options, WriteIntent::Create) }
-        .run(&decode)
-        .await?;
+    let written = Write {
+        manager: Some(&manager),
+        ..Write::new(request, admission, &options, WriteIntent::Create)
+    }
+    .run(&decode)
+    .await?;
     api_response::object(request, written.code, written.json)
 }

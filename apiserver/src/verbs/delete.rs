@@ -67,16 +67,24 @@ pub async fn delete_one(
         check_preconditions(request.kind, name, current, options)?;
         let decision = decide(request.kind, &current.value, options, unix_now());
         // Admission sees the effective grace period, except in a deletecollection.
-        let effective = decision.grace_period(request.kind).filter(|_| request.info.verb != Verb::DeleteCollection);
+        let effective = decision
+            .grace_period(request.kind)
+            .filter(|_| request.info.verb != Verb::DeleteCollection);
         let grace_period_seconds = effective.or(options.grace_period_seconds);
         let options = &DeleteOptions { grace_period_seconds, ..options.clone() };
         if decision != DeleteDecision::Pending {
             run_admission(request, admission, &current.value, options).await?;
         }
         let transaction = observed.transaction(objects.key_in(namespace, name));
-        DeleteAttempt { objects, observed: &observed, current, options, admission: Some(admission) }
-            .execute(decision, transaction)
-            .await
+        DeleteAttempt {
+            objects,
+            observed: &observed,
+            current,
+            options,
+            admission: Some(admission),
+        }
+        .execute(decision, transaction)
+        .await
     })
     .await
 }
@@ -128,7 +136,12 @@ impl DeleteAttempt<'_> {
             DeleteDecision::Remove(None) => {
                 let encoded = objects.encode(&current.value).await?;
                 let revision = self.delete_key(transaction).await?;
-                Some(objects.response_json(&current.value, &encoded, revision).await.map_err(AttemptError::Final)?)
+                Some(
+                    objects
+                        .response_json(&current.value, &encoded, revision)
+                        .await
+                        .map_err(AttemptError::Final)?,
+                )
             }
             // Watchers see a pod terminating before it is deleted, even with a grace period of zero.
             DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked)) => {
@@ -137,10 +150,19 @@ impl DeleteAttempt<'_> {
                 if !still_exists && !self.options.dry_run {
                     revision = self.delete_marked(&marked, revision).await?;
                 }
-                Some(objects.response_json(&marked, &encoded, revision).await.map_err(AttemptError::Final)?)
+                Some(
+                    objects
+                        .response_json(&marked, &encoded, revision)
+                        .await
+                        .map_err(AttemptError::Final)?,
+                )
             }
         };
-        Ok(DeleteResult { object, uid: object_meta(&current.value).uid().to_owned(), still_exists })
+        Ok(DeleteResult {
+            object,
+            uid: object_meta(&current.value).uid().to_owned(),
+            still_exists,
+        })
     }
 
     /// Writes a new state of the object, and returns its revision.
@@ -161,7 +183,9 @@ impl DeleteAttempt<'_> {
         if let Some(admission) = self.admission.filter(is_matched) {
             let mut marked = marked.clone();
             object_meta_mut(&mut marked).resource_version_mut().set(revision.to_string());
-            run_admission(self.objects.request, admission, &marked, self.options).await.map_err(AttemptError::Final)?;
+            run_admission(self.objects.request, admission, &marked, self.options)
+                .await
+                .map_err(AttemptError::Final)?;
         }
         self.ensure_deleted(revision).await
     }
@@ -175,7 +199,11 @@ impl DeleteAttempt<'_> {
                 Err(AttemptError::Conflict { reason: PreconditionReason::Object, current }) => current,
                 outcome => return outcome,
             };
-            match stored.map(|object| self.objects.decode(object)).transpose().map_err(AttemptError::Final)? {
+            match stored
+                .map(|object| self.objects.decode(object))
+                .transpose()
+                .map_err(AttemptError::Final)?
+            {
                 Some(pod) if object_meta(&pod.value).uid() == uid => revision = pod.object.revision(),
                 _ => return Ok(revision),
             }
@@ -213,7 +241,9 @@ pub fn check_preconditions(
         ("UID", &options.uid, object_meta(&current.value).uid(), "deleted and then recreated"),
         ("ResourceVersion", &options.resource_version, version.as_str(), "modified"),
     ] {
-        let Some(expected) = expected.as_deref().filter(|expected| *expected != actual) else { continue };
+        let Some(expected) = expected.as_deref().filter(|expected| *expected != actual) else {
+            continue;
+        };
         return Err(if descriptor.is_namespace {
             let reason =
                 format!("Precondition failed: {field} in precondition: {expected}, {field} in object meta: {actual}");

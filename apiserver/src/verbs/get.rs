@@ -37,7 +37,9 @@ pub async fn get(request: &ResourceRequest<'_>) -> Result<Response, ApiError> {
     }
     let objects = ObjectStorage::new(request)?;
     let mut reservation = Reservation::Empty;
-    reservation.resize(request, objects.evicted_bytes(request.info.name()).min(PAGE_BYTES)).await?;
+    reservation
+        .resize(request, objects.evicted_bytes(request.info.name()).min(PAGE_BYTES))
+        .await?;
 
     let object = find(&objects).await?;
     let mut response = render(&objects, object)?;

@@ -64,7 +64,10 @@ pub fn respond_in_pages(
 ) -> Result<Response, ApiError> {
     let accept = streamed::format(request).ok_or_else(|| ApiError::internal("the list cannot be streamed"))?;
     let request = &ResourceRequest { accept, ..*request };
-    let meta = ListMeta { resource_version: first.revision.to_string(), ..ListMeta::default() };
+    let meta = ListMeta {
+        resource_version: first.revision.to_string(),
+        ..ListMeta::default()
+    };
     let list = ListEncoder::new(Renderer::for_request(request)?, first.items, meta);
     let later = Arc::new((OwnedRequest::from(request), selection));
     let pages = futures_util::stream::try_unfold(first.next, move |token| read_later_page(later.clone(), token));
@@ -77,7 +80,9 @@ async fn read_later_page(
     list: Arc<(OwnedRequest, Selection)>,
     token: Option<ContinueToken>,
 ) -> Result<Option<((Items, Vec<Variant>), Option<ContinueToken>)>, ApiError> {
-    let (Some(token), request) = (token, &list.0.as_request()) else { return Ok(None) };
+    let (Some(token), request) = (token, &list.0.as_request()) else {
+        return Ok(None);
+    };
     let page = read_next_page(request, &list.1, &token).await?;
     Ok(Some(((page.items, conversion::take_held(request)), page.next)))
 }
@@ -157,7 +162,9 @@ fn list_response(request: &ResourceRequest<'_>, list: ListEncoder) -> Response {
         Format::Cbor => (list.held_bytes(), list.into_items().into_cbor()),
     };
     let mut response = respond::with_body(StatusCode::OK, body, accept.format.content_type());
-    response.extensions_mut().insert(SendLimits { held_bytes, ..SendLimits::default() });
+    response
+        .extensions_mut()
+        .insert(SendLimits { held_bytes, ..SendLimits::default() });
     response
 }
 
@@ -249,13 +256,27 @@ async fn read_page_into(
     let is_exact = token.is_some()
         || options.resource_version_match == "Exact"
         || (options.resource_version_match.is_empty() && paginates && options.limit > 0);
-    let start = token.as_ref().map(|token| format!("{prefix}{}", token.start)).unwrap_or_default();
+    let start = token
+        .as_ref()
+        .map(|token| format!("{prefix}{}", token.start))
+        .unwrap_or_default();
     let has_limit = options.limit > 0;
     let limit = page_limit(resource, options);
-    let scan = Scan { request, resource, selection, start, limit, has_limit, reservation: &mut reservation };
+    let scan = Scan {
+        request,
+        resource,
+        selection,
+        start,
+        limit,
+        has_limit,
+        reservation: &mut reservation,
+    };
     let scanned = scan.run(revision.filter(|revision| is_exact && *revision > 0)).await;
     let Scanned { revision, mut items, rest, pinned } = scanned.map_err(|error| offer_continuation(error, token))?;
-    let mut remaining = rest.as_ref().and_then(|(_, unscanned)| *unscanned).filter(|_| selection.everything);
+    let mut remaining = rest
+        .as_ref()
+        .and_then(|(_, unscanned)| *unscanned)
+        .filter(|_| selection.everything);
     let next = rest
         .map(|(last, _)| ContinueToken::after(last.key().strip_prefix(&prefix).unwrap_or(last.key()), Some(revision)));
     if selection.needs_conversion(request) {
@@ -275,7 +296,10 @@ async fn read_page_into(
 fn page_limit(resource: &Resource, options: &ListOptions) -> usize {
     let is_ignored =
         options.resource_version == "0" && !resource.is_evicted() && resource.spec().prefix != "/registry/core/events/";
-    usize::try_from(options.limit).ok().filter(|limit| *limit > 0 && !is_ignored).unwrap_or(usize::MAX)
+    usize::try_from(options.limit)
+        .ok()
+        .filter(|limit| *limit > 0 && !is_ignored)
+        .unwrap_or(usize::MAX)
 }
 
 /// Adds a token for an inconsistent continuation to the 410 for a token whose revision has been compacted.

@@ -54,7 +54,11 @@ const CUSTOM_TYPES: &str = "the body of the request was in an unknown format - a
 
 /// Returns the patch type, or fails with 415. The comparison is case-sensitive, as in upstream's router.
 fn patch_type(request: &ResourceRequest<'_>) -> Result<PatchType, ApiError> {
-    let text = request.headers.get(http::header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
+    let text = request
+        .headers
+        .get(http::header::CONTENT_TYPE)
+        .and_then(|v| v.to_str().ok())
+        .unwrap_or("");
     let custom = request.kind.is_unstructured();
     match text.split(';').next().unwrap_or("").trim() {
         "application/json-patch+json" => Ok(PatchType::Json),
@@ -76,9 +80,10 @@ pub async fn patch(request: &ResourceRequest<'_>, admission: &Chain, payload: Pa
     let manager = managed_fields::manager_name(request.headers, &options);
     let write = match patch {
         PatchBody::Apply(_) => Write::new(request, admission, &options, WriteIntent::CreateOrUpdate),
-        PatchBody::Patch(_) => {
-            Write { manager: Some(&manager), ..Write::new(request, admission, &options, WriteIntent::Update) }
-        }
+        PatchBody::Patch(_) => Write {
+            manager: Some(&manager),
+            ..Write::new(request, admission, &options, WriteIntent::Update)
+        },
     };
     let decode = |current: Option<&CurrentObject>| {
         let mut object = match (&patch, current) {
@@ -104,7 +109,9 @@ fn check_convertible(
     new: &Value,
     old: &Value,
 ) -> Result<(), ApiError> {
-    let Err(mut message) = request.kind.check_convertible(new, old) else { return Ok(()) };
+    let Err(mut message) = request.kind.check_convertible(new, old) else {
+        return Ok(());
+    };
     if let PatchBody::Apply(config) = patch {
         let meta = object_meta(&config.object);
         let kind = request.kind;
@@ -123,7 +130,11 @@ pub async fn read_patch(
     let kind = patch_type(request)?;
     let body = request.base.read_body(payload).await?;
     audit::record_request_body(&body);
-    let operation = if matches!(kind, PatchType::Apply(_)) { WriteOperation::Apply } else { WriteOperation::Patch };
+    let operation = if matches!(kind, PatchType::Apply(_)) {
+        WriteOperation::Apply
+    } else {
+        WriteOperation::Patch
+    };
     let options = WriteOptions::parse(request.query, operation)?;
     let rejection = |error| {
         let checks_syntax = request.app.features().has(Change::PATCH_SYNTAX_MESSAGES);
@@ -197,7 +208,11 @@ pub fn apply(
             return Err(invalid(&format!("strict decoding error: {}", strict_errors.join(", "))));
         }
     }
-    let mut object = if decoded.value.is_object() { decoded.value } else { kuorum_schema::json!({}) };
+    let mut object = if decoded.value.is_object() {
+        decoded.value
+    } else {
+        kuorum_schema::json!({})
+    };
     kind.set_type_meta(&mut object);
     managed_fields::preserve_managed_fields_reset(kind, &patched, &mut object);
     Ok(object)

@@ -72,7 +72,9 @@ impl Selection {
         let everything = labels.is_everything() && fields.is_everything();
         let reads_served_fields = rest.iter().any(|condition| matches!(condition.field, FieldSource::Served(_)));
         let keys = labels.requirements().iter().map(|requirement| requirement.key());
-        let exact = keys.take(SUMMARIZED_LABELS_MAX).filter_map(|key| Some((key, labels.requires_exact_match(key)?)));
+        let exact = keys
+            .take(SUMMARIZED_LABELS_MAX)
+            .filter_map(|key| Some((key, labels.requires_exact_match(key)?)));
         let exact: Vec<(&str, &str)> = exact.collect();
         let required_labels = exact.iter().copied().collect();
         // A long value, such as the name of a node or an instance, tends to select the fewest objects.
@@ -88,7 +90,13 @@ impl Selection {
             });
             Filter { accepts, reads_bodies: reads_served_fields, required_label }
         });
-        Ok(Selection { scope, filter, everything, reads_served_fields, required_labels })
+        Ok(Selection {
+            scope,
+            filter,
+            everything,
+            reads_served_fields,
+            required_labels,
+        })
     }
 
     /// Whether it selects by nothing but namespace and name.
@@ -116,7 +124,9 @@ fn index_term(scope: &mut Scope, resource: &Resource, namespaced: bool, field: &
         "metadata.name" => &mut scope.name,
         "metadata.namespace" if namespaced => &mut scope.namespace,
         _ => {
-            let Some(index) = resource.field_index(field).filter(|_| scope.field.is_none()) else { return false };
+            let Some(index) = resource.field_index(field).filter(|_| scope.field.is_none()) else {
+                return false;
+            };
             scope.field = Some((index, value.to_owned()));
             return true;
         }
@@ -173,7 +183,11 @@ impl FieldSource {
                     .iter()
                     .find(|candidate| candidate.name == field)
                     .map(|candidate| candidate.value);
-                let custom = kind.crd_selectable_fields().iter().find(|candidate| candidate.name == field).cloned();
+                let custom = kind
+                    .crd_selectable_fields()
+                    .iter()
+                    .find(|candidate| candidate.name == field)
+                    .cloned();
                 FieldSource::Served(Box::new(move |object| {
                     let custom = || custom.as_ref().map(|field| field.value(object));
                     read.map(|read| read(object)).or_else(custom).unwrap_or_default()

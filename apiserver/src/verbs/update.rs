@@ -24,10 +24,16 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
     dedup_owner_references(request, &mut object, DUPLICATE_OWNERS);
     let uid = uid_of(&object).map(str::to_owned);
     let manager = managed_fields::manager_name(request.headers, &options);
-    let intent =
-        if request.kind.descriptor.create_on_update { WriteIntent::CreateOrUpdate } else { WriteIntent::Update };
-    let write =
-        Write { uid: uid.as_deref(), manager: Some(&manager), ..Write::new(request, admission, &options, intent) };
+    let intent = if request.kind.descriptor.create_on_update {
+        WriteIntent::CreateOrUpdate
+    } else {
+        WriteIntent::Update
+    };
+    let write = Write {
+        uid: uid.as_deref(),
+        manager: Some(&manager),
+        ..Write::new(request, admission, &options, intent)
+    };
     let written = write.run(&|_| Ok(object.clone())).await?;
     api_response::object(request, written.code, written.json)
 }
@@ -35,6 +41,9 @@ pub async fn update(request: &ResourceRequest<'_>, admission: &Chain, payload: P
 /// Returns the object that the request probably replaces, or `Null`. It only saves decoding, so it may be stale.
 fn cached_object(request: &ResourceRequest<'_>) -> Value {
     let read = |objects: ObjectStorage<'_>| objects.decode(objects.cached(request.info.name())?).ok();
-    let current = ObjectStorage::new(request).ok().filter(ObjectStorage::reads_as_stored).and_then(read);
+    let current = ObjectStorage::new(request)
+        .ok()
+        .filter(ObjectStorage::reads_as_stored)
+        .and_then(read);
     current.map(|current| current.value).unwrap_or_default()
 }

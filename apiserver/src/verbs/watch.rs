@@ -94,7 +94,9 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
                 converting,
                 encoder,
                 initial_bookmark,
-                bookmarks: options.allow_watch_bookmarks.then(|| BookmarkTimer::new(request.base.peer.address, end)),
+                bookmarks: options
+                    .allow_watch_bookmarks
+                    .then(|| BookmarkTimer::new(request.base.peer.address, end)),
                 deadline: end,
                 timed_out_at: None,
                 timeout: Box::pin(sleep_until(end)),
@@ -110,7 +112,9 @@ pub async fn watch(request: &ResourceRequest<'_>) -> Result<Response, ApiError> 
     };
     response.extensions_mut().insert(limits);
     *response.status_mut() = StatusCode::OK;
-    response.headers_mut().insert(CONTENT_TYPE, http::HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, http::HeaderValue::from_static(content_type));
     Ok(response)
 }
 
@@ -126,9 +130,14 @@ fn admit_initial_events(request: &ResourceRequest<'_>, watcher: &Watcher) -> Res
     let Some(objects) = watcher.initial() else { return Ok(None) };
     // The size of what is in the store is unknown. A kubelet watches single objects, each of which has a name.
     let is_unknown = watcher.reads_initial_from_store() && request.info.name().is_empty();
-    request
-        .base
-        .admit_response(if is_unknown { LARGE_BYTES_MIN } else { objects.json_bytes(LARGE_BYTES_MIN) }, false)?;
+    request.base.admit_response(
+        if is_unknown {
+            LARGE_BYTES_MIN
+        } else {
+            objects.json_bytes(LARGE_BYTES_MIN)
+        },
+        false,
+    )?;
     Ok(request.base.transfer.get().cloned())
 }
 
@@ -274,7 +283,10 @@ impl Stream for EventStream {
 impl EventStream {
     /// Returns a bookmark, if the client allows them, no event is pending, and the caches are not stale.
     fn bookmark(&mut self) -> Option<Bytes> {
-        let revision = self.watcher.synced_revision().filter(|_| self.bookmarks.is_some() && !self.store.is_stale())?;
+        let revision = self
+            .watcher
+            .synced_revision()
+            .filter(|_| self.bookmarks.is_some() && !self.store.is_stale())?;
         self.shares_write = true;
         Some(self.encoder.bookmark(revision, false))
     }
@@ -314,7 +326,11 @@ impl EventEncoder {
         let renderer = Arc::new(renderer);
         let format = |first| RenderedFormat { renderer: renderer.clone(), first };
         let verbatim = renderer.is_verbatim() && renderer.format() != negotiate::Format::Cbor;
-        EventEncoder { verbatim, formats: [format(true), format(false)], first: true }
+        EventEncoder {
+            verbatim,
+            formats: [format(true), format(false)],
+            first: true,
+        }
     }
 
     fn format(&self) -> &dyn Format {

@@ -31,8 +31,9 @@ pub async fn respond(request: &ResourceRequest<'_>, verb: Verb) -> Result<Respon
     if verb == Verb::Get {
         let name = request.info.name();
         // kube-apiserver's message names the kind here, not the resource.
-        let status =
-            probe_component(request, name).await.ok_or_else(|| ApiError::not_found("", "componentstatus", name))?;
+        let status = probe_component(request, name)
+            .await
+            .ok_or_else(|| ApiError::not_found("", "componentstatus", name))?;
         return api_response::object(request, StatusCode::OK, encode(request, &status));
     }
     list::check_list_view(request)?;
@@ -78,7 +79,11 @@ pub async fn respond(request: &ResourceRequest<'_>, verb: Verb) -> Result<Respon
 /// Probes a component. Returns `None` for an unknown name.
 async fn probe_component(request: &ResourceRequest<'_>, name: &str) -> Option<Value> {
     let result = if name == STORE {
-        if request.app.store.ready() { Ok("ok".to_owned()) } else { Err("not ready".to_owned()) }
+        if request.app.store.ready() {
+            Ok("ok".to_owned())
+        } else {
+            Err("not ready".to_owned())
+        }
     } else {
         let (_, url) = COMPONENTS.iter().find(|(component, _)| *component == name)?;
         probe(url).await.map_err(|error| format!("Get {url:?}: {error}"))

@@ -62,8 +62,12 @@ impl<'a> Draft<'a> {
     /// Rejects a `resourceVersion` on create, and adds the CRD precondition for custom resources.
     pub fn add_preconditions(&self, transaction: &mut Transaction) -> Result<(), ApiError> {
         // kube-apiserver ignores a non-numeric version, and any version in a dry run.
-        let has_version =
-            || object_meta(&self.object).resource_version().parse::<u64>().is_ok_and(|version| version != 0);
+        let has_version = || {
+            object_meta(&self.object)
+                .resource_version()
+                .parse::<u64>()
+                .is_ok_and(|version| version != 0)
+        };
         if self.write.intent == WriteIntent::Create && !self.write.options.dry_run && has_version() {
             return Err(ApiError::plain_500("resourceVersion should not be set on objects to be created"));
         }
@@ -147,7 +151,9 @@ impl<'a> Draft<'a> {
         let old = self.old.map(|old| &*old.object);
         let mut rebuilds = 0;
         let revision = loop {
-            self.objects.enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none()).await?;
+            self.objects
+                .enforce_size_limit(&mut self.object, encoded, old, self.write.manager.is_none())
+                .await?;
             transaction.add(PreconditionReason::Object, self.objects.put(self.key(), encoded));
             let current = match transaction.commit(request).await {
                 Err(AttemptError::Conflict { reason: Address | Crd | Namespace, current })
@@ -161,7 +167,10 @@ impl<'a> Draft<'a> {
             transaction = Box::pin(self.rebuild_transaction(observed, encoded, current.as_deref())).await?;
         };
         let descriptor = &request.kind.descriptor;
-        if let Some(old) = self.old.filter(|_| (descriptor.group, descriptor.plural) == csr_metrics::RESOURCE) {
+        if let Some(old) = self
+            .old
+            .filter(|_| (descriptor.group, descriptor.plural) == csr_metrics::RESOURCE)
+        {
             csr_metrics::record(&old.value, &self.object);
         }
         Ok(revision)
@@ -209,7 +218,9 @@ impl<'a> Draft<'a> {
 
     /// Encodes the object for storage. The `managedFields` timestamps only advance if something else has changed.
     async fn encode(&mut self) -> Result<EncodedObject, ApiError> {
-        let Some(old) = self.old else { return self.objects.encode(&self.object).await };
+        let Some(old) = self.old else {
+            return self.objects.encode(&self.object).await;
+        };
         let new_times = managed_fields::keep_old_timestamps(&mut self.object, &old.value);
         let part = if self.write.subresource == "status" { STATUS } else { SPEC };
         let written = self.undefaulted.as_ref().map(|undefaulted| Written { part, undefaulted });
@@ -224,8 +235,11 @@ impl<'a> Draft<'a> {
 
     async fn to_result(&self, encoded: &EncodedObject, revision: u64) -> Result<WriteResult, AttemptError> {
         let code = if self.old.is_some() { StatusCode::OK } else { StatusCode::CREATED };
-        let mut json =
-            self.objects.response_json(&self.object, encoded, revision).await.map_err(AttemptError::Final)?;
+        let mut json = self
+            .objects
+            .response_json(&self.object, encoded, revision)
+            .await
+            .map_err(AttemptError::Final)?;
         let sent_version = object_meta(&self.object).resource_version();
         if revision == 0 && !sent_version.is_empty() {
             // The dry run of a create repeats whatever version it was sent.

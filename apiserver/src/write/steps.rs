@@ -45,7 +45,14 @@ impl<'a> Draft<'a> {
             generated_name: false,
             mutated: false,
             unallocated: None,
-            undefaulted: write.request.kind.descriptor.hooks.restore_stored.is_some().then(|| object.clone()),
+            undefaulted: write
+                .request
+                .kind
+                .descriptor
+                .hooks
+                .restore_stored
+                .is_some()
+                .then(|| object.clone()),
             write,
             objects,
             object,
@@ -78,7 +85,9 @@ impl<'a> Draft<'a> {
 
     /// Runs the mutating plugins, policies and webhooks.
     pub async fn run_mutating_admission(&mut self) -> Result<(), ApiError> {
-        let Write { request, admission: Some(admission), .. } = *self.write else { return Ok(()) };
+        let Write { request, admission: Some(admission), .. } = *self.write else {
+            return Ok(());
+        };
         let name = self.name().to_owned();
         let old = self.old_value();
         if old.is_none() {
@@ -117,7 +126,11 @@ impl<'a> Draft<'a> {
             return Ok(());
         }
         let text = object_meta(&self.object).resource_version();
-        let requested = if text.is_empty() { 0 } else { parse_uint(text).map_err(ApiError::plain_500)? };
+        let requested = if text.is_empty() {
+            0
+        } else {
+            parse_uint(text).map_err(ApiError::plain_500)?
+        };
         let Some(old) = self.old else { return Ok(()) };
         let descriptor = &self.write.request.kind.descriptor;
         let name = self.name();
@@ -142,7 +155,11 @@ impl<'a> Draft<'a> {
             && let Some(name) = generate_unused_name(self.objects, &self.object)
         {
             self.generated_name = self.write.request.kind.descriptor.hooks.generates_name_suffix;
-            let name = if self.generated_name { name } else { object_meta(&self.object).generate_name().to_owned() };
+            let name = if self.generated_name {
+                name
+            } else {
+                object_meta(&self.object).generate_name().to_owned()
+            };
             object_meta_mut(&mut self.object).name_mut().set(name);
         }
     }
@@ -170,8 +187,14 @@ impl<'a> Draft<'a> {
         let meta = object_meta_mut(&mut self.object);
         meta.uid_mut().set(new_uid());
         meta.creation_timestamp_mut().set(time.as_str());
-        request.kind.early_warnings(&self.object).into_iter().for_each(|warning| request.warnings.add(warning));
-        request.kind.prepare_create(&mut self.object, &Context { had_labels: self.had_labels, ..context });
+        request
+            .kind
+            .early_warnings(&self.object)
+            .into_iter()
+            .for_each(|warning| request.warnings.add(warning));
+        request
+            .kind
+            .prepare_create(&mut self.object, &Context { had_labels: self.had_labels, ..context });
     }
 
     /// Runs the kind's validation and adds its warnings.
@@ -227,7 +250,11 @@ impl<'a> Draft<'a> {
     }
 
     pub fn name(&self) -> &str {
-        if self.old.is_some() { self.write.request.info.name() } else { object_meta(&self.object).name() }
+        if self.old.is_some() {
+            self.write.request.info.name()
+        } else {
+            object_meta(&self.object).name()
+        }
     }
 
     pub fn key(&self) -> String {
@@ -241,14 +268,18 @@ impl<'a> Draft<'a> {
     pub fn review(&self) -> Review<'a> {
         let operation = if self.old.is_some() { Operation::Update } else { Operation::Create };
         let mut review = Review::new(self.write.request, operation, self.write.options.dry_run);
-        review.object_kind =
-            self.write.subresource_view.map_or(review.object_kind, |subresource_view| subresource_view.kind);
+        review.object_kind = self
+            .write
+            .subresource_view
+            .map_or(review.object_kind, |subresource_view| subresource_view.kind);
         review
     }
 
     /// Upstream: `WipeObjectMetaSystemFields`, which a PUT or an apply that creates the object does not call.
     fn drop_server_fields(&mut self) {
-        let Some(meta) = PartialObjectMetadata::of_mut(&mut self.object).metadata_mut().existing() else { return };
+        let Some(meta) = PartialObjectMetadata::of_mut(&mut self.object).metadata_mut().existing() else {
+            return;
+        };
         for name in [
             ObjectMeta::UID,
             ObjectMeta::CREATION_TIMESTAMP,
@@ -283,8 +314,12 @@ impl<'a> Draft<'a> {
 
 /// Whether the request's namespace has the label that the kind's validation depends on. Few kinds use one.
 fn namespace_permits(request: &ResourceRequest<'_>) -> bool {
-    let Some(label) = request.kind.descriptor.hooks.namespace_label else { return false };
+    let Some(label) = request.kind.descriptor.hooks.namespace_label else {
+        return false;
+    };
     let namespaces = request.app.resource_named("", "v1", "namespaces");
-    let cached = namespaces.ok().and_then(|(_, namespaces)| namespaces.get("", request.info.namespace));
+    let cached = namespaces
+        .ok()
+        .and_then(|(_, namespaces)| namespaces.get("", request.info.namespace));
     cached.is_some_and(|namespace| namespace.labels().get(label) == Some("true"))
 }

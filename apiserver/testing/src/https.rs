@@ -63,11 +63,17 @@ impl MockResponses {
     fn respond(&self, parts: http::request::Parts, body: &[u8]) -> (u16, String) {
         let path = parts.uri.path().to_owned();
         let headers = parts.headers;
-        let authorization = headers.get(AUTHORIZATION).and_then(|v| v.to_str().ok()).unwrap_or_default().to_owned();
+        let authorization = headers
+            .get(AUTHORIZATION)
+            .and_then(|v| v.to_str().ok())
+            .unwrap_or_default()
+            .to_owned();
         let body = serde_json::from_slice(body).unwrap_or_default();
         let mut state = self.0.lock();
         let response = state.handlers.get(&path).map_or((404, String::new()), |handler| handler(&body));
-        state.requests.push(RecordedRequest { version: parts.version, path, authorization, headers, body });
+        state
+            .requests
+            .push(RecordedRequest { version: parts.version, path, authorization, headers, body });
         response
     }
 }
@@ -165,7 +171,10 @@ fn certificate(host: &str) -> Certificate {
     let ca = params.self_signed(&ca_key).unwrap();
     let issuer = rcgen::Issuer::new(params, ca_key);
     let key = rcgen::KeyPair::generate().unwrap();
-    let leaf = rcgen::CertificateParams::new(vec![host.to_owned()]).unwrap().signed_by(&key, &issuer).unwrap();
+    let leaf = rcgen::CertificateParams::new(vec![host.to_owned()])
+        .unwrap()
+        .signed_by(&key, &issuer)
+        .unwrap();
     let key = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
     (vec![leaf.der().clone()], key, ca.pem())
 }
@@ -192,7 +201,10 @@ async fn respond(
     let (parts, body) = request.into_parts();
     let body = body.collect().await.map(|b| b.to_bytes()).unwrap_or_default();
     let (code, text) = responses.respond(parts, &body);
-    Ok(http::Response::builder().status(code).body(Full::new(Bytes::from(text))).unwrap())
+    Ok(http::Response::builder()
+        .status(code)
+        .body(Full::new(Bytes::from(text)))
+        .unwrap())
 }
 
 /// Serves one request. Like many hand-written servers, it only knows `Content-Length` in this spelling.
@@ -200,11 +212,18 @@ async fn serve_minimally(connection: Connection, responses: MockResponses) -> st
     let mut connection = BufReader::new(connection);
     let mut head = String::new();
     while connection.read_line(&mut head).await? > "\r\n".len() {}
-    let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+    let length = head
+        .lines()
+        .find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     connection.read_exact(&mut body).await?;
-    let request = http::Request::builder().uri(head.split(' ').nth(1).unwrap_or("/")).body(()).unwrap();
+    let request = http::Request::builder()
+        .uri(head.split(' ').nth(1).unwrap_or("/"))
+        .body(())
+        .unwrap();
     let (code, text) = responses.respond(request.into_parts().0, &body);
-    connection.write_all(format!("HTTP/1.0 {code} \nContent-Type: text/html\n\n{text}").as_bytes()).await?;
+    connection
+        .write_all(format!("HTTP/1.0 {code} \nContent-Type: text/html\n\n{text}").as_bytes())
+        .await?;
     connection.flush().await
 }

@@ -24,7 +24,10 @@ impl Write for ThreadLog {
 pub fn logged<T>(action: impl FnOnce() -> T) -> (T, String) {
     // A subscriber for one thread would miss the events whose call site another test has reached first.
     static SUBSCRIBER: Once = Once::new();
-    let subscriber = tracing_subscriber::fmt().with_max_level(tracing::Level::WARN).with_ansi(false).with_target(false);
+    let subscriber = tracing_subscriber::fmt()
+        .with_max_level(tracing::Level::WARN)
+        .with_ansi(false)
+        .with_target(false);
     SUBSCRIBER.call_once(|| subscriber.with_writer(|| ThreadLog).init());
     LOG.take();
     let result = action();

@@ -21,23 +21,36 @@ pub fn assert_fields_have_effects(shape: &Value, examples: &[&str], load: impl F
 }
 
 fn fields_without_effect(shape: &Value, examples: &[&str], load: &dyn Fn(&Value) -> Option<String>) -> Vec<String> {
-    let examples: Vec<Value> = examples.iter().map(|text| yaml::to_json(text.as_bytes()).expect(text).value).collect();
+    let examples: Vec<Value> = examples
+        .iter()
+        .map(|text| yaml::to_json(text.as_bytes()).expect(text).value)
+        .collect();
     let has_effect = |path: &[&str]| {
-        let found =
-            examples.iter().flat_map(|example| pointers(example, path).into_iter().map(move |at| (example, at)));
+        let found = examples
+            .iter()
+            .flat_map(|example| pointers(example, path).into_iter().map(move |at| (example, at)));
         let found: Vec<_> = found.collect();
         let values: Vec<_> = found.iter().filter_map(|(example, at)| example.pointer(at)).collect();
         let name = path.iter().rfind(|name| **name != ITEM).expect("a document is an object");
         found.iter().any(|(example, at)| matters(example, at, name, &values, load))
     };
-    leaves(shape).into_iter().filter(|path| !has_effect(path)).map(|path| path.join(".")).collect()
+    leaves(shape)
+        .into_iter()
+        .filter(|path| !has_effect(path))
+        .map(|path| path.join("."))
+        .collect()
 }
 
 /// Tries the field's `values` in all examples, and values that are close to its own.
 fn matters(example: &Value, at: &str, name: &str, values: &[&Value], load: &dyn Fn(&Value) -> Option<String>) -> bool {
     let settings = load(example).unwrap_or_else(|| panic!("the example is rejected: {example}"));
     let own = example.pointer(at).expect("the pointer was found in the example");
-    let others = values.iter().copied().cloned().chain(neighbors(own)).filter(|value| value != own);
+    let others = values
+        .iter()
+        .copied()
+        .cloned()
+        .chain(neighbors(own))
+        .filter(|value| value != own);
     let load_with = |value: Value| {
         let mut changed = example.clone();
         *changed.pointer_mut(at)? = value;
@@ -59,20 +72,36 @@ fn neighbors(value: &Value) -> Vec<Value> {
 
 /// Returns the path of each field that has no fields or items of its own.
 fn leaves(shape: &Value) -> Vec<Vec<&str>> {
-    let fields = shape.as_object().into_iter().flatten().map(|(name, value)| (name.as_str(), value));
-    let children: Vec<_> = fields.chain(shape.as_array().into_iter().flatten().map(|item| (ITEM, item))).collect();
+    let fields = shape
+        .as_object()
+        .into_iter()
+        .flatten()
+        .map(|(name, value)| (name.as_str(), value));
+    let children: Vec<_> = fields
+        .chain(shape.as_array().into_iter().flatten().map(|item| (ITEM, item)))
+        .collect();
     if children.is_empty() {
         return vec![Vec::new()];
     }
-    let paths = children.into_iter().flat_map(|(name, child)| leaves(child).into_iter().map(move |rest| (name, rest)));
+    let paths = children
+        .into_iter()
+        .flat_map(|(name, child)| leaves(child).into_iter().map(move |rest| (name, rest)));
     paths.map(|(name, rest)| [vec![name], rest].concat()).collect()
 }
 
 /// Returns the JSON pointers of the values at `path`.
 fn pointers(value: &Value, path: &[&str]) -> Vec<String> {
-    let Some((name, rest)) = path.split_first() else { return vec![String::new()] };
+    let Some((name, rest)) = path.split_first() else {
+        return vec![String::new()];
+    };
     let children: Vec<(String, &Value)> = match *name {
-        ITEM => value.as_array().into_iter().flatten().enumerate().map(|(at, item)| (at.to_string(), item)).collect(),
+        ITEM => value
+            .as_array()
+            .into_iter()
+            .flatten()
+            .enumerate()
+            .map(|(at, item)| (at.to_string(), item))
+            .collect(),
         name => value.get(name).map(|child| (name.to_owned(), child)).into_iter().collect(),
     };
     let below = |(key, child): (String, &Value)| pointers(child, rest).into_iter().map(move |at| format!("/{key}{at}"));

@@ -11,17 +11,31 @@ const STRATEGIC: &str = "application/strategic-merge-patch+json";
 #[tokio::test]
 async fn nothing_is_created_in_an_absent_or_terminating_namespace() {
     let server = Server::start().await;
-    let missing = server.post("/api/v1/namespaces/none/configmaps", &config_map("a")).await.is(404);
+    let missing = server
+        .post("/api/v1/namespaces/none/configmaps", &config_map("a"))
+        .await
+        .is(404);
     assert_eq!(missing.message(), r#"namespaces "none" not found"#);
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "going"}});
     server.post("/api/v1/namespaces", &namespace).await.is(201);
-    server.post("/api/v1/namespaces/going/configmaps", &config_map("a")).await.is(201);
+    server
+        .post("/api/v1/namespaces/going/configmaps", &config_map("a"))
+        .await
+        .is(201);
     let marked = server.delete("/api/v1/namespaces/going").await.is(200).json();
     assert_eq!(marked["status"]["phase"], "Terminating");
-    let rejected = server.post("/api/v1/namespaces/going/configmaps", &config_map("b")).await.is(403).json();
+    let rejected = server
+        .post("/api/v1/namespaces/going/configmaps", &config_map("b"))
+        .await
+        .is(403)
+        .json();
     assert_eq!(rejected["details"]["causes"][0]["reason"], "NamespaceTerminating");
     let unnamed = json!({"metadata": {"generateName": "b-"}});
-    let rejected = server.post("/api/v1/namespaces/going/configmaps", &unnamed).await.is(403).message();
+    let rejected = server
+        .post("/api/v1/namespaces/going/configmaps", &unnamed)
+        .await
+        .is(403)
+        .message();
     assert!(rejected.starts_with(r#"configmaps "b-" is forbidden: "#), "{rejected}");
     // Existing objects can still be deleted.
     server.delete("/api/v1/namespaces/going/configmaps/a").await.is(200);
@@ -42,13 +56,23 @@ async fn namespace_controller_deletes_contents_and_finalizes() {
     let namespace = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "going"}});
     server.post("/api/v1/namespaces", &namespace).await.is(201);
     for name in ["a", "b"] {
-        server.post("/api/v1/namespaces/going/configmaps", &config_map(name)).await.is(201);
+        server
+            .post("/api/v1/namespaces/going/configmaps", &config_map(name))
+            .await
+            .is(201);
     }
     let controllers = server.run_controllers("namespace-controller");
     server.delete("/api/v1/namespaces/going").await.is(200);
     server.wait_until_gone("/api/v1/namespaces/going").await;
     controllers.stop().await;
-    assert!(server.store.resource("/registry/core/configmaps/").unwrap().get("going", "a").is_none());
+    assert!(
+        server
+            .store
+            .resource("/registry/core/configmaps/")
+            .unwrap()
+            .get("going", "a")
+            .is_none()
+    );
 }
 
 /// Starts a server with an optional admission plugin and its configuration.
@@ -103,7 +127,10 @@ async fn image_policy_webhook_reviews_images() {
     assert_eq!(webhook.take_requests().len(), 2, "denials are not cached");
     // Ephemeral containers are reviewed too.
     let joined = json!({"spec": {"ephemeralContainers": [{"name": "e", "image": "worse"}]}});
-    server.patch(&format!("{PODS}/a/ephemeralcontainers"), STRATEGIC, &joined).await.is(403);
+    server
+        .patch(&format!("{PODS}/a/ephemeralcontainers"), STRATEGIC, &joined)
+        .await
+        .is(403);
     assert_eq!(webhook.take_requests()[0]["spec"]["containers"], json!([{"image": "worse"}]));
 }
 
@@ -117,7 +144,10 @@ async fn events_are_rate_limited() {
     let server = with_plugin("EventRateLimit", limits).await;
     let event = |name: &str| json!({"metadata": {"name": name}, "involvedObject": {"namespace": "default"}});
     for i in 0..4 {
-        server.post(&format!("{EVENTS}?dryRun=All"), &event(&format!("dry{i}"))).await.is(201);
+        server
+            .post(&format!("{EVENTS}?dryRun=All"), &event(&format!("dry{i}")))
+            .await
+            .is(201);
     }
     // The token bucket may refill during the loop.
     let mut codes = Vec::new();

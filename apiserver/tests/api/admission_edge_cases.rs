@@ -25,7 +25,10 @@ pub async fn unreachable_webhook(server: &Server, phase: &str, rule: Value, cond
         "sideEffects": "None", "admissionReviewVersions": ["v1"],
     });
     let configuration = json!({"metadata": {"name": "down"}, "webhooks": [webhook]});
-    server.post(&format!("{ADMISSION}/{phase}webhookconfigurations"), &configuration).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/{phase}webhookconfigurations"), &configuration)
+        .await
+        .is(201);
 }
 
 /// Stores a value that is encrypted with a key that the server does not have, under `/registry/<key>`.
@@ -52,7 +55,14 @@ async fn webhooks_see_reviews_with_their_names() {
             let path = format!("/apis/authentication.k8s.io/v1/{resource}");
             server.post(&path, &review).await.is(201);
             review["metadata"] = json!({"name": "seen"});
-            assert!(server.post(&path, &review).await.is(500).message().contains("failed calling webhook"));
+            assert!(
+                server
+                    .post(&path, &review)
+                    .await
+                    .is(500)
+                    .message()
+                    .contains("failed calling webhook")
+            );
         }
     }
 }
@@ -70,9 +80,23 @@ async fn only_namespace_lifecycle_requires_a_namespace() {
     let strict = Server::on_store(without_service_accounts(), lenient.store.clone());
     let not_found = r#"namespaces "missing" not found"#;
     assert_eq!(strict.post(path, &config_map("b")).await.is(404).message(), not_found);
-    assert_eq!(strict.patch(&format!("{path}/a"), MERGE, &json!({"data": null})).await.is(404).message(), not_found);
+    assert_eq!(
+        strict
+            .patch(&format!("{path}/a"), MERGE, &json!({"data": null}))
+            .await
+            .is(404)
+            .message(),
+        not_found
+    );
     let binding = json!({"metadata": {"name": "p"}, "target": {"name": "n"}});
-    assert_eq!(strict.post("/api/v1/namespaces/missing/bindings", &binding).await.is(404).message(), not_found);
+    assert_eq!(
+        strict
+            .post("/api/v1/namespaces/missing/bindings", &binding)
+            .await
+            .is(404)
+            .message(),
+        not_found
+    );
     strict.delete(&format!("{path}/a")).await.is(200);
 }
 
@@ -89,10 +113,24 @@ async fn resize_is_validated_against_the_spec() {
     let range = json!({"metadata": {"name": "l"}, "spec": {"limits": [{"type": "Pod", "min": {"cpu": "500m"}}]}});
     server.post("/api/v1/namespaces/default/limitranges", &range).await.is(201);
     let resize = async |cpu: &str| {
-        server.patch(&format!("{PODS}/p/resize"), "application/strategic-merge-patch+json", &pod("p", cpu)).await
+        server
+            .patch(&format!("{PODS}/p/resize"), "application/strategic-merge-patch+json", &pod("p", cpu))
+            .await
     };
-    assert!(resize("100m").await.is(403).message().contains("minimum cpu usage per Pod is 500m"));
-    assert!(resize("4").await.is(403).message().contains("node didn't have enough allocatable resources: cpu"));
+    assert!(
+        resize("100m")
+            .await
+            .is(403)
+            .message()
+            .contains("minimum cpu usage per Pod is 500m")
+    );
+    assert!(
+        resize("4")
+            .await
+            .is(403)
+            .message()
+            .contains("node didn't have enough allocatable resources: cpu")
+    );
     // The node has no `kubernetes.io/os` label, and less CPU than the pod still holds.
     resize("1").await.is(200);
     let windows = json!({"metadata": {"labels": {"kubernetes.io/os": "windows"}}});
@@ -116,14 +154,26 @@ async fn a_limit_range_ignores_the_overhead_of_a_runtime() {
 async fn unconfirmed_evictions_are_bounded() {
     let server = Server::start().await;
     let budgets = "/apis/policy/v1/namespaces/default/poddisruptionbudgets";
-    server.post(budgets, &json!({"metadata": {"name": "b"}, "spec": {"selector": {}}})).await.is(201);
+    server
+        .post(budgets, &json!({"metadata": {"name": "b"}, "spec": {"selector": {}}}))
+        .await
+        .is(201);
     let disrupted: kuorum_schema::Map = (0..2000).map(|i| (format!("p{i}"), json!("2026-01-01T00:00:00Z"))).collect();
     let status = json!({"observedGeneration": 1, "disruptionsAllowed": 9, "disruptedPods": disrupted});
-    server.patch(&format!("{budgets}/b/status"), MERGE, &json!({"status": status})).await.is(200);
+    server
+        .patch(&format!("{budgets}/b/status"), MERGE, &json!({"status": status}))
+        .await
+        .is(200);
     for (name, code) in [("a", 201), ("b", 403)] {
         server.post(PODS, &pod(name, "1")).await.is(201);
-        server.patch(&format!("{PODS}/{name}/status"), MERGE, &json!({"status": {"phase": "Running"}})).await.is(200);
-        server.post(&format!("{PODS}/{name}/eviction"), &json!({"metadata": {"name": name}})).await.is(code);
+        server
+            .patch(&format!("{PODS}/{name}/status"), MERGE, &json!({"status": {"phase": "Running"}}))
+            .await
+            .is(200);
+        server
+            .post(&format!("{PODS}/{name}/eviction"), &json!({"metadata": {"name": name}}))
+            .await
+            .is(code);
     }
 }
 
@@ -131,14 +181,23 @@ async fn unconfirmed_evictions_are_bounded() {
 async fn undecryptable_quota_limit_range_or_budget_fails_closed() {
     let server = Server::start().await;
     for (namespace, resource) in [("a", "core/resourcequotas"), ("b", "core/limitranges")] {
-        server.post("/api/v1/namespaces", &json!({"metadata": {"name": namespace}})).await.is(201);
+        server
+            .post("/api/v1/namespaces", &json!({"metadata": {"name": namespace}}))
+            .await
+            .is(201);
         store_unreadable(&server, &format!("{resource}/{namespace}/lost")).await;
-        let denied =
-            server.post(&format!("/api/v1/namespaces/{namespace}/pods"), &pod("p", "1")).await.is(500).message();
+        let denied = server
+            .post(&format!("/api/v1/namespaces/{namespace}/pods"), &pod("p", "1"))
+            .await
+            .is(500)
+            .message();
         assert!(denied.contains(resource), "{denied}");
     }
     server.post(PODS, &pod("p", "1")).await.is(201);
-    server.patch(&format!("{PODS}/p/status"), MERGE, &json!({"status": {"phase": "Running"}})).await.is(200);
+    server
+        .patch(&format!("{PODS}/p/status"), MERGE, &json!({"status": {"phase": "Running"}}))
+        .await
+        .is(200);
     store_unreadable(&server, "policy/poddisruptionbudgets/default/lost").await;
     let eviction = json!({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": "p"}});
     server.post(&format!("{PODS}/p/eviction"), &eviction).await.is(500);
@@ -151,14 +210,27 @@ async fn parameters_that_cannot_be_decrypted_are_not_missing() {
         "paramKind": {"apiVersion": "v1", "kind": "Secret"}, "failurePolicy": "Ignore",
         "matchConstraints": {"resourceRules": [rule("CREATE", "configmaps")]}, "validations": [{"expression": "false"}],
     }});
-    server.post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
+        .await
+        .is(201);
     let reference = json!({"name": "lost", "parameterNotFoundAction": "Allow"});
     let spec = json!({"policyName": "p", "paramRef": reference, "validationActions": ["Deny"]});
     let binding = json!({"metadata": {"name": "p"}, "spec": spec});
-    server.post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
+        .await
+        .is(201);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     store_unreadable(&server, "core/secrets/default/lost").await;
-    assert!(server.post(CONFIG_MAPS, &config_map("b")).await.is(503).message().contains("lost"));
+    assert!(
+        server
+            .post(CONFIG_MAPS, &config_map("b"))
+            .await
+            .is(503)
+            .message()
+            .contains("lost")
+    );
 }
 
 #[tokio::test]
@@ -182,7 +254,9 @@ async fn a_webhook_or_policy_that_cannot_be_decrypted_denies_until_it_is_deleted
 async fn a_deletecollection_spares_the_system_priority_classes() {
     let server = Server::start().await;
     let classes = "/apis/scheduling.k8s.io/v1/priorityclasses";
-    server.post(classes, &json!({"metadata": {"name": "system-node-critical"}, "value": 2_000_001_000})).await;
+    server
+        .post(classes, &json!({"metadata": {"name": "system-node-critical"}, "value": 2_000_001_000}))
+        .await;
     server.delete(classes).await.is(403);
     server.get(&format!("{classes}/system-node-critical")).await.is(200);
 }
@@ -192,7 +266,14 @@ async fn webhooks_see_no_name_and_no_default_grace_period_in_a_deletecollection(
     let server = Server::start().await;
     server.post(PODS, &pod("p", "1")).await.is(201);
     unreachable_webhook(&server, "validating", rule("DELETE", "pods"), "request.options.gracePeriodSeconds != 0").await;
-    assert!(server.delete(PODS).await.is(403).message().starts_with("pods is forbidden: expression"));
+    assert!(
+        server
+            .delete(PODS)
+            .await
+            .is(403)
+            .message()
+            .starts_with("pods is forbidden: expression")
+    );
     server.delete(&format!("{PODS}/p")).await.is(200);
 }
 
@@ -211,7 +292,10 @@ async fn pod_level_requests_include_the_defaults_of_a_limit_range() {
 async fn the_server_manages_the_usage_that_it_charges() {
     let server = Server::start().await;
     let quotas = "/api/v1/namespaces/default/resourcequotas";
-    server.post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}})).await.is(201);
+    server
+        .post(quotas, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"pods": "1"}}}))
+        .await
+        .is(201);
     let status = json!({"status": {"hard": {"pods": "1"}, "used": {"pods": "0"}}});
     server.patch(&format!("{quotas}/q/status"), MERGE, &status).await.is(200);
     server.post(PODS, &pod("p", "1")).await.is(201);

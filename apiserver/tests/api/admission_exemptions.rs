@@ -45,7 +45,9 @@ async fn a_validating_policy_guards_webhook_configurations_against_every_verb() 
             server.post(&collection, &named("other")).await,
             server.put(&path, &object).await,
             server.patch(&path, MERGE, &applied).await,
-            server.patch(&format!("{path}?fieldManager=test"), "application/apply-patch+yaml", &applied).await,
+            server
+                .patch(&format!("{path}?fieldManager=test"), "application/apply-patch+yaml", &applied)
+                .await,
             server.delete(&path).await,
             server.delete(&collection).await,
         ] {
@@ -61,11 +63,19 @@ async fn a_mutating_policy_changes_webhook_configurations_and_no_policy() {
     let mutation = json!({"patchType": "ApplyConfiguration", "applyConfiguration": {"expression": expression}});
     enforce(&server, "mutating", json!({"reinvocationPolicy": "Never", "mutations": [mutation]}), json!({})).await;
     for (_, resource) in WEBHOOK_KINDS {
-        let created = server.post(&format!("{ADMISSION}/{resource}"), &named("w")).await.is(201).json();
+        let created = server
+            .post(&format!("{ADMISSION}/{resource}"), &named("w"))
+            .await
+            .is(201)
+            .json();
         assert_eq!(created["metadata"]["labels"], json!({"seen": "yes"}));
     }
     deny_everything(&server).await;
-    let policy = server.get(&format!("{ADMISSION}/validatingadmissionpolicies/p")).await.is(200).json();
+    let policy = server
+        .get(&format!("{ADMISSION}/validatingadmissionpolicies/p"))
+        .await
+        .is(200)
+        .json();
     assert!(policy["metadata"]["labels"].is_null());
 }
 

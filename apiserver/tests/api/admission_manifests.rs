@@ -62,7 +62,10 @@ impl Directory {
     }
 
     fn config(&self, release: Release) -> Config {
-        Config { admission_control_config_file: Some(self.path("admission.json")), ..emulating(release) }
+        Config {
+            admission_control_config_file: Some(self.path("admission.json")),
+            ..emulating(release)
+        }
     }
 
     async fn serve(&self) -> Server {
@@ -72,8 +75,13 @@ impl Directory {
 
 fn start_error(config: Config) -> String {
     let store = Store::memory();
-    let authenticator = authenticators(&config, &store, Arc::new(ClientCa::load(None).unwrap())).unwrap().authenticator;
-    assemble(config, store, authenticator, "127.0.0.1:6443".to_owned()).err().expect("it started").to_string()
+    let authenticator = authenticators(&config, &store, Arc::new(ClientCa::load(None).unwrap()))
+        .unwrap()
+        .authenticator;
+    assemble(config, store, authenticator, "127.0.0.1:6443".to_owned())
+        .err()
+        .expect("it started")
+        .to_string()
 }
 
 fn object(kind: &str, name: &str, field: &str, value: Value) -> Value {
@@ -97,7 +105,10 @@ fn no_secrets(message: &str) -> [Value; 2] {
 /// Returns why a Secret cannot be created, or an empty string if it can.
 async fn secret_denial(server: &Server) -> String {
     let secret = json!({"metadata": {"name": "s"}});
-    server.post("/api/v1/namespaces/default/secrets?dryRun=All", &secret).await.message()
+    server
+        .post("/api/v1/namespaces/default/secrets?dryRun=All", &secret)
+        .await
+        .message()
 }
 
 fn webhook_configuration(kind: &str, name: &str, client_config: Value) -> Value {
@@ -126,7 +137,10 @@ async fn a_policy_is_in_force_without_being_an_object_in_the_api() {
     let denial = secret_denial(&server).await;
     assert!(denial.ends_with(&format!("'{NAME}' with binding '{NAME}' denied request: no")), "{denial}");
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
-    server.get(&format!("{ADMISSION}/validatingadmissionpolicies/{NAME}")).await.is(404);
+    server
+        .get(&format!("{ADMISSION}/validatingadmissionpolicies/{NAME}"))
+        .await
+        .is(404);
 }
 
 #[tokio::test]
@@ -139,7 +153,10 @@ async fn only_a_policy_from_a_file_guards_the_admission_configuration() {
     let [policy, binding] = denying_policy("api", rule("UPDATE", "validatingadmissionpolicies"), "frozen");
     server.post(&policies, &policy).await.is(201);
     server.post(&bindings, &binding).await.is(201);
-    server.patch(&format!("{policies}/api"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200);
+    server
+        .patch(&format!("{policies}/api"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+        .await
+        .is(200);
     for path in [format!("{policies}/api"), policies] {
         assert!(server.delete(&path).await.is(422).message().ends_with("denied request: keep"), "{path}");
     }
@@ -198,7 +215,10 @@ async fn mutating_webhooks_from_files_run_before_those_in_the_api() {
     let directory = Directory::new("MutatingAdmissionWebhook", &[moving(NAME, "k", "first")]);
     let server = directory.serve().await;
     // By name, this one would come first.
-    server.post(&format!("{ADMISSION}/mutatingwebhookconfigurations"), &moving("a", "first", "second")).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/mutatingwebhookconfigurations"), &moving("a", "first", "second"))
+        .await
+        .is(201);
     assert_eq!(server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json()["data"], json!({"second": "v"}));
 }
 
@@ -283,12 +303,19 @@ async fn the_gate_allows_manifests_and_reserves_their_names() {
         assert!(error.contains("requires the ManifestBasedAdmissionControlConfig feature gate"), "{error}");
 
         let off = Server::with_config(Config { feature_gates: gate(false), ..emulating(release) }).await;
-        assert!(off.post(&path, &policy).await.is(201).headers["warning"].to_str().unwrap().contains("are reserved"));
+        assert!(
+            off.post(&path, &policy).await.is(201).headers["warning"]
+                .to_str()
+                .unwrap()
+                .contains("are reserved")
+        );
 
         let on = Server::on_store(Config { feature_gates: gate(true), ..directory.config(release) }, off.store.clone());
         assert!(secret_denial(&on).await.ends_with("denied request: no"));
         // An object from before the gate can still be changed and deleted.
-        on.patch(&format!("{path}/{NAME}"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200);
+        on.patch(&format!("{path}/{NAME}"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+            .await
+            .is(200);
         on.delete(&format!("{path}/{NAME}")).await.is(200);
         assert!(on.post(&path, &policy).await.is(422).message().contains("are reserved"));
     }

@@ -44,7 +44,9 @@ async fn mutations_see_the_empty_maps_in_applied_metadata() {
     for (name, labels) in [("mutated", json!({"a": "b"})), ("other", Value::Null)] {
         let mut configuration = widget(name, json!({}));
         configuration["metadata"]["labels"] = json!({});
-        let applied = server.patch(&format!("{WIDGETS}/{name}?fieldManager=m"), APPLY, &configuration).await;
+        let applied = server
+            .patch(&format!("{WIDGETS}/{name}?fieldManager=m"), APPLY, &configuration)
+            .await;
         assert_eq!(applied.is(201).json()["metadata"]["labels"], labels);
     }
 }
@@ -63,7 +65,10 @@ async fn an_apply_configuration_needs_an_object_that_fits_its_schema() {
 async fn match_conditions_are_evaluated_again_after_a_mutation() {
     let server = Server::start().await;
     mutate_if(&server, "object.data.a == 'b'", vec![add("/data", "{'c': 'd'}")]).await;
-    let rejected = server.post(CONFIG_MAPS, &json!({"metadata": {"name": "c"}, "data": {"a": "b"}})).await.is(403);
+    let rejected = server
+        .post(CONFIG_MAPS, &json!({"metadata": {"name": "c"}, "data": {"a": "b"}}))
+        .await
+        .is(403);
     assert!(rejected.message().ends_with("no such key: a"));
 }
 

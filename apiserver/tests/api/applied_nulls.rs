@@ -42,7 +42,14 @@ async fn null_is_pruned_where_the_schema_has_no_type() {
     let server = Server::start().await;
     let properties = json!({"any": {"x-kubernetes-preserve-unknown-fields": true}, "text": {"type": "string"}});
     create_crd(&server, &widget_crd(json!({"type": "object", "properties": properties}))).await;
-    assert_eq!(server.patch(PATH, APPLY, &widget("w", json!({"any": null}))).await.is(201).json()["spec"], json!({}));
+    assert_eq!(
+        server
+            .patch(PATH, APPLY, &widget("w", json!({"any": null})))
+            .await
+            .is(201)
+            .json()["spec"],
+        json!({})
+    );
     server.patch(PATH, APPLY, &widget("w", json!({"text": null}))).await.is(422);
 }
 
@@ -59,7 +66,11 @@ async fn null_empties_a_status_that_is_not_nullable() {
         let apply = async |status: Value| {
             let mut object = widget("w", json!({}));
             object["status"] = status;
-            server.apply(&format!("{PATH}/status"), "controller", &object).await.is(200).json()
+            server
+                .apply(&format!("{PATH}/status"), "controller", &object)
+                .await
+                .is(200)
+                .json()
         };
 
         apply(json!({"phase": "Ready"})).await;

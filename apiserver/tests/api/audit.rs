@@ -80,11 +80,15 @@ async fn every_request_has_one_complete_record() {
 
     // Failed requests: unauthenticated, forbidden, not found, invalid, unknown path and bad parameter.
     let with = |token: &'static str| [("authorization", token)];
-    s.call_with("GET", "/api/v1/pods", &with("Bearer wrong"), None::<&str>).await.is(401);
+    s.call_with("GET", "/api/v1/pods", &with("Bearer wrong"), None::<&str>)
+        .await
+        .is(401);
     let event = a.take_one();
     assert_eq!(event["responseStatus"]["code"], 401);
     assert_eq!((&event["stage"], &event["user"]), (&json!("ResponseStarted"), &json!({})));
-    s.call_with("GET", "/api/v1/namespaces/default/secrets/x", &with("Bearer alice-token"), None::<&str>).await.is(403);
+    s.call_with("GET", "/api/v1/namespaces/default/secrets/x", &with("Bearer alice-token"), None::<&str>)
+        .await
+        .is(403);
     let event = a.take_one();
     assert_eq!(
         (&event["responseStatus"]["code"], &event["responseStatus"]["reason"]),
@@ -131,7 +135,9 @@ rules:
     let secrets = "/api/v1/namespaces/default/secrets";
     s.post(secrets, &secret).await.is(201);
     s.get(secrets).await.is(200);
-    s.patch(&format!("{secrets}/s"), MERGE, &json!({"stringData": {"k": "planted"}})).await.is(200);
+    s.patch(&format!("{secrets}/s"), MERGE, &json!({"stringData": {"k": "planted"}}))
+        .await
+        .is(200);
     let events = a.take();
     assert_eq!(events.len(), 3);
     assert!(!json!(events).to_string().contains("planted") && !json!(events).to_string().contains("cGxhbnRlZA"));
@@ -149,12 +155,16 @@ rules:
     assert_eq!(event["responseObject"]["kind"], "ConfigMapList");
     assert!(event["requestObject"].is_null());
     // Auditing does not truncate the response.
-    let yaml =
-        s.call_with("GET", &format!("{CONFIG_MAPS}/c"), &[("accept", "application/yaml")], None::<&str>).await.is(200);
+    let yaml = s
+        .call_with("GET", &format!("{CONFIG_MAPS}/c"), &[("accept", "application/yaml")], None::<&str>)
+        .await
+        .is(200);
     assert!(String::from_utf8_lossy(&yaml.body).contains("k: v"));
     assert_eq!(a.take_one()["responseObject"]["data"], json!({"k": "v"}));
 
-    s.patch(&format!("{CONFIG_MAPS}/c"), MERGE, &json!({"data": {"k": "w"}})).await.is(200);
+    s.patch(&format!("{CONFIG_MAPS}/c"), MERGE, &json!({"data": {"k": "w"}}))
+        .await
+        .is(200);
     let event = a.take_one();
     assert_eq!((&event["requestObject"], &event["responseObject"]), (&json!({"data": {"k": "w"}}), &Value::Null));
 
@@ -176,7 +186,10 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
     let config_map = &format!("{CONFIG_MAPS}/o");
     // The value is valid base64, so a Secret stores it as it is.
     for collection in [secrets, CONFIG_MAPS] {
-        a.server.post(collection, &json!({"metadata": {"name": "o"}, "data": {"k": "31415926"}})).await.is(201);
+        a.server
+            .post(collection, &json!({"metadata": {"name": "o"}, "data": {"k": "31415926"}}))
+            .await
+            .is(201);
     }
     crate::custom_resources::create_crd(&a.server, &crate::custom_resources::widget_crd(json!({"type": "string"})))
         .await;
@@ -206,7 +219,10 @@ async fn errors_do_not_put_the_values_of_objects_into_events_without_objects() {
         ),
     ]);
     for (method, path, content_type, body) in requests {
-        let response = a.server.call_with(method, path, &[("content-type", content_type)], Some(body)).await;
+        let response = a
+            .server
+            .call_with(method, path, &[("content-type", content_type)], Some(body))
+            .await;
         assert!(
             response.message().contains("31415926"),
             "{body}: the client gets the whole message: {}",
@@ -233,13 +249,29 @@ async fn a_policy_cannot_put_a_secret_into_an_event_without_objects() {
     });
     let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
     for (plural, spec) in [("validatingadmissionpolicies", spec), ("validatingadmissionpolicybindings", binding)] {
-        a.server.post(&format!("{POLICIES}/{plural}"), &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201);
+        a.server
+            .post(&format!("{POLICIES}/{plural}"), &json!({"metadata": {"name": "p"}, "spec": spec}))
+            .await
+            .is(201);
     }
     let secret = json!({"metadata": {"name": "s"}, "stringData": {"k": "planted"}});
-    assert!(a.server.post("/api/v1/namespaces/default/secrets", &secret).await.is(422).message().contains("weak: "));
+    assert!(
+        a.server
+            .post("/api/v1/namespaces/default/secrets", &secret)
+            .await
+            .is(422)
+            .message()
+            .contains("weak: ")
+    );
     let status = a.take_one()["responseStatus"].clone();
     assert!(!status.to_string().contains("weak"), "{status}");
-    assert!(status["message"].as_str().unwrap().ends_with("'p' with binding 'p' denied request"), "{status}");
+    assert!(
+        status["message"]
+            .as_str()
+            .unwrap()
+            .ends_with("'p' with binding 'p' denied request"),
+        "{status}"
+    );
 }
 
 #[tokio::test]
@@ -250,7 +282,11 @@ async fn watches_are_recorded_when_they_begin_and_when_they_end() {
     // No request waits for the event that ends a watch.
     let flush = || s.app.auditor.get().unwrap().close();
     flush().await;
-    let stages: Vec<_> = a.take().iter().map(|e| (e["stage"].clone(), e["responseStatus"]["code"].clone())).collect();
+    let stages: Vec<_> = a
+        .take()
+        .iter()
+        .map(|e| (e["stage"].clone(), e["responseStatus"]["code"].clone()))
+        .collect();
     assert_eq!(stages, [(json!("ResponseStarted"), json!(200)), (json!("ResponseComplete"), json!(200))]);
 
     // The client disconnects.
@@ -318,7 +354,11 @@ async fn a_webhook_gets_batches() {
     for list in webhook.take_requests() {
         assert_eq!((&list["kind"], &list["apiVersion"]), (&json!("EventList"), &json!("audit.k8s.io/v1")));
         let items = list["items"].as_array().unwrap();
-        names.extend(items.iter().map(|event| event["objectRef"]["name"].as_str().unwrap().to_owned()));
+        names.extend(
+            items
+                .iter()
+                .map(|event| event["objectRef"]["name"].as_str().unwrap().to_owned()),
+        );
     }
     names.sort();
     assert_eq!(names, ["c0", "c1", "c2", "c3", "c4"]);
@@ -327,7 +367,10 @@ async fn a_webhook_gets_batches() {
 #[tokio::test]
 async fn single_name_lists_and_deprecated_apis_are_marked() {
     let a = audited(&format!("{COMPLETE}rules: [{{level: Metadata}}]")).await;
-    a.server.get(&format!("{CONFIG_MAPS}?fieldSelector=metadata.name%3Ds1")).await.is(200);
+    a.server
+        .get(&format!("{CONFIG_MAPS}?fieldSelector=metadata.name%3Ds1"))
+        .await
+        .is(200);
     let event = a.take_one();
     assert_eq!((&event["verb"], &event["objectRef"]["name"]), (&json!("list"), &json!("s1")));
     assert!(event["annotations"]["k8s.io/deprecated"].is_null());
@@ -355,7 +398,10 @@ async fn abandoned_request_is_logged_as_timeout_with_annotations() {
         ("validatingadmissionpolicybindings", binding),
         ("validatingwebhookconfigurations", webhook),
     ] {
-        a.server.post(&format!("/apis/admissionregistration.k8s.io/v1/{resource}"), &object).await.is(201);
+        a.server
+            .post(&format!("/apis/admissionregistration.k8s.io/v1/{resource}"), &object)
+            .await
+            .is(201);
     }
     a.take();
     let object = config_map("c");
@@ -370,7 +416,9 @@ async fn abandoned_request_is_logged_as_timeout_with_annotations() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(TIMEOUT, logged).await.expect("the abandoned request is logged");
+    tokio::time::timeout(TIMEOUT, logged)
+        .await
+        .expect("the abandoned request is logged");
     let event = a.take_one();
     assert_eq!(
         (&event["responseStatus"]["code"], &event["responseStatus"]["reason"]),

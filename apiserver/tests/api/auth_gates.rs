@@ -17,7 +17,11 @@ use crate::paths::aggregated::{BASE, register};
 const ACCOUNT: &str = "/api/v1/namespaces/default/serviceaccounts/bot";
 
 async fn server(gate: Gate, enabled: bool) -> Server {
-    restricted(Config { feature_gates: vec![format!("{gate}={enabled}")], ..with_tokens() }).await
+    restricted(Config {
+        feature_gates: vec![format!("{gate}={enabled}")],
+        ..with_tokens()
+    })
+    .await
 }
 
 #[tokio::test]
@@ -39,7 +43,9 @@ async fn without_the_create_check_get_opens_a_stream() {
     for (enabled, code) in [(true, 403), (false, 404)] {
         let server = server(Gate::AuthorizePodWebsocketUpgradeCreatePermission, enabled).await;
         grant(&server, "reader", &[rule(&["get"], "", &["pods/exec"])]).await;
-        as_user(&server, "reader", "GET", "/api/v1/namespaces/default/pods/none/exec", None).await.is(code);
+        as_user(&server, "reader", "GET", "/api/v1/namespaces/default/pods/none/exec", None)
+            .await
+            .is(code);
     }
 }
 
@@ -47,7 +53,10 @@ async fn without_the_create_check_get_opens_a_stream() {
 async fn without_uid_validation_a_token_request_may_name_another_uid() {
     for (enabled, code) in [(true, 409), (false, 201)] {
         let server = server(Gate::TokenRequestServiceAccountUIDValidation, enabled).await;
-        server.post(&format!("{ACCOUNT}/token"), &json!({"metadata": {"uid": "other"}})).await.is(code);
+        server
+            .post(&format!("{ACCOUNT}/token"), &json!({"metadata": {"uid": "other"}}))
+            .await
+            .is(code);
     }
 }
 
@@ -59,7 +68,10 @@ async fn without_the_audience_restriction_a_node_requests_any_audience() {
         let uid = create_pod(&server, "p", "n1", json!([])).await;
         let bound = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": uid});
         let request = json!({"spec": {"audiences": ["vault"], "boundObjectRef": bound}});
-        let message = as_kubelet(&server, "POST", &format!("{ACCOUNT}/token"), Some(&request)).await.is(code).message();
+        let message = as_kubelet(&server, "POST", &format!("{ACCOUNT}/token"), Some(&request))
+            .await
+            .is(code)
+            .message();
         assert_eq!(message.ends_with(denial), enabled, "{message}");
     }
 }
@@ -106,7 +118,13 @@ async fn without_the_uid_header_an_extension_server_gets_no_uid() {
         extension.responses.set(&path, 200, json!({"items": []}));
         register(&server, &extension).await;
         server.wait_until(&path, |response| response["items"].is_array()).await;
-        let headers = extension.responses.requests().into_iter().find(|request| request.path == path).unwrap().headers;
+        let headers = extension
+            .responses
+            .requests()
+            .into_iter()
+            .find(|request| request.path == path)
+            .unwrap()
+            .headers;
         assert_eq!(headers.get("x-remote-uid").map(|uid| uid.to_str().unwrap()), expected);
     }
 }

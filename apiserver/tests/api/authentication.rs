@@ -14,21 +14,33 @@ const REVIEWS: &str = "/apis/authentication.k8s.io/v1";
 /// Returns a configuration with a service account signing key.
 pub fn with_tokens() -> Config {
     let key = PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/auth/src/jwt/testdata/rsa.pem"));
-    Config { service_account_signing_key_file: Some(key), ..Config::default() }
+    Config {
+        service_account_signing_key_file: Some(key),
+        ..Config::default()
+    }
 }
 
 async fn create_service_account(server: &Server, name: &str) -> Value {
     let object = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": name}});
-    server.call("POST", "/api/v1/namespaces/default/serviceaccounts", Some(&object)).await.is(201).json()
+    server
+        .call("POST", "/api/v1/namespaces/default/serviceaccounts", Some(&object))
+        .await
+        .is(201)
+        .json()
 }
 
 async fn request_token(server: &Server, name: &str, spec: Value) -> TestResponse {
     let object = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec});
-    server.call("POST", &format!("/api/v1/namespaces/default/serviceaccounts/{name}/token"), Some(&object)).await
+    server
+        .call("POST", &format!("/api/v1/namespaces/default/serviceaccounts/{name}/token"), Some(&object))
+        .await
 }
 
 async fn token(server: &Server, name: &str, spec: Value) -> String {
-    request_token(server, name, spec).await.is(201).json()["status"]["token"].as_str().unwrap().to_owned()
+    request_token(server, name, spec).await.is(201).json()["status"]["token"]
+        .as_str()
+        .unwrap()
+        .to_owned()
 }
 
 /// Sends a SelfSubjectReview with these headers.
@@ -36,7 +48,9 @@ async fn whoami(server: &Server, headers: &[(&str, &str)]) -> TestResponse {
     let body = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"}).to_string();
     let mut all = vec![("content-type", "application/json")];
     all.extend_from_slice(headers);
-    server.call_with("POST", &format!("{REVIEWS}/selfsubjectreviews"), &all, Some(body)).await
+    server
+        .call_with("POST", &format!("{REVIEWS}/selfsubjectreviews"), &all, Some(body))
+        .await
 }
 
 async fn bearer(server: &Server, token: &str) -> TestResponse {
@@ -58,7 +72,10 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
     let secrets = "/api/v1/namespaces/default/secrets";
     let bot_annotations = json!({"kubernetes.io/service-account.name": "bot"});
     create_service_account(&server, "bot").await;
-    server.post(secrets, &token_secret("bot-token", bot_annotations.clone())).await.is(201);
+    server
+        .post(secrets, &token_secret("bot-token", bot_annotations.clone()))
+        .await
+        .is(201);
     let path = format!("{secrets}/bot-token");
     let filled = server.wait_until(&path, |secret| secret["data"]["token"].is_string()).await;
     let token = STANDARD.decode(filled["data"]["token"].as_str().unwrap()).unwrap();
@@ -69,7 +86,10 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
     // A Secret that its ServiceAccount lists counts as generated. The second request is served from the token cache.
     assert!(!bearer(&server, &token).await.headers.contains_key("warning"));
     let listed = json!({"secrets": [{"name": "bot-token"}]});
-    server.patch("/api/v1/namespaces/default/serviceaccounts/bot", crate::harness::MERGE, &listed).await.is(200);
+    server
+        .patch("/api/v1/namespaces/default/serviceaccounts/bot", crate::harness::MERGE, &listed)
+        .await
+        .is(200);
     for _ in 0..2 {
         let warning = "299 - \"Use tokens from the TokenRequest API or manually created secret-based tokens instead of \
                        auto-generated secret-based tokens.\"";
@@ -87,7 +107,9 @@ async fn token_secret_is_populated_and_deleted_with_its_service_account() {
     server.post(secrets, &token_secret("other", other)).await.is(201);
     server.wait_until_gone(&format!("{secrets}/other")).await;
     server.post(secrets, &token_secret("second", bot_annotations)).await.is(201);
-    server.wait_until(&format!("{secrets}/second"), |secret| secret["data"]["token"].is_string()).await;
+    server
+        .wait_until(&format!("{secrets}/second"), |secret| secret["data"]["token"].is_string())
+        .await;
     server.delete("/api/v1/namespaces/default/serviceaccounts/bot").await.is(200);
     server.wait_until_gone(&format!("{secrets}/second")).await;
     server.get(&format!("{secrets}/kept")).await.is(200);
@@ -103,9 +125,16 @@ async fn a_token_works_on_every_front_end_until_its_account_is_deleted() {
     for server in [&one, &two, &one] {
         let user = bearer(server, &token).await.is(201).json()["status"]["userInfo"].clone();
         assert_eq!(user["username"], "system:serviceaccount:default:bot");
-        assert!(user["extra"]["authentication.kubernetes.io/credential-id"][0].as_str().unwrap().starts_with("JTI="));
+        assert!(
+            user["extra"]["authentication.kubernetes.io/credential-id"][0]
+                .as_str()
+                .unwrap()
+                .starts_with("JTI=")
+        );
     }
-    one.call("DELETE", "/api/v1/namespaces/default/serviceaccounts/bot", None).await.is(200);
+    one.call("DELETE", "/api/v1/namespaces/default/serviceaccounts/bot", None)
+        .await
+        .is(200);
     // Both front-ends have just cached the token, which must not keep it valid.
     for server in [&one, &two] {
         bearer(server, &token).await.is(401);
@@ -144,13 +173,24 @@ async fn token_for_another_audience_is_rejected() {
     let review = async |audiences: Value| {
         let spec = json!({"token": token, "audiences": audiences});
         let object = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec});
-        server.call("POST", &format!("{REVIEWS}/tokenreviews"), Some(&object)).await.is(201).json()["status"].clone()
+        server
+            .call("POST", &format!("{REVIEWS}/tokenreviews"), Some(&object))
+            .await
+            .is(201)
+            .json()["status"]
+            .clone()
     };
     let status = review(json!(["x", "vault"])).await;
     assert_eq!((&status["authenticated"], &status["audiences"]), (&json!(true), &json!(["vault"])));
     let status = review(json!([])).await;
     assert!(status["authenticated"].is_null());
-    assert!(status["error"].as_str().unwrap().contains(r#"token audiences ["vault"] is invalid"#), "{status}");
+    assert!(
+        status["error"]
+            .as_str()
+            .unwrap()
+            .contains(r#"token audiences ["vault"] is invalid"#),
+        "{status}"
+    );
 }
 
 #[tokio::test]
@@ -194,7 +234,11 @@ async fn empty_values_are_not_taken_as_unset() {
     let server = Server::with_config(with_tokens()).await;
     create_service_account(&server, "bot").await;
     let rejected = request_token(&server, "bot", json!({"expirationSeconds": 0})).await.is(422);
-    assert!(rejected.message().ends_with("Invalid value: 0: may not specify a duration less than 10 minutes"));
+    assert!(
+        rejected
+            .message()
+            .ends_with("Invalid value: 0: may not specify a duration less than 10 minutes")
+    );
     let nameless = json!({"boundObjectRef": {"kind": "Pod", "apiVersion": "v1"}});
     let rejected = request_token(&server, "bot", nameless).await.is(400);
     assert_eq!(rejected.message(), "Name parameter required.");
@@ -203,7 +247,10 @@ async fn empty_values_are_not_taken_as_unset() {
 #[tokio::test]
 async fn token_request_with_another_uid_conflicts() {
     let server = Server::with_config(with_tokens()).await;
-    let uid = create_service_account(&server, "bot").await["metadata"]["uid"].as_str().unwrap().to_owned();
+    let uid = create_service_account(&server, "bot").await["metadata"]["uid"]
+        .as_str()
+        .unwrap()
+        .to_owned();
     let path = "/api/v1/namespaces/default/serviceaccounts/bot/token";
     let object =
         |uid: &str| json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "metadata": {"uid": uid}});
@@ -255,8 +302,14 @@ async fn impersonation_requires_permission() {
     whoami(&server, &[alice, ("impersonate-group", "system:masters")]).await.is(400);
     // An impersonated request has only the impersonated user's permissions.
     let admin = ("authorization", "Bearer admin-token");
-    let node = whoami(&server, &[admin, ("impersonate-user", "system:node:n1")]).await.is(201).json();
+    let node = whoami(&server, &[admin, ("impersonate-user", "system:node:n1")])
+        .await
+        .is(201)
+        .json();
     assert_eq!(node["status"]["userInfo"]["groups"], json!(["system:nodes", "system:authenticated"]));
     let nobody = [admin, ("impersonate-user", "nobody")];
-    server.call_with("GET", "/api/v1/secrets", &nobody, None::<String>).await.is(403);
+    server
+        .call_with("GET", "/api/v1/secrets", &nobody, None::<String>)
+        .await
+        .is(403);
 }

@@ -49,14 +49,20 @@ fn binding(name: &str, kind: &str, role: &str, user: &str) -> Value {
 /// Grants `rules` to a user in all namespaces.
 pub async fn grant(server: &Server, user: &str, rules: &[Value]) {
     server.post(&format!("{RBAC}/clusterroles"), &role(user, rules)).await.is(201);
-    server.post(&format!("{RBAC}/clusterrolebindings"), &binding(user, "ClusterRole", user, user)).await.is(201);
+    server
+        .post(&format!("{RBAC}/clusterrolebindings"), &binding(user, "ClusterRole", user, user))
+        .await
+        .is(201);
 }
 
 /// Grants `rules` to a user in one namespace.
 pub async fn grant_in(server: &Server, namespace: &str, user: &str, rules: &[Value]) {
     let base = format!("{RBAC}/namespaces/{namespace}");
     server.post(&format!("{base}/roles"), &role(user, rules)).await.is(201);
-    server.post(&format!("{base}/rolebindings"), &binding(user, "Role", user, user)).await.is(201);
+    server
+        .post(&format!("{base}/rolebindings"), &binding(user, "Role", user, user))
+        .await
+        .is(201);
 }
 
 #[tokio::test]
@@ -87,7 +93,9 @@ async fn watch_paths_serve_no_subresource() {
     let paths = ["namespaces/default/pods/p/log", "namespaces/default/pods/p/status", "nodes/n/proxy/pods"];
     for path in paths {
         as_user(&server, "eve", "GET", &format!("/api/v1/{path}"), None).await.is(403);
-        as_user(&server, "eve", "GET", &format!("/api/v1/watch/{path}"), None).await.is(404);
+        as_user(&server, "eve", "GET", &format!("/api/v1/watch/{path}"), None)
+            .await
+            .is(404);
     }
     server.get("/api/v1/namespaces/default/pods/p/log/x").await.is(404);
 }
@@ -121,9 +129,16 @@ fn all_permissions(server: &Server) -> Vec<Permission> {
     let mut permissions = Vec::new();
     for kind in served.registry.iter() {
         let descriptor = &kind.descriptor;
-        let base =
-            if descriptor.group.is_empty() { "/api/v1".to_owned() } else { format!("/apis/{}", kind.api_version) };
-        let scope = if descriptor.scope == Scope::Namespaced { "/namespaces/default" } else { "" };
+        let base = if descriptor.group.is_empty() {
+            "/api/v1".to_owned()
+        } else {
+            format!("/apis/{}", kind.api_version)
+        };
+        let scope = if descriptor.scope == Scope::Namespaced {
+            "/namespaces/default"
+        } else {
+            ""
+        };
         let collection = format!("{base}{scope}/{}", descriptor.plural);
         for verb in descriptor.verbs.iter().map(|verb| verb.as_str()) {
             let path = match verb {
@@ -249,8 +264,12 @@ async fn no_write_path_allows_privilege_escalation() {
     const JSON: &str = "application/json";
     let escalation_error = "is attempting to grant RBAC permissions not currently held:\n{APIGroups:[\"\"], Resources:[\"secrets\"], Verbs:[\"get\"]}";
 
-    eve("POST", &roles, JSON, &role("ok", std::slice::from_ref(&less))).await.is(201);
-    let response = eve("POST", &roles, JSON, &role("more", std::slice::from_ref(&more))).await.is(403);
+    eve("POST", &roles, JSON, &role("ok", std::slice::from_ref(&less)))
+        .await
+        .is(201);
+    let response = eve("POST", &roles, JSON, &role("more", std::slice::from_ref(&more)))
+        .await
+        .is(403);
     assert!(response.message().ends_with(escalation_error), "{}", response.message());
     for (method, path, kind, body) in [
         ("PUT", format!("{roles}/ok"), JSON, role("ok", std::slice::from_ref(&more))),
@@ -314,11 +333,22 @@ async fn no_write_path_allows_privilege_escalation() {
     server.post(&roles, &role("free", &[])).await.is(201);
     grant_in(&server, "default", "extra", &[named("escalate", "roles", "free"), named("bind", "roles", "strong")])
         .await;
-    server.post(&bindings, &binding("extra-eve", "Role", "extra", "eve")).await.is(201);
-    eve("PUT", &format!("{roles}/free"), JSON, &role("free", std::slice::from_ref(&more))).await.is(200);
-    eve("PUT", &format!("{roles}/ok"), JSON, &role("ok", std::slice::from_ref(&more))).await.is(403);
-    eve("POST", &bindings, JSON, &binding("strong", "Role", "strong", "x")).await.is(201);
-    eve("POST", &bindings, JSON, &binding("admin", "ClusterRole", "cluster-admin", "x")).await.is(403);
+    server
+        .post(&bindings, &binding("extra-eve", "Role", "extra", "eve"))
+        .await
+        .is(201);
+    eve("PUT", &format!("{roles}/free"), JSON, &role("free", std::slice::from_ref(&more)))
+        .await
+        .is(200);
+    eve("PUT", &format!("{roles}/ok"), JSON, &role("ok", std::slice::from_ref(&more)))
+        .await
+        .is(403);
+    eve("POST", &bindings, JSON, &binding("strong", "Role", "strong", "x"))
+        .await
+        .is(201);
+    eve("POST", &bindings, JSON, &binding("admin", "ClusterRole", "cluster-admin", "x"))
+        .await
+        .is(403);
 }
 
 #[tokio::test]
@@ -339,7 +369,13 @@ async fn aggregation_rule_requires_cluster_admin() {
     as_user(&server, "eve", "POST", &roles, Some(&aggregating)).await.is(422);
     aggregating["aggregationRule"] = json!({"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]});
     let text = "clusterroles.rbac.authorization.k8s.io \"agg\" is forbidden: must have cluster-admin privileges to use the aggregationRule";
-    assert_eq!(as_user(&server, "eve", "POST", &roles, Some(&aggregating)).await.is(403).message(), text);
+    assert_eq!(
+        as_user(&server, "eve", "POST", &roles, Some(&aggregating))
+            .await
+            .is(403)
+            .message(),
+        text
+    );
     server.post(&roles, &aggregating).await.is(201);
     let without = json!({"aggregationRule": null});
     assert_eq!(
@@ -357,15 +393,21 @@ async fn namespaced_grants_do_not_apply_at_cluster_scope() {
     grant_in(&server, "default", "eve", &[rule(&["*"], "*", &["*"])]).await;
     // A cluster-scoped resource under a namespace path is not found.
     for path in ["nodes", "nodes/x", "persistentvolumes", "namespaces"] {
-        as_user(&server, "eve", "GET", &format!("/api/v1/namespaces/default/{path}"), None).await.is(404);
+        as_user(&server, "eve", "GET", &format!("/api/v1/namespaces/default/{path}"), None)
+            .await
+            .is(404);
     }
     for path in ["/api/v1/nodes", "/api/v1/namespaces", "/api/v1/namespaces/kube-system", "/api/v1/secrets", "/metrics"]
     {
         as_user(&server, "eve", "GET", path, None).await.is(403);
     }
     as_user(&server, "eve", "GET", "/api/v1/namespaces/default", None).await.is(200);
-    as_user(&server, "eve", "GET", "/api/v1/namespaces/default/secrets", None).await.is(200);
-    as_user(&server, "eve", "GET", "/api/v1/namespaces/kube-system/secrets", None).await.is(403);
+    as_user(&server, "eve", "GET", "/api/v1/namespaces/default/secrets", None)
+        .await
+        .is(200);
+    as_user(&server, "eve", "GET", "/api/v1/namespaces/kube-system/secrets", None)
+        .await
+        .is(403);
     as_user(
         &server,
         "eve",
@@ -384,7 +426,9 @@ async fn resource_names_apply_to_single_name_lists() {
     one["resourceNames"] = json!(["mine"]);
     grant_in(&server, "default", "eve", &[one]).await;
     let maps = "/api/v1/namespaces/default/configmaps";
-    as_user(&server, "eve", "GET", &format!("{maps}?fieldSelector=metadata.name%3Dmine"), None).await.is(200);
+    as_user(&server, "eve", "GET", &format!("{maps}?fieldSelector=metadata.name%3Dmine"), None)
+        .await
+        .is(200);
     for path in [
         maps.to_owned(),
         format!("{maps}?fieldSelector=metadata.name%3Dother"),
@@ -423,7 +467,12 @@ async fn reviews_return_reasons_and_rules() {
     let held = json!({"verbs": ["get"], "apiGroups": [""], "resources": ["pods"]});
     assert!(list["status"]["resourceRules"].as_array().unwrap().contains(&held), "{list}");
     assert_eq!(list["status"]["incomplete"], false);
-    assert!(list["status"]["nonResourceRules"].as_array().is_some_and(|rules| !rules.is_empty()), "{list}");
+    assert!(
+        list["status"]["nonResourceRules"]
+            .as_array()
+            .is_some_and(|rules| !rules.is_empty()),
+        "{list}"
+    );
 }
 
 #[tokio::test]
@@ -431,10 +480,16 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
     let server = Server::start().await;
     let role = |name: &str| format!("{RBAC}/clusterroles/{name}");
     let before = server.get(&role("system:discovery")).await.is(200).json();
-    server.patch(&role("system:discovery"), MERGE, &json!({"rules": []})).await.is(200);
+    server
+        .patch(&role("system:discovery"), MERGE, &json!({"rules": []}))
+        .await
+        .is(200);
     let protected =
         json!({"metadata": {"annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}, "rules": []});
-    server.patch(&role("system:public-info-viewer"), MERGE, &protected).await.is(200);
+    server
+        .patch(&role("system:public-info-viewer"), MERGE, &protected)
+        .await
+        .is(200);
     let binding = format!("{RBAC}/clusterrolebindings/system:discovery");
     server
         .patch(
@@ -456,7 +511,12 @@ async fn bootstrap_policy_is_reconciled_at_startup() {
     assert_eq!(parts(&restarted.get(&role("system:public-info-viewer")).await.is(200).json()), 0);
     let subjects = restarted.get(&binding).await.is(200).json()["subjects"].clone();
     assert_eq!(
-        subjects.as_array().unwrap().iter().map(|s| s["name"].as_str().unwrap()).collect::<Vec<_>>(),
+        subjects
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|s| s["name"].as_str().unwrap())
+            .collect::<Vec<_>>(),
         ["own", "system:authenticated"]
     );
     restarted.get(&role("system:basic-user")).await.is(200);
@@ -475,11 +535,18 @@ async fn a_missing_default_inherits_from_the_object_that_it_was_split_from() {
         [("false", json!(["own"])), ("true", json!(["own", "system:authenticated", "system:unauthenticated"]))]
     {
         let metadata = json!({"annotations": {AUTOUPDATE: autoupdate}, "labels": {"team": "red"}});
-        server.patch(&discovery, MERGE, &json!({"metadata": metadata, "subjects": [own.clone()]})).await.is(200);
+        server
+            .patch(&discovery, MERGE, &json!({"metadata": metadata, "subjects": [own.clone()]}))
+            .await
+            .is(200);
         server.delete(&public).await.is(200);
         kuorum_apiserver_controllers::bootstrap::run(server.app.clone(), 6443).await;
         let binding = server.get(&public).await.is(200).json();
-        let subjects = binding["subjects"].as_array().unwrap().iter().map(|subject| subject["name"].clone());
+        let subjects = binding["subjects"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|subject| subject["name"].clone());
         assert_eq!(subjects.collect::<Value>(), names);
         assert_eq!(binding["roleRef"]["name"], "system:public-info-viewer");
         assert_eq!(binding["metadata"]["annotations"][AUTOUPDATE], autoupdate);
@@ -508,7 +575,10 @@ async fn node_permissions_follow_bound_pods() {
         server.call_with(method, path, &headers, None::<String>).await.code
     };
     let secret = "/api/v1/namespaces/default/secrets/s";
-    server.post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "s"}})).await.is(201);
+    server
+        .post("/api/v1/namespaces/default/secrets", &json!({"metadata": {"name": "s"}}))
+        .await
+        .is(201);
     assert_eq!(node("GET", secret).await, 403);
     let pod = json!({"metadata": {"name": "p"}, "spec": {
         "containers": [{"name": "c", "image": "i"}], "volumes": [{"name": "v", "secret": {"secretName": "s"}}],
@@ -524,14 +594,20 @@ async fn node_permissions_follow_bound_pods() {
     assert_eq!(node("GET", "/api/v1/pods?fieldSelector=spec.nodeName%3Dn1").await, 200);
     assert_eq!(node("GET", "/api/v1/pods?fieldSelector=spec.nodeName%3Dn2").await, 403);
     assert_eq!(node("GET", "/api/v1/namespaces/default/pods/p").await, 200);
-    server.delete("/api/v1/namespaces/default/pods/p?gracePeriodSeconds=0").await.is(200);
+    server
+        .delete("/api/v1/namespaces/default/pods/p?gracePeriodSeconds=0")
+        .await
+        .is(200);
     assert_eq!(node("GET", secret).await, 403);
 }
 
 #[tokio::test]
 async fn authorization_modes_are_evaluated_in_order() {
-    let closed =
-        Server::with_config(Config { authorization_mode: vec!["AlwaysDeny".to_owned()], ..Config::default() }).await;
+    let closed = Server::with_config(Config {
+        authorization_mode: vec!["AlwaysDeny".to_owned()],
+        ..Config::default()
+    })
+    .await;
     let response = as_user(&closed, "eve", "GET", "/api/v1/nodes", None).await.is(403);
     assert!(response.message().ends_with("at the cluster scope: Everything is forbidden."), "{}", response.message());
     closed.get("/api/v1/nodes").await.is(200);
@@ -544,7 +620,10 @@ async fn authorization_modes_are_evaluated_in_order() {
     // AlwaysAllow disables anonymous authentication.
     let anonymous = [("authorization", "")];
     open.call_with("GET", "/api/v1/nodes", &anonymous, None::<String>).await.is(401);
-    closed.call_with("GET", "/api/v1/nodes", &anonymous, None::<String>).await.is(403);
+    closed
+        .call_with("GET", "/api/v1/nodes", &anonymous, None::<String>)
+        .await
+        .is(403);
 }
 
 #[tokio::test]
@@ -573,7 +652,9 @@ async fn updates_and_patches_that_create_need_create() {
     let map = "/api/v1/namespaces/default/configmaps/m?fieldManager=t";
     let applied = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "m"}});
     for (user, code) in [("changer", 403), ("maker", 201)] {
-        let put = as_user(&server, user, "PUT", endpoints, Some(&json!({"metadata": {"name": "e"}}))).await.is(code);
+        let put = as_user(&server, user, "PUT", endpoints, Some(&json!({"metadata": {"name": "e"}})))
+            .await
+            .is(code);
         let apply = as_user_with_type(&server, user, "PATCH", map, "application/apply-patch+yaml", Some(&applied))
             .await
             .is(code);
@@ -582,5 +663,7 @@ async fn updates_and_patches_that_create_need_create() {
             assert!(apply.message().contains("cannot create resource \"configmaps\""), "{}", apply.message());
         }
     }
-    as_user(&server, "changer", "PUT", endpoints, Some(&json!({"metadata": {"name": "e"}}))).await.is(200);
+    as_user(&server, "changer", "PUT", endpoints, Some(&json!({"metadata": {"name": "e"}})))
+        .await
+        .is(200);
 }

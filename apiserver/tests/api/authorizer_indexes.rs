@@ -46,7 +46,9 @@ async fn no_request_is_denied_during_a_reload() {
     let resources =
         ["rbac.authorization.k8s.io/clusterroles", "rbac.authorization.k8s.io/clusterrolebindings", "core/pods"]
             .map(|resource| server.store.resource(&format!("/registry/{resource}/")).unwrap());
-    resources.iter().for_each(|resource| resource.add_event_handler(reloads.clone()));
+    resources
+        .iter()
+        .for_each(|resource| resource.add_event_handler(reloads.clone()));
     let app = server.app.clone();
     let done = Arc::new(AtomicBool::new(false));
     let is_done = done.clone();
@@ -54,8 +56,11 @@ async fn no_request_is_denied_during_a_reload() {
         let users = [User::new("zoe", &[]), node()];
         while !is_done.load(Ordering::Relaxed) {
             for user in &users {
-                let get =
-                    Attributes { namespace: "default", name: "z", ..Attributes::for_resource(user, "get", "", "pods") };
+                let get = Attributes {
+                    namespace: "default",
+                    name: "z",
+                    ..Attributes::for_resource(user, "get", "", "pods")
+                };
                 assert!(
                     app.authorization.authorize(&get).now_or_never().unwrap().unwrap().is_allowed(),
                     "{}",
@@ -64,7 +69,9 @@ async fn no_request_is_denied_during_a_reload() {
             }
         }
     });
-    (0..10).flat_map(|_| &resources).for_each(|resource| server.store.memory_backend().unwrap().reload(resource));
+    (0..10)
+        .flat_map(|_| &resources)
+        .for_each(|resource| server.store.memory_backend().unwrap().reload(resource));
     done.store(true, Ordering::Relaxed);
     requests.join().unwrap();
     assert_eq!(reloads.0.load(Ordering::Relaxed), 3 * (1 + 10), "each resource was loaded once and reloaded ten times");

@@ -18,7 +18,10 @@ async fn malformed_bodies_are_rejected() {
         (r#"{"kind":"ConfigMap","metadata":{"name":5}}"#, 400, "cannot unmarshal number into Go struct field"),
     ];
     for (body, code, text) in table {
-        let response = server.call_with("POST", CONFIG_MAPS, &[], Some(body.to_string())).await.is(*code);
+        let response = server
+            .call_with("POST", CONFIG_MAPS, &[], Some(body.to_string()))
+            .await
+            .is(*code);
         assert!(response.message().contains(text), "{body}: {}", response.message());
     }
 }
@@ -31,9 +34,18 @@ async fn exceeded_limits_return_the_right_status_codes() {
     assert_eq!(response.message(), "Request entity too large: limit is 3145728");
     let deep = format!("{}1{}", r#"{"a":"#.repeat(12_000), "}".repeat(12_000));
     server.call_with("POST", CONFIG_MAPS, &[], Some(deep)).await.is(400);
-    server.call_with("POST", CONFIG_MAPS, &[("content-type", "text/plain")], Some("{}")).await.is(415);
-    server.call_with("PATCH", &format!("{CONFIG_MAPS}/a"), &[], Some("{}")).await.is(415);
-    server.call_with("GET", CONFIG_MAPS, &[("accept", "text/html")], None::<String>).await.is(406);
+    server
+        .call_with("POST", CONFIG_MAPS, &[("content-type", "text/plain")], Some("{}"))
+        .await
+        .is(415);
+    server
+        .call_with("PATCH", &format!("{CONFIG_MAPS}/a"), &[], Some("{}"))
+        .await
+        .is(415);
+    server
+        .call_with("GET", CONFIG_MAPS, &[("accept", "text/html")], None::<String>)
+        .await
+        .is(406);
     server.call("FOO", CONFIG_MAPS, None).await.is(405);
     // CONNECT has no path and does not open a tunnel.
     server.call("CONNECT", "example.com:443", None).await.is(404);

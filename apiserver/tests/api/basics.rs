@@ -19,12 +19,23 @@ async fn create_get_update_patch_delete() {
     assert_ne!(changed["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
     assert_eq!(changed["metadata"]["uid"], created["metadata"]["uid"]);
     // The first resourceVersion is now stale.
-    assert!(server.put(&path, &created).await.is(409).message().contains("the object has been modified"));
+    assert!(
+        server
+            .put(&path, &created)
+            .await
+            .is(409)
+            .message()
+            .contains("the object has been modified")
+    );
     // A no-op update is not written.
     let same = server.put(&path, &changed).await.is(200).json();
     assert_eq!(same, changed);
 
-    let patched = server.patch(&path, MERGE, &json!({"data": {"x": "y", "k": null}})).await.is(200).json();
+    let patched = server
+        .patch(&path, MERGE, &json!({"data": {"x": "y", "k": null}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(patched["data"], json!({"x": "y"}));
     assert_eq!(server.delete(&path).await.is(200).json()["details"]["name"], "a");
     server.get(&path).await.is(404);
@@ -67,7 +78,12 @@ async fn duplicate_owner_references_are_removed() {
     assert_eq!(created.json()["metadata"]["ownerReferences"], json!([owner]));
     let patch = json!({"metadata": {"ownerReferences": [owner, owner]}});
     let patched = server.patch(&format!("{CONFIG_MAPS}/a"), MERGE, &patch).await.is(200);
-    assert!(patched.headers["warning"].to_str().unwrap().contains("entries after mutating admission happens; API"));
+    assert!(
+        patched.headers["warning"]
+            .to_str()
+            .unwrap()
+            .contains("entries after mutating admission happens; API")
+    );
     assert_eq!(patched.json()["metadata"]["ownerReferences"], json!([owner]));
 }
 
@@ -75,11 +91,18 @@ async fn duplicate_owner_references_are_removed() {
 async fn dry_run_changes_nothing() {
     let server = Server::start().await;
     let revision = server.store.revision();
-    let rendered = server.post(&format!("{CONFIG_MAPS}?dryRun=All"), &config_map("a")).await.is(201).json();
+    let rendered = server
+        .post(&format!("{CONFIG_MAPS}?dryRun=All"), &config_map("a"))
+        .await
+        .is(201)
+        .json();
     assert!(rendered["metadata"].get("resourceVersion").is_none());
     let service =
         json!({"apiVersion": "v1", "kind": "Service", "metadata": {"name": "s"}, "spec": {"ports": [{"port": 1}]}});
-    server.post("/api/v1/namespaces/default/services?dryRun=All", &service).await.is(201);
+    server
+        .post("/api/v1/namespaces/default/services?dryRun=All", &service)
+        .await
+        .is(201);
     server.delete("/api/v1/namespaces/kube-node-lease?dryRun=All").await.is(200);
     assert_eq!(server.store.revision(), revision);
 }
@@ -105,8 +128,12 @@ async fn discovery_lists_served_resources() {
     let groups = server.get("/apis").await.is(200).json();
     assert!(groups["groups"].as_array().unwrap().iter().any(|g| g["name"] == "apps"));
     let resources = server.get("/api/v1").await.is(200).json();
-    let names: Vec<&str> =
-        resources["resources"].as_array().unwrap().iter().filter_map(|r| r["name"].as_str()).collect();
+    let names: Vec<&str> = resources["resources"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .filter_map(|r| r["name"].as_str())
+        .collect();
     for name in ["pods", "pods/status", "namespaces/finalize", "configmaps"] {
         assert!(names.contains(&name), "{name}");
     }
@@ -155,8 +182,14 @@ async fn unprivileged_and_unauthenticated_requests_are_denied() {
         rejected.message(),
         r#"pods is forbidden: User "alice" cannot list resource "pods" in API group "" in the namespace "default""#
     );
-    server.call_with("GET", "/api/v1/pods", &[("authorization", "Bearer wrong")], None::<String>).await.is(401);
-    server.call_with("GET", "/healthz", &[("authorization", "")], None::<String>).await.is(200);
+    server
+        .call_with("GET", "/api/v1/pods", &[("authorization", "Bearer wrong")], None::<String>)
+        .await
+        .is(401);
+    server
+        .call_with("GET", "/healthz", &[("authorization", "")], None::<String>)
+        .await
+        .is(200);
 }
 
 #[tokio::test]

@@ -15,7 +15,10 @@ const ADMISSION: &str = "/apis/admissionregistration.k8s.io";
 
 pub fn with_betas() -> Config {
     let versions = ["resource.k8s.io/v1beta1", "resource.k8s.io/v1beta2", "admissionregistration.k8s.io/v1beta1"];
-    Config { runtime_config: versions.map(|version| format!("{version}=true")).into(), ..Config::default() }
+    Config {
+        runtime_config: versions.map(|version| format!("{version}=true")).into(),
+        ..Config::default()
+    }
 }
 
 pub fn claims(version: &str) -> String {
@@ -70,7 +73,10 @@ async fn an_object_written_in_one_version_is_read_in_all() {
     let defaults = json!({"allocationMode": "ExactCount", "count": 1});
     for written in VERSIONS {
         server.post(&claims(written), &claim(written, written, json!({}))).await.is(201);
-        server.post(&slices(written), &slice(written, written, with_model("a"))).await.is(201);
+        server
+            .post(&slices(written), &slice(written, written, with_model("a")))
+            .await
+            .is(201);
         for read in VERSIONS {
             for (collection, expected) in [
                 (claims(read), claim(read, written, defaults.clone())),
@@ -98,7 +104,11 @@ async fn selectors_tables_and_warnings_follow_the_version() {
     }
     let collection = slices("v1beta1");
     for field in ["spec.nodeName", "spec.pool.name"] {
-        let listed = server.get(&format!("{collection}?fieldSelector={field}=b")).await.is(200).json();
+        let listed = server
+            .get(&format!("{collection}?fieldSelector={field}=b"))
+            .await
+            .is(200)
+            .json();
         assert_eq!(listed["items"].as_array().unwrap().len(), 1);
         assert_eq!(listed["items"][0]["spec"], slice("v1beta1", "b", with_model("b"))["spec"]);
     }
@@ -146,7 +156,9 @@ async fn every_version_is_validated() {
 
         let spec = json!({"spec": claim(version, "t", json!({"adminAccess": true}))["spec"]});
         let templates = format!("/apis/resource.k8s.io/{version}/namespaces/default/resourceclaimtemplates");
-        let response = server.post(&templates, &object(version, "ResourceClaimTemplate", "t", spec)).await;
+        let response = server
+            .post(&templates, &object(version, "ResourceClaimTemplate", "t", spec))
+            .await;
         assert_invalid(response, "spec.devices.requests[0].adminAccess");
 
         let tainted = slice(version, "s", json!({"taints": [{"key": "k"}]}));
@@ -160,13 +172,24 @@ async fn every_version_is_charged_to_the_quota() {
     let server = Server::with_config(with_betas()).await;
     let _controllers = server.run_controllers("resourcequota-controller");
     let hard = json!({"gpu.deviceclass.resource.k8s.io/devices": "3"});
-    server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await.is(201);
-    server.wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"].is_object()).await;
+    server
+        .post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}}))
+        .await
+        .is(201);
+    server
+        .wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"].is_object())
+        .await;
     for version in VERSIONS {
-        server.post(&claims(version), &claim(version, version, json!({"count": 4}))).await.is(403);
+        server
+            .post(&claims(version), &claim(version, version, json!({"count": 4})))
+            .await
+            .is(403);
         server.post(&claims(version), &claim(version, version, json!({}))).await.is(201);
     }
-    server.post(&claims("v1beta1"), &claim("v1beta1", "more", json!({}))).await.is(403);
+    server
+        .post(&claims("v1beta1"), &claim("v1beta1", "more", json!({})))
+        .await
+        .is(403);
 }
 
 #[tokio::test]
@@ -192,11 +215,21 @@ async fn a_beta_policy_for_v1_mutates_requests_in_every_version() {
         "failurePolicy": "Fail", "reinvocationPolicy": "Never", "matchConstraints": {"resourceRules": [claims_in_v1]},
         "mutations": [{"patchType": "JSONPatch", "jsonPatch": {"expression": expression}}],
     }});
-    server.post(&format!("{ADMISSION}/v1beta1/mutatingadmissionpolicies"), &policy).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/v1beta1/mutatingadmissionpolicies"), &policy)
+        .await
+        .is(201);
     let binding = json!({"metadata": {"name": "b"}, "spec": {"policyName": "p"}});
-    server.post(&format!("{ADMISSION}/v1beta1/mutatingadmissionpolicybindings"), &binding).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/v1beta1/mutatingadmissionpolicybindings"), &binding)
+        .await
+        .is(201);
     for version in VERSIONS {
-        let created = server.post(&claims(version), &claim(version, version, json!({}))).await.is(201).json();
+        let created = server
+            .post(&claims(version), &claim(version, version, json!({})))
+            .await
+            .is(201)
+            .json();
         assert_eq!(
             created["spec"],
             claim(version, version, json!({"allocationMode": "ExactCount", "count": 7}))["spec"]
@@ -219,7 +252,10 @@ async fn a_beta_binding_needs_access_to_its_parameters() {
 async fn release_1_36_has_taint_rules_only_in_v1beta2_and_no_pool_selector() {
     let server = Server::with_config(Config { emulated_version: Some(Release::new(36)), ..with_betas() }).await;
     server.get("/apis/resource.k8s.io/v1/devicetaintrules").await.is(404);
-    server.get(&format!("{}?fieldSelector=spec.pool.name=a", slices("v1"))).await.is(400);
+    server
+        .get(&format!("{}?fieldSelector=spec.pool.name=a", slices("v1")))
+        .await
+        .is(400);
 
     let rules = "/apis/resource.k8s.io/v1beta2/devicetaintrules";
     let rule = object("v1beta2", "DeviceTaintRule", "r", json!({"taint": {"key": "k", "effect": "None"}}));
@@ -250,10 +286,17 @@ async fn only_v1_of_a_taint_rule_needs_a_resource_version() {
 async fn a_manager_keeps_its_fields_when_its_version_is_turned_off() {
     let before = Server::with_config(with_betas()).await;
     let path = |version: &str| format!("{}/s?fieldManager={version}", slices(version));
-    before.patch(&path("v1beta1"), APPLY, &slice("v1beta1", "s", with_model("a"))).await.is(201);
+    before
+        .patch(&path("v1beta1"), APPLY, &slice("v1beta1", "s", with_model("a")))
+        .await
+        .is(201);
     let after = join(&before, Config::default()).await;
     after.get(&slices("v1beta1")).await.is(404);
-    let conflict = after.patch(&path("v1"), APPLY, &slice("v1", "s", with_model("b"))).await.is(409).message();
+    let conflict = after
+        .patch(&path("v1"), APPLY, &slice("v1", "s", with_model("b")))
+        .await
+        .is(409)
+        .message();
     assert!(conflict.ends_with(r#"conflict with "v1beta1": .spec.devices"#), "{conflict}");
 }
 

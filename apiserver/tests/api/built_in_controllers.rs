@@ -33,22 +33,35 @@ fn claim(name: &str) -> Value {
 }
 
 fn has_condition(object: &Value, reason: &str) -> bool {
-    object["status"]["conditions"].as_array().is_some_and(|all| all.iter().any(|c| c["reason"] == reason))
+    object["status"]["conditions"]
+        .as_array()
+        .is_some_and(|all| all.iter().any(|c| c["reason"] == reason))
 }
 
 #[tokio::test]
 async fn nothing_else_is_deleted_while_a_pod_remains() {
     let server = Server::start().await;
-    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}})).await.is(201);
+    server
+        .post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}}))
+        .await
+        .is(201);
     let policies = "/apis/networking.k8s.io/v1/namespaces/going/networkpolicies";
-    server.post(policies, &json!({"metadata": {"name": "deny"}, "spec": {"podSelector": {}}})).await.is(201);
+    server
+        .post(policies, &json!({"metadata": {"name": "deny"}, "spec": {"podSelector": {}}}))
+        .await
+        .is(201);
     let spec =
         json!({"nodeName": "n", "terminationGracePeriodSeconds": 600, "containers": [{"name": "c", "image": "i"}]});
-    server.post(&format!("{NAMESPACE}/pods"), &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201);
+    server
+        .post(&format!("{NAMESPACE}/pods"), &json!({"metadata": {"name": "p"}, "spec": spec}))
+        .await
+        .is(201);
     let controllers = server.run_controllers("namespace-controller");
 
     server.delete(NAMESPACE).await.is(200);
-    server.wait_until(NAMESPACE, |namespace| has_condition(namespace, "SomeResourcesRemain")).await;
+    server
+        .wait_until(NAMESPACE, |namespace| has_condition(namespace, "SomeResourcesRemain"))
+        .await;
     server.get(&format!("{policies}/deny")).await.is(200);
 
     server.delete(&format!("{NAMESPACE}/pods/p?gracePeriodSeconds=0")).await.is(200);
@@ -59,18 +72,29 @@ async fn nothing_else_is_deleted_while_a_pod_remains() {
 
 #[tokio::test]
 async fn a_policy_can_exempt_controllers_by_their_service_accounts() {
-    let server =
-        Server::with_config(Config { authorization_mode: vec!["AlwaysDeny".to_owned()], ..without_service_accounts() })
-            .await;
+    let server = Server::with_config(Config {
+        authorization_mode: vec!["AlwaysDeny".to_owned()],
+        ..without_service_accounts()
+    })
+    .await;
     let expression = "request.userInfo.username == 'system:serviceaccount:kube-system:' + oldObject.metadata.name \
                       && 'system:serviceaccounts:kube-system' in request.userInfo.groups";
     let constraints = json!({"resourceRules": [rule("DELETE", "configmaps")]});
     let spec = json!({"matchConstraints": constraints, "validations": [{"expression": expression}]});
     let policy = json!({"metadata": {"name": "p"}, "spec": spec});
-    server.post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
+        .await
+        .is(201);
     let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p", "validationActions": ["Deny"]}});
-    server.post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding).await.is(201);
-    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}})).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
+        .await
+        .is(201);
+    server
+        .post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}}))
+        .await
+        .is(201);
     let config_maps = format!("{NAMESPACE}/configmaps");
     server.post(&config_maps, &config_map("namespace-controller")).await.is(201);
     server.delete(&format!("{config_maps}/namespace-controller")).await.is(422);
@@ -80,7 +104,9 @@ async fn a_policy_can_exempt_controllers_by_their_service_accounts() {
     server.post(&config_maps, &orphan).await.is(201);
 
     let controllers = server.run_controllers("*");
-    server.wait_until_gone(&format!("{config_maps}/generic-garbage-collector")).await;
+    server
+        .wait_until_gone(&format!("{config_maps}/generic-garbage-collector"))
+        .await;
     server.delete(NAMESPACE).await.is(200);
     server.wait_until_gone(NAMESPACE).await;
     controllers.stop().await;
@@ -110,8 +136,13 @@ async fn crd_deletion_bypasses_webhooks() {
     server.delete(CRD).await.is(200);
     server.wait_until_gone(&format!("{WIDGETS}/plain")).await;
     // Finalizers are still honored.
-    server.wait_until(&format!("{WIDGETS}/held"), |held| held["metadata"]["deletionTimestamp"].is_string()).await;
-    server.patch(&format!("{WIDGETS}/held"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server
+        .wait_until(&format!("{WIDGETS}/held"), |held| held["metadata"]["deletionTimestamp"].is_string())
+        .await;
+    server
+        .patch(&format!("{WIDGETS}/held"), MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
     server.wait_until_gone(CRD).await;
 }
 
@@ -128,10 +159,15 @@ async fn crd_condition_reports_failed_instance_deletion() {
 #[tokio::test]
 async fn a_namespace_waits_for_objects_that_cannot_be_read() {
     let server = Server::start().await;
-    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}})).await.is(201);
+    server
+        .post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}}))
+        .await
+        .is(201);
     store_unreadable(&server, "core/secrets/going/lost").await;
     let controllers = server.run_controllers("namespace-controller");
     server.delete(NAMESPACE).await.is(200);
-    server.wait_until(NAMESPACE, |namespace| has_condition(namespace, "ContentDeletionFailed")).await;
+    server
+        .wait_until(NAMESPACE, |namespace| has_condition(namespace, "ContentDeletionFailed"))
+        .await;
     controllers.stop().await;
 }

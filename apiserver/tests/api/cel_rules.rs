@@ -34,7 +34,9 @@ async fn wait_until_rejected(server: &Server, path: &str, object: &Value) {
             tokio::time::sleep(std::time::Duration::from_millis(5)).await;
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(30), rejected).await.expect("the object is rejected");
+    tokio::time::timeout(std::time::Duration::from_secs(30), rejected)
+        .await
+        .expect("the object is rejected");
 }
 
 /// Starts a server with an object that was created under the schema `lax` and violates the current schema, `strict`.
@@ -42,7 +44,10 @@ async fn start_with_tightened_schema(lax: &Value, spec: &Value, strict: &Value) 
     let server = start_with_schema(lax).await;
     server.post(THINGS, &thing(spec)).await.is(201);
     let crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/things.example.org";
-    server.patch(crd, MERGE, &json!({"spec": {"versions": versions(strict)}})).await.is(200);
+    server
+        .patch(crd, MERGE, &json!({"spec": {"versions": versions(strict)}}))
+        .await
+        .is(200);
     wait_until_rejected(&server, THINGS, &thing(spec)).await;
     server
 }
@@ -70,10 +75,16 @@ async fn a_policy_tests_for_presence_in_a_branch() {
     let policy = json!({"failurePolicy": "Ignore", "matchConstraints": {"resourceRules": [rule]},
         "validations": [{"expression": "object.metadata.name == 'd' ? has(object.data) : true"}]});
     let policies = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
-    server.post(policies, &object("ValidatingAdmissionPolicy", policy)).await.is(201);
+    server
+        .post(policies, &object("ValidatingAdmissionPolicy", policy))
+        .await
+        .is(201);
     let binding = json!({"policyName": "p", "validationActions": ["Deny"]});
     let bindings = "/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicybindings";
-    server.post(bindings, &object("ValidatingAdmissionPolicyBinding", binding)).await.is(201);
+    server
+        .post(bindings, &object("ValidatingAdmissionPolicyBinding", binding))
+        .await
+        .is(201);
 
     let mut map = config_map("d");
     map["data"] = Value::Null;
@@ -112,8 +123,14 @@ async fn a_reordered_list_of_type_map_is_unchanged() {
         let mut strict = lax.clone();
         strict[keyword] = value;
         let server = start_with_tightened_schema(&lax, &items(["a", "b", "c"]), &strict).await;
-        server.patch(THING, MERGE, &json!({"spec": items(["c", "a", "b"])})).await.is(200);
-        server.patch(THING, MERGE, &json!({"spec": items(["c", "a", "d"])})).await.is(422);
+        server
+            .patch(THING, MERGE, &json!({"spec": items(["c", "a", "b"])}))
+            .await
+            .is(200);
+        server
+            .patch(THING, MERGE, &json!({"spec": items(["c", "a", "d"])}))
+            .await
+            .is(422);
     }
 }
 

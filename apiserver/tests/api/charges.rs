@@ -23,7 +23,10 @@ fn backend(server: &Server) -> &MemoryBackend {
 
 async fn add_quota(server: &Server, resource: &str, limit: usize) {
     let hard = json!({resource: limit.to_string()});
-    server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await.is(201);
+    server
+        .post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}}))
+        .await
+        .is(201);
     let status = json!({"status": {"hard": hard, "used": {resource: "0"}}});
     server.patch(&format!("{QUOTAS}/q/status"), MERGE, &status).await.is(200);
 }
@@ -35,12 +38,19 @@ async fn distant(resource: &str, limit: usize) -> Server {
     tokio::time::pause();
     backend(&server).delay_transactions(COMMIT);
     // A front-end learns the latency from any write.
-    server.post("/api/v1/namespaces/kube-public/configmaps", &config_map("first")).await.is(201);
+    server
+        .post("/api/v1/namespaces/kube-public/configmaps", &config_map("first"))
+        .await
+        .is(201);
     server
 }
 
 async fn used(server: &Server, resource: &str) -> usize {
-    server.get(&format!("{QUOTAS}/q")).await.json()["status"]["used"][resource].as_str().unwrap().parse().unwrap()
+    server.get(&format!("{QUOTAS}/q")).await.json()["status"]["used"][resource]
+        .as_str()
+        .unwrap()
+        .parse()
+        .unwrap()
 }
 
 async fn create(server: &Server, name: impl std::fmt::Display) -> TestResponse {
@@ -57,7 +67,9 @@ async fn burst(servers: &[&Server]) -> f64 {
     let client = async |client: usize| {
         for index in 0..3 {
             sleep(Duration::from_micros(400 * client as u64)).await;
-            create(servers[client % servers.len()], format!("{client}-{index}")).await.is(201);
+            create(servers[client % servers.len()], format!("{client}-{index}"))
+                .await
+                .is(201);
         }
     };
     join_all((0..50).map(client)).await;
@@ -176,7 +188,9 @@ async fn a_client_does_not_wait_for_the_event_of_its_last_charge() {
 }
 
 fn service(name: &str, ports: u32) -> Value {
-    let ports: Vec<Value> = (1..=ports).map(|port| json!({"name": format!("p{port}"), "port": port})).collect();
+    let ports: Vec<Value> = (1..=ports)
+        .map(|port| json!({"name": format!("p{port}"), "port": port}))
+        .collect();
     json!({"metadata": {"generateName": name}, "spec": {"type": "NodePort", "ports": ports}})
 }
 
@@ -187,7 +201,12 @@ async fn batches_stay_within_the_limits_of_a_transaction() {
     let create = async |index: u32| {
         let mut service = service("s", 100);
         service["spec"]["clusterIP"] = format!("10.0.0.{}", 100 + index).into();
-        for (port, number) in service["spec"]["ports"].as_array_mut().unwrap().iter_mut().zip(30_000 + 100 * index..) {
+        for (port, number) in service["spec"]["ports"]
+            .as_array_mut()
+            .unwrap()
+            .iter_mut()
+            .zip(30_000 + 100 * index..)
+        {
             port["nodePort"] = number.into();
         }
         server.post(SERVICES, &service).await.is(201);
@@ -228,9 +247,15 @@ async fn conflicts_on_shared_keys_do_not_repeat_admission() {
         "rules": [rule("CREATE", "services")], "sideEffects": "None", "admissionReviewVersions": ["v1"],
     });
     let configuration = json!({"metadata": {"name": "validate"}, "webhooks": [webhook]});
-    first.post(&format!("{ADMISSION}/validatingwebhookconfigurations"), &configuration).await.is(201);
+    first
+        .post(&format!("{ADMISSION}/validatingwebhookconfigurations"), &configuration)
+        .await
+        .is(201);
     backend(first).hold_events();
-    first.patch("/api/v1/namespaces/default", MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200);
+    first
+        .patch("/api/v1/namespaces/default", MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+        .await
+        .is(200);
     backend(first).delay_transactions(Duration::from_millis(4));
 
     let body = service("s", 40);

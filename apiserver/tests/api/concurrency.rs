@@ -35,7 +35,11 @@ async fn concurrent_services_get_different_addresses_and_ports() {
                 "apiVersion": "v1", "kind": "Service", "metadata": {"name": format!("s{i}")},
                 "spec": {"type": "NodePort", "ports": [{"port": 80}]},
             });
-            let created = server.post("/api/v1/namespaces/default/services", &service).await.is(201).json();
+            let created = server
+                .post("/api/v1/namespaces/default/services", &service)
+                .await
+                .is(201)
+                .json();
             (created["spec"]["clusterIP"].to_string(), created["spec"]["ports"][0]["nodePort"].to_string())
         })
     });
@@ -109,8 +113,12 @@ async fn concurrent_evictions_never_exceed_the_budget() {
     assert_eq!(evicted.len(), 3);
     let budget = server.get(BUDGET).await.is(200).json();
     assert_eq!(budget["status"]["disruptionsAllowed"], 0);
-    let charged: HashSet<String> =
-        budget["status"]["disruptedPods"].as_object().unwrap().keys().map(ToString::to_string).collect();
+    let charged: HashSet<String> = budget["status"]["disruptedPods"]
+        .as_object()
+        .unwrap()
+        .keys()
+        .map(ToString::to_string)
+        .collect();
     assert_eq!(charged, evicted);
     for i in 0..10 {
         let pod = server.get(&format!("{PODS}/web-{i}")).await.is(200).json();

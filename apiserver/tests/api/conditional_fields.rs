@@ -68,7 +68,8 @@ impl Leaf<'_> {
     }
 
     fn get<'v>(&self, object: &'v Value) -> &'v Value {
-        self.segments().fold(object, |value, segment| if segment == "0" { &value[0] } else { &value[segment] })
+        self.segments()
+            .fold(object, |value, segment| if segment == "0" { &value[0] } else { &value[segment] })
     }
 
     fn set(&self, object: &mut Value, value: Value) {
@@ -147,11 +148,15 @@ fn every_new_field_is_validated_or_dropped_by_its_gate() {
             for (kind, sample) in stored_kinds(features) {
                 let is_own = |leaf: &Leaf<'_>| !["metadata", "kind", "apiVersion"].contains(&leaf.fields[0].name());
                 let is_new = |leaf: &Leaf<'_>| !leaf.is_in(previous) || !kind.descriptor.exists_in(previous);
-                for leaf in
-                    leaves(&kind.schema).iter().filter(|leaf| leaf.is_in(release) && is_own(leaf) && is_new(leaf))
+                for leaf in leaves(&kind.schema)
+                    .iter()
+                    .filter(|leaf| leaf.is_in(release) && is_own(leaf) && is_new(leaf))
                 {
                     checked += 1;
-                    if leaf.malformed().is_some_and(|value| is_stored(&kind, &sample, leaf, value, features)) {
+                    if leaf
+                        .malformed()
+                        .is_some_and(|value| is_stored(&kind, &sample, leaf, value, features))
+                    {
                         unchecked.insert((kind.descriptor.kind, leaf.path.clone()));
                     }
                 }
@@ -166,7 +171,10 @@ fn every_new_field_is_validated_or_dropped_by_its_gate() {
 #[test]
 fn the_probe_finds_a_field_without_validation() {
     let features = Features::default();
-    let (kind, sample) = stored_kinds(features).into_iter().find(|(kind, _)| kind.descriptor.kind == "Node").unwrap();
+    let (kind, sample) = stored_kinds(features)
+        .into_iter()
+        .find(|(kind, _)| kind.descriptor.kind == "Node")
+        .unwrap();
     for (path, expected) in [("status.nodeInfo.osImage", true), ("spec.providerID", true), ("metadata.name", false)] {
         let leaf = leaves(&kind.schema).into_iter().find(|leaf| leaf.path == path).unwrap();
         assert_eq!(is_stored(&kind, &sample, &leaf, leaf.malformed().unwrap(), features), expected, "{path}");
@@ -182,8 +190,10 @@ fn every_new_enum_value_is_rejected_by_the_previous_release() {
             for leaf in leaves(&kind.schema).iter().filter(|leaf| leaf.is_in(previous)) {
                 let known: Vec<&str> = leaf.schema.enum_values(previous).collect();
                 // A type that only now is published as an enum had its values before.
-                for value in
-                    leaf.schema.enum_values(release).filter(|value| !known.is_empty() && !known.contains(value))
+                for value in leaf
+                    .schema
+                    .enum_values(release)
+                    .filter(|value| !known.is_empty() && !known.contains(value))
                 {
                     checked += 1;
                     let accepts = |text: &str| is_stored(&kind, &sample, leaf, text.into(), features);
@@ -229,8 +239,14 @@ fn every_field_of_a_gate_is_kept_only_while_the_gate_is_on_or_in_use() {
 #[test]
 fn every_new_field_of_a_request_that_is_not_stored_is_dropped() {
     let registry = Registry::builtin().unwrap();
-    let reviews = registry.iter().filter(|kind| !kind.descriptor.is_stored()).map(|kind| kind.schema.clone());
-    let bodies = registry.iter().flat_map(|kind| kind.descriptor.subresources).filter_map(|action| action.kind);
+    let reviews = registry
+        .iter()
+        .filter(|kind| !kind.descriptor.is_stored())
+        .map(|kind| kind.schema.clone());
+    let bodies = registry
+        .iter()
+        .flat_map(|kind| kind.descriptor.subresources)
+        .filter_map(|action| action.kind);
     for schema in reviews.chain(bodies.filter_map(|(group, version, kind)| catalog().kind(group, version, kind))) {
         for leaf in leaves(&schema).iter().filter(|leaf| !leaf.is_in(Release::OLDEST)) {
             let mut object = json!({});
@@ -244,7 +260,12 @@ fn every_new_field_of_a_request_that_is_not_stored_is_dropped() {
 async fn serving(minor: u8, gates: &str) -> Server {
     let emulated_version = Some(Release::new(minor));
     let feature_gates = vec![gates.to_owned()];
-    Server::with_config(Config { emulated_version, feature_gates, ..without_service_accounts() }).await
+    Server::with_config(Config {
+        emulated_version,
+        feature_gates,
+        ..without_service_accounts()
+    })
+    .await
 }
 
 fn pod(name: &str, spec: Value) -> Value {
@@ -262,7 +283,10 @@ async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_
     for (minor, is_unknown) in [(36, true), (37, false)] {
         let server = serving(minor, "").await;
         let created = server.post(PODS, &given).await.is(201);
-        let warning = created.headers.get("warning").map(|warning| warning.to_str().unwrap().replace('\\', ""));
+        let warning = created
+            .headers
+            .get("warning")
+            .map(|warning| warning.to_str().unwrap().replace('\\', ""));
         assert_eq!(warning.is_some_and(|warning| warning.contains(unknown)), is_unknown);
         let mut stored = created.json();
         assert_eq!(stored["spec"]["volumes"], volumes(json!({}))["volumes"]);
@@ -275,7 +299,13 @@ async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_
         for (response, code, message) in [
             (server.post(&collection, &pod("q", given["spec"].clone())).await, 400, unknown),
             (server.put(&path, &stored).await, 400, unknown),
-            (server.patch(&path, MERGE, &json!({"spec": volumes(json!({"mode": 448}))})).await, 422, unknown),
+            (
+                server
+                    .patch(&path, MERGE, &json!({"spec": volumes(json!({"mode": 448}))}))
+                    .await,
+                422,
+                unknown,
+            ),
             (server.patch(&format!("{path}&force=true"), APPLY, &given).await, 500, undeclared),
         ] {
             if is_unknown {
@@ -292,11 +322,18 @@ async fn a_field_of_a_later_release_is_unknown_to_every_verb_and_a_disabled_one_
 async fn the_gates_of_a_spec_and_of_a_status_follow_the_flag() {
     for enabled in [true, false] {
         let server = serving(36, &format!("HostnameOverride={enabled}")).await;
-        let created = server.post(PODS, &pod("p", json!({"hostnameOverride": "h"}))).await.is(201).json();
+        let created = server
+            .post(PODS, &pod("p", json!({"hostnameOverride": "h"})))
+            .await
+            .is(201)
+            .json();
         assert_eq!(created["spec"]["hostnameOverride"].is_set(), enabled);
 
         let server = serving(37, &format!("DeploymentReplicaSetTerminatingReplicas={enabled}")).await;
-        let sample = samples().into_iter().find(|sample| sample.text("kind") == "Deployment").unwrap();
+        let sample = samples()
+            .into_iter()
+            .find(|sample| sample.text("kind") == "Deployment")
+            .unwrap();
         server.post(&sample.collection, &sample.object).await.is(201);
         let path = sample.path() + "/status";
         let status = json!({"status": {"terminatingReplicas": 1}});

@@ -54,7 +54,10 @@ async fn certificate_request_lists_the_client_cas() {
     let mut tls = pki.client_config(TLS12_AND_13);
     tls.client_auth_cert_resolver = recorder.clone();
     let socket = tokio::net::TcpStream::connect(running.address).await.unwrap();
-    tokio_rustls::TlsConnector::from(Arc::new(tls)).connect("localhost".try_into().unwrap(), socket).await.unwrap();
+    tokio_rustls::TlsConnector::from(Arc::new(tls))
+        .connect("localhost".try_into().unwrap(), socket)
+        .await
+        .unwrap();
     assert_eq!(recorder.0.lock().len(), 0);
     running.shutdown.cancel();
     running.task.await.unwrap().unwrap();

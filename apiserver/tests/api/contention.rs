@@ -53,7 +53,10 @@ async fn concurrent_patches_each_remove_one_owner() {
         let uid = server.post(CONFIG_MAPS, &config_map(&name)).await.is(201).json()["metadata"]["uid"].clone();
         owners.push(json!({"apiVersion": "v1", "kind": "ConfigMap", "name": name, "uid": uid}));
     }
-    server.post(SECRETS, &json!({"metadata": {"name": "a", "ownerReferences": owners}})).await.is(201);
+    server
+        .post(SECRETS, &json!({"metadata": {"name": "a", "ownerReferences": owners}}))
+        .await
+        .is(201);
     let path = format!("{SECRETS}/a");
     let patch = async |server: &Server, index: usize| {
         let removal = json!({"$patch": "delete", "uid": owners[index]["uid"]});
@@ -74,10 +77,14 @@ async fn all_write_verbs_succeed_under_contention() {
     let path = format!("{CONFIG_MAPS}/a");
     let with = |index: usize| json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "a"}, "data": {(format!("k{index}")): "v"}});
     cluster.0[0].post(CONFIG_MAPS, &config_map("a")).await.is(201);
-    cluster.race(WRITERS, 200, async |server, index| server.put(&path, &with(index)).await).await;
+    cluster
+        .race(WRITERS, 200, async |server, index| server.put(&path, &with(index)).await)
+        .await;
     cluster.0[0].put(&path, &config_map("a")).await.is(200);
     let apply = async |server: &Server, index| {
-        server.patch(&format!("{path}?fieldManager=m{index}"), APPLY, &with(index)).await
+        server
+            .patch(&format!("{path}?fieldManager=m{index}"), APPLY, &with(index))
+            .await
     };
     cluster.race(WRITERS, 200, apply).await;
     assert_eq!(len(&cluster.0[1].get(&path).await.json()["data"]), WRITERS + 1);
@@ -106,7 +113,10 @@ async fn concurrent_evictions_under_one_budget_succeed() {
     let budget = json!({"metadata": {"name": "b"}, "spec": {"minAvailable": 1, "selector": {"matchLabels": labels}}});
     server.post(BUDGETS, &budget).await.is(201);
     let status = json!({"observedGeneration": 1, "disruptionsAllowed": 20, "currentHealthy": 21, "desiredHealthy": 1});
-    server.patch(&format!("{BUDGETS}/b/status"), MERGE, &json!({"status": status})).await.is(200);
+    server
+        .patch(&format!("{BUDGETS}/b/status"), MERGE, &json!({"status": status}))
+        .await
+        .is(200);
     for index in 0..20 {
         let spec = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}]});
         server
@@ -135,7 +145,11 @@ async fn writers_that_hang_do_not_block_a_new_one() {
     let server = Server::start().await;
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     let hang = async || {
-        let _guard = server.app.key_locks.lock("/registry/core/configmaps/default/a".to_owned()).await;
+        let _guard = server
+            .app
+            .key_locks
+            .lock("/registry/core/configmaps/default/a".to_owned())
+            .await;
         std::future::pending::<()>().await;
     };
     let path = format!("{CONFIG_MAPS}/a");

@@ -14,7 +14,12 @@ use crate::harness::{CONFIG_MAPS, MERGE, Server, TestResponse};
 
 /// Runs a test on one worker, with one blocking thread that the test can occupy.
 fn on_one_worker(test: impl Future<Output = ()>) {
-    tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).enable_all().build().unwrap().block_on(test);
+    tokio::runtime::Builder::new_current_thread()
+        .max_blocking_threads(1)
+        .enable_all()
+        .build()
+        .unwrap()
+        .block_on(test);
 }
 
 async fn populate(server: &Server, count: usize) -> Resource {
@@ -29,7 +34,11 @@ async fn store_objects(server: &Server, (plural, kind): (&str, &str), count: usi
         let name = format!("c{number:04}");
         let json = format!(r#"{head}"name":"{name}","namespace":"default","uid":"{name}"}}{members}}}"#);
         let txn = Txn::new().put(resource.key("default", &name), value::pack(json.as_bytes(), head.len() as u32));
-        server.store.commit(txn, Instant::now() + Duration::from_secs(30)).await.unwrap();
+        server
+            .store
+            .commit(txn, Instant::now() + Duration::from_secs(30))
+            .await
+            .unwrap();
     }
     resource
 }
@@ -74,14 +83,20 @@ fn probes_complete_during_large_requests() {
         let server = Server::start().await;
         // Only a Secret or a ConfigMap of this size may stay on the worker.
         let namespace = json!({"metadata": {"name": "large", "annotations": {"k": "v".repeat(40_000)}}});
-        await_with_probes(&server, server.post("/api/v1/namespaces", &namespace)).await.is(201);
+        await_with_probes(&server, server.post("/api/v1/namespaces", &namespace))
+            .await
+            .is(201);
         let large = json!({"metadata": {"name": "large"}, "data": {"k": "v".repeat(400_000)}});
         let path = format!("{CONFIG_MAPS}/large");
         await_with_probes(&server, server.post(CONFIG_MAPS, &large)).await.is(201);
-        await_with_probes(&server, server.patch(&path, MERGE, &json!({"data": {"a": "b"}}))).await.is(200);
+        await_with_probes(&server, server.patch(&path, MERGE, &json!({"data": {"a": "b"}})))
+            .await
+            .is(200);
         for accept in ["application/yaml", "application/vnd.kubernetes.protobuf"] {
             let headers = [("accept", accept), ("accept-encoding", "gzip")];
-            await_with_probes(&server, server.call_with("GET", CONFIG_MAPS, &headers, None::<String>)).await.is(200);
+            await_with_probes(&server, server.call_with("GET", CONFIG_MAPS, &headers, None::<String>))
+                .await
+                .is(200);
         }
         await_with_probes(&server, server.delete(&path)).await.is(200);
     });
@@ -104,15 +119,27 @@ async fn watcher_yields_while_its_filter_matches_nothing() {
     let resource = populate(&server, 0).await;
     let before = server.store.revision();
     let watch = async |start| {
-        let last =
-            Filter { accepts: Arc::new(|object| object.name() == "c0999"), reads_bodies: false, required_label: None };
-        resource.watch(start, Scope::default(), Some(last), Instant::now() + Duration::from_secs(30)).await.unwrap()
+        let last = Filter {
+            accepts: Arc::new(|object| object.name() == "c0999"),
+            reads_bodies: false,
+            required_label: None,
+        };
+        resource
+            .watch(start, Scope::default(), Some(last), Instant::now() + Duration::from_secs(30))
+            .await
+            .unwrap()
     };
     let live = watch(WatchStart::After(before)).await;
     populate(&server, 1000).await;
     for mut watcher in [live, watch(WatchStart::After(before)).await, watch(WatchStart::State).await] {
         let mut empty_chunks = 0;
-        while watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().bytes.is_empty() {
+        while watcher
+            .chunk(&JsonLines, ChunkLimits::default())
+            .await
+            .unwrap()
+            .bytes
+            .is_empty()
+        {
             empty_chunks += 1;
         }
         assert!(empty_chunks > 0);

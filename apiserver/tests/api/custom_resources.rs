@@ -57,7 +57,8 @@ pub async fn create_crd(server: &Server, manifest: &Value) -> Value {
     server.post(CRDS, manifest).await.is(201);
     poll_until(server, &format!("{CRDS}/{name}"), |_, crd| {
         crd["status"]["conditions"].as_array().is_some_and(|all| {
-            all.iter().any(|condition| condition["type"] == "Established" && condition["status"] == "True")
+            all.iter()
+                .any(|condition| condition["type"] == "Established" && condition["status"] == "True")
         })
     })
     .await
@@ -75,7 +76,11 @@ async fn crd_is_served_until_it_is_deleted() {
     let created = server.post(WIDGETS, &widget("a", json!({"other": 1}))).await.is(201).json();
     assert_eq!(created["spec"], json!({"size": 3}));
     let rejected = server.post(WIDGETS, &widget("b", json!({"size": 10}))).await.is(422);
-    assert!(rejected.message().contains("spec.size in body should be less than or equal to 9"));
+    assert!(
+        rejected
+            .message()
+            .contains("spec.size in body should be less than or equal to 9")
+    );
     // The generation changes with the spec, not with the status.
     let status = json!({"status": {"ready": true}, "spec": {"size": 5}});
     let path = format!("{WIDGETS}/a");
@@ -120,7 +125,10 @@ async fn every_front_end_serves_an_established_crd() {
 /// Replaces the versions of the widgets CRD through one front-end.
 async fn update_crd_versions(server: &Server, versions: Value) {
     let patch = json!({"spec": {"versions": versions}});
-    server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch).await.is(200);
+    server
+        .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch)
+        .await
+        .is(200);
 }
 
 /// Returns the `versions` of a CRD whose `spec` has this schema.
@@ -175,13 +183,21 @@ async fn discovery_lists_every_established_crd() {
         crd["spec"]["names"] = json!({"plural": plural, "kind": format!("Thing{round}")});
         create_crd(&first, &crd).await;
         let list = second.get(&format!("/apis/{group}/v1")).await.is(200).json();
-        let names: Vec<&str> =
-            list["resources"].as_array().unwrap().iter().filter_map(|r| r["name"].as_str()).collect();
+        let names: Vec<&str> = list["resources"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter_map(|r| r["name"].as_str())
+            .collect();
         assert!(names.contains(&plural.as_str()), "{names:?}");
         let accept = [("accept", "application/json;g=apidiscovery.k8s.io;v=v2;as=APIGroupDiscoveryList")];
         let all = second.call_with("GET", "/apis", &accept, None::<String>).await.is(200).json();
-        let entry =
-            all["items"].as_array().unwrap().iter().find(|item| item["metadata"]["name"] == group.as_str()).unwrap();
+        let entry = all["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .find(|item| item["metadata"]["name"] == group.as_str())
+            .unwrap();
         let resources = entry["versions"][0]["resources"].as_array().unwrap();
         assert!(resources.iter().any(|resource| resource["resource"] == plural.as_str()));
         assert!(second.get("/apis").await.is(200).json()["groups"].to_string().contains(&group));
@@ -196,7 +212,10 @@ async fn watch_ends_when_the_crd_schema_changes() {
     let (watched, ()) = tokio::join!(watch, async {
         // A change that does not affect the schema keeps the watch open.
         let label = json!({"metadata": {"labels": {"a": "b"}}});
-        server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &label).await.is(200);
+        server
+            .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &label)
+            .await
+            .is(200);
         server.post(WIDGETS, &widget("a", json!({"new": 1}))).await.is(201);
         update_crd_versions(&server, versions(json!({"type": "object", "properties": {"new": {"type": "integer"}}})))
             .await;
@@ -268,15 +287,22 @@ async fn status_is_defaulted_before_its_first_write() {
     let table = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
     let table = server.call_with("GET", WIDGETS, &table, None::<String>).await.is(200).json();
     assert_eq!(table["rows"][0]["cells"], json!(["a", "Unknown"]));
-    let applied =
-        server.patch(&format!("{WIDGETS}/b?fieldManager=m"), APPLY, &widget("b", json!({}))).await.is(201).json();
+    let applied = server
+        .patch(&format!("{WIDGETS}/b?fieldManager=m"), APPLY, &widget("b", json!({})))
+        .await
+        .is(201)
+        .json();
     assert_eq!(applied["status"], waiting);
     let changed = server.patch(&path, MERGE, &json!({"spec": {"a": "2"}})).await.is(200).json();
     assert_eq!(changed["status"], waiting);
     // The first manager to write the status owns the fields that it wrote.
     let ready = json!({"conditions": [{"type": "Accepted", "status": "True"}]});
     let status = json!({"status": ready});
-    let written = server.patch(&format!("{path}/status?fieldManager=controller"), MERGE, &status).await.is(200).json();
+    let written = server
+        .patch(&format!("{path}/status?fieldManager=controller"), MERGE, &status)
+        .await
+        .is(200)
+        .json();
     assert_eq!(written["status"], ready);
     let owners = written["metadata"]["managedFields"].as_array().unwrap();
     let owner = owners.iter().find(|owner| owner["manager"] == "controller").unwrap();
@@ -297,7 +323,9 @@ async fn applied_nulls_are_rejected_and_numbers_are_normalized() {
         "maybe": {"type": "string", "nullable": true}, "filled": {"type": "string", "default": "x"}}});
     create_crd(&server, &widget_crd(spec)).await;
     let apply = async |spec: Value| {
-        server.patch(&format!("{WIDGETS}/a?fieldManager=m&force=true"), APPLY, &widget("a", spec)).await
+        server
+            .patch(&format!("{WIDGETS}/a?fieldManager=m&force=true"), APPLY, &widget("a", spec))
+            .await
     };
     for (spec, field, kind) in [
         (json!({"name": null}), "spec.name", "string"),
@@ -338,10 +366,20 @@ async fn creates_are_rejected_while_the_crd_terminates() {
         r#"widgets.example.com "new" is forbidden: create not allowed while custom resource definition is terminating"#;
     let new = widget("new", json!({}));
     assert_eq!(server.post(WIDGETS, &new).await.is(403).message(), expected);
-    assert_eq!(server.patch(&format!("{WIDGETS}/new?fieldManager=m"), APPLY, &new).await.is(403).message(), expected);
+    assert_eq!(
+        server
+            .patch(&format!("{WIDGETS}/new?fieldManager=m"), APPLY, &new)
+            .await
+            .is(403)
+            .message(),
+        expected
+    );
     let path = format!("{WIDGETS}/held");
     poll_until(&server, &path, |_, held| held["metadata"]["deletionTimestamp"].is_string()).await;
-    server.patch(&path, MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
     poll_until(&server, "/apis/example.com", |code, _| code == 404).await;
     server.get(&path).await.is(404);
 }
@@ -357,11 +395,18 @@ async fn object_that_outlived_its_crd_is_pruned_and_defaulted_by_a_write() {
     server.post(WIDGETS, &held).await.is(201);
     server.delete(&crd).await.is(200);
     poll_until(&server, &path, |_, held| held["metadata"]["deletionTimestamp"].is_string()).await;
-    server.patch(&crd, MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server
+        .patch(&crd, MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
     poll_until(&server, "/apis/example.com", |code, _| code == 404).await;
     let spec = json!({"type": "object", "properties": {"size": {"type": "integer", "default": 3}}});
     create_crd(&server, &widget_crd(spec)).await;
-    let patched = server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200).json();
+    let patched = server
+        .patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(patched["spec"], json!({"size": 3}));
 }
 

@@ -23,8 +23,14 @@ async fn finalizer_blocks_deletion() {
         let rejected = server.post(&path, &config_map("a")).await.is(409).message();
         assert_eq!(rejected, "object is being deleted: configmaps \"a\" already exists");
     }
-    server.patch(&path, MERGE, &json!({"metadata": {"finalizers": ["example.com/g"]}})).await.is(422);
-    server.patch(&path, MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"finalizers": ["example.com/g"]}}))
+        .await
+        .is(422);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
     server.get(&path).await.is(404);
 }
 
@@ -34,11 +40,24 @@ async fn preconditions_are_checked() {
     let created = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
     let path = format!("{CONFIG_MAPS}/a");
     let options = |p: Value| json!({"kind": "DeleteOptions", "apiVersion": "v1", "preconditions": p});
-    server.call("DELETE", &path, Some(&options(json!({"uid": "other"})))).await.is(409);
-    server.call("DELETE", &path, Some(&options(json!({"resourceVersion": "1"})))).await.is(409);
-    server.call("DELETE", &path, Some(&options(json!({"uid": created["metadata"]["uid"]})))).await.is(200);
+    server
+        .call("DELETE", &path, Some(&options(json!({"uid": "other"}))))
+        .await
+        .is(409);
+    server
+        .call("DELETE", &path, Some(&options(json!({"resourceVersion": "1"}))))
+        .await
+        .is(409);
+    server
+        .call("DELETE", &path, Some(&options(json!({"uid": created["metadata"]["uid"]}))))
+        .await
+        .is(200);
     let namespace = "/api/v1/namespaces/kube-node-lease";
-    let rejected = server.call("DELETE", namespace, Some(&options(json!({"uid": "other"})))).await.is(409).message();
+    let rejected = server
+        .call("DELETE", namespace, Some(&options(json!({"uid": "other"}))))
+        .await
+        .is(409)
+        .message();
     let expected_text = "Operation cannot be fulfilled on namespaces \"kube-node-lease\": Precondition failed: UID in precondition: other,";
     assert!(rejected.starts_with(expected_text), "{rejected}");
 }
@@ -51,7 +70,11 @@ async fn a_collection_is_deleted_by_selector() {
         object["metadata"]["labels"] = json!({"g": label});
         server.post(CONFIG_MAPS, &object).await.is(201);
     }
-    let list = server.delete(&format!("{CONFIG_MAPS}?labelSelector=g%3D1")).await.is(200).json();
+    let list = server
+        .delete(&format!("{CONFIG_MAPS}?labelSelector=g%3D1"))
+        .await
+        .is(200)
+        .json();
     assert_eq!(list["items"].as_array().unwrap().len(), 2);
     server.get(&format!("{CONFIG_MAPS}/a")).await.is(404);
     server.get(&format!("{CONFIG_MAPS}/c")).await.is(200);
@@ -59,7 +82,11 @@ async fn a_collection_is_deleted_by_selector() {
 
 async fn create_scheduled_pod(server: &Server) -> Value {
     let spec = json!({"nodeName": "n", "containers": [{"name": "c", "image": "i"}]});
-    server.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201).json()
+    server
+        .post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec}))
+        .await
+        .is(201)
+        .json()
 }
 
 async fn force_delete(server: &Server) -> TestResponse {
@@ -102,7 +129,10 @@ async fn a_forced_deletion_succeeds_if_a_status_update_removes_the_pod_first() {
     let server = Server::start().await;
     let pod = create_scheduled_pod(&server).await;
     let deletion = pause_when_terminating(&server, force_delete(&server)).await;
-    server.patch(&format!("{POD}/status"), MERGE, &json!({"status": {"phase": "Failed"}})).await.is(200);
+    server
+        .patch(&format!("{POD}/status"), MERGE, &json!({"status": {"phase": "Failed"}}))
+        .await
+        .is(200);
     server.get(POD).await.is(404);
     assert_eq!(deletion.await.is(200).json()["metadata"]["uid"], pod["metadata"]["uid"]);
 }

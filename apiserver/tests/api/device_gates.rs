@@ -14,7 +14,11 @@ const CLASSES: &str = "/apis/resource.k8s.io/v1/deviceclasses";
 /// Sets a gate in the latest release that does not lock it.
 fn with_gate(gate: Gate, enabled: bool) -> Config {
     let emulated_version = Release::all().rfind(|release| gate.spec(*release).is_some_and(|spec| !spec.locked));
-    Config { emulated_version, feature_gates: vec![format!("{gate}={enabled}")], ..with_betas() }
+    Config {
+        emulated_version,
+        feature_gates: vec![format!("{gate}={enabled}")],
+        ..with_betas()
+    }
 }
 
 /// Returns the status of a claim that has the device `d`, whose result also has the fields of `result`.
@@ -65,7 +69,10 @@ async fn a_request_has_fields_only_with_their_gate() {
             let mut full = plain.clone();
             full[field] = value.clone();
             for version in VERSIONS {
-                let created = server.post(&claims(version), &claim(version, version, full.clone())).await.is(201);
+                let created = server
+                    .post(&claims(version), &claim(version, version, full.clone()))
+                    .await
+                    .is(201);
                 let expected = claim(version, version, if enabled { full.clone() } else { plain.clone() });
                 assert_eq!(created.json()["spec"], expected["spec"], "{gate}={enabled}");
             }
@@ -130,7 +137,9 @@ async fn allocating_needs_the_binding_permission_unless_its_gate_is_off() {
         for version in VERSIONS {
             server.post(&claims(version), &claim(version, version, json!({}))).await.is(201);
             let path = format!("{}/{version}/status", claims(version));
-            as_user_with_type(&server, "plain", "PATCH", &path, MERGE, Some(&status)).await.is(code);
+            as_user_with_type(&server, "plain", "PATCH", &path, MERGE, Some(&status))
+                .await
+                .is(code);
             server.patch(&path, MERGE, &status).await.is(200);
         }
     }
@@ -147,10 +156,18 @@ async fn devices_count_as_extended_resources_only_with_their_gate() {
 
         let _controllers = server.run_controllers("resourcequota-controller");
         let hard = json!({"requests.deviceclass.resource.kubernetes.io/gpu": "1"});
-        server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}})).await.is(201);
-        server.wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"].is_object()).await;
+        server
+            .post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": hard}}))
+            .await
+            .is(201);
+        server
+            .wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"].is_object())
+            .await;
         for version in VERSIONS {
-            server.post(&claims(version), &claim(version, version, json!({"count": 2}))).await.is(code);
+            server
+                .post(&claims(version), &claim(version, version, json!({"count": 2})))
+                .await
+                .is(code);
         }
     }
 }

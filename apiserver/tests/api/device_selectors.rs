@@ -16,9 +16,16 @@ fn selectors(depth: usize) -> Value {
 #[tokio::test]
 async fn a_selector_over_the_cost_limit_is_rejected() {
     let server = Server::with_config(serving_every_kind()).await;
-    for (version, depth, code) in ["v1", "v1beta2", "v1beta1"].into_iter().flat_map(|v| [(v, 3, 201), (v, 4, 422)]) {
+    for (version, depth, code) in ["v1", "v1beta2", "v1beta1"]
+        .into_iter()
+        .flat_map(|v| [(v, 3, 201), (v, 4, 422)])
+    {
         let request = json!({"name": "r", "deviceClassName": "c", "selectors": selectors(depth)});
-        let exact = if version == "v1beta1" { request.clone() } else { json!({"name": "r", "exactly": request}) };
+        let exact = if version == "v1beta1" {
+            request.clone()
+        } else {
+            json!({"name": "r", "exactly": request})
+        };
         let mut objects = vec![("deviceclasses", json!({"selectors": selectors(depth)}))];
         for request in [exact, json!({"name": "r", "firstAvailable": [request]})] {
             let spec = json!({"devices": {"requests": [request]}});
@@ -27,7 +34,10 @@ async fn a_selector_over_the_cost_limit_is_rejected() {
         }
         for (collection, spec) in objects {
             let path = format!("/apis/resource.k8s.io/{version}/{collection}?dryRun=All");
-            let response = server.post(&path, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(code);
+            let response = server
+                .post(&path, &json!({"metadata": {"name": "a"}, "spec": spec}))
+                .await
+                .is(code);
             let error = "selectors[0].cel.expression: Forbidden: too complex, exceeds cost limit";
             assert_eq!(response.message().ends_with(error), code == 422, "{path}");
         }

@@ -90,13 +90,22 @@ fn child<'v>(parent: &'v mut Value, segment: &str) -> &'v mut Value {
 
 fn context(subresource: &str) -> Context<'_> {
     let features = Features::defaults(Release::LATEST);
-    Context { subresource, features, now: "2026-01-01T00:00:00Z", ..Context::default() }
+    Context {
+        subresource,
+        features,
+        now: "2026-01-01T00:00:00Z",
+        ..Context::default()
+    }
 }
 
 /// Whether the change itself causes an error. Most variants lack a required field, and have other errors too.
 fn is_rejected(kind: &Kind, subresource: &str, new: &Value, old: &Value) -> bool {
     let [changed, unchanged] = [old, new].map(|old| {
-        Vec::from_iter(kind.validate_update(new, old, &context(subresource)).iter().map(|error| error.full_message()))
+        Vec::from_iter(
+            kind.validate_update(new, old, &context(subresource))
+                .iter()
+                .map(|error| error.full_message()),
+        )
     });
     changed.iter().any(|error| !unchanged.contains(error))
 }
@@ -128,7 +137,10 @@ fn no_pointer_of_an_immutable_part_can_be_set_or_cleared() {
 fn the_generation_rises_for_a_pointer_and_for_no_other_empty_struct() {
     let mut raised = 0;
     let mut wrong = Vec::new();
-    for (kind, sample) in stored_kinds(context("").features).iter().filter(|(kind, _)| kind.descriptor.generation) {
+    for (kind, sample) in stored_kinds(context("").features)
+        .iter()
+        .filter(|(kind, _)| kind.descriptor.generation)
+    {
         for place in places(&kind.schema).iter().filter(|place| place.path.starts_with("/spec/")) {
             let [mut new, old] = place.variants(kind, sample);
             let mut unchanged = old.clone();
@@ -179,13 +191,19 @@ async fn a_patch_cannot_widen_an_affinity_to_all_namespaces() {
     let server = Server::start().await;
     let affinity = json!({"podAntiAffinity": {TERMS: [{"topologyKey": "zone", "labelSelector": {}}]}});
     let spec = json!({"containers": [{"name": "c", "image": "i"}], "affinity": affinity});
-    server.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201);
+    server
+        .post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec}))
+        .await
+        .is(201);
     for (path, code) in [
         (format!("/spec/affinity/podAntiAffinity/{TERMS}/0/namespaceSelector"), 422),
         ("/spec/containers/0/resources".to_owned(), 200),
         ("/spec/nodeSelector".to_owned(), 200),
     ] {
         let patch = json!([{"op": "add", "path": path, "value": {}}]);
-        server.patch(&format!("{PODS}/p"), "application/json-patch+json", &patch).await.is(code);
+        server
+            .patch(&format!("{PODS}/p"), "application/json-patch+json", &patch)
+            .await
+            .is(code);
     }
 }

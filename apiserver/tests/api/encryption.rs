@@ -51,7 +51,11 @@ async fn start_release(release: Release, providers: &str) -> EncryptedServer {
     };
     let store = Store::memory();
     let feature_gates = vec!["AllowUnsafeMalformedObjectDeletion=true".to_owned()];
-    let config = Config { emulated_version: Some(release), leader_elect: false, ..Config::default() };
+    let config = Config {
+        emulated_version: Some(release),
+        leader_elect: false,
+        ..Config::default()
+    };
     let config = Config { serving, feature_gates, ..config };
     let transformer = encryption::load(&config, &store).await.unwrap().unwrap();
     let server = Server::on_store(config, store);
@@ -96,7 +100,10 @@ async fn stored_values_are_encrypted_and_responses_are_not() {
         let response = s.server.get(&path).await.is(200);
         assert!(contains(&response.body, PLANTED), "{path}");
     }
-    let patched = s.server.patch(&format!("{SECRETS}/s"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await;
+    let patched = s
+        .server
+        .patch(&format!("{SECRETS}/s"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+        .await;
     assert_eq!(patched.is(200).json()["data"]["k"], PLANTED);
     s.server.delete(&format!("{SECRETS}/s")).await.is(200);
     s.server.get(&format!("{SECRETS}/s")).await.is(404);
@@ -131,7 +138,10 @@ async fn no_op_update_is_written_when_the_key_is_stale() {
 async fn lost_key_is_an_internal_error_not_a_404() {
     let s = start_release(Release::new(36), &key("one", A)).await;
     s.server.post(SECRETS, &secret("s")).await.is(201);
-    s.server.post("/api/v1/namespaces/kube-system/secrets", &secret("t")).await.is(201);
+    s.server
+        .post("/api/v1/namespaces/kube-system/secrets", &secret("t"))
+        .await
+        .is(201);
     s.reload(&key("two", B)).await;
     // Reload the cache, as if another front-end had started with the wrong key.
     let spec = s.server.store.resource("/registry/core/secrets/").unwrap().spec().clone();
@@ -157,7 +167,10 @@ async fn lost_key_is_an_internal_error_not_a_404() {
     // Unsafe deletion works only for objects that cannot be decrypted.
     let unsafe_delete = "ignoreStoreReadErrorWithClusterBreakingPotential=true";
     let lost = "/api/v1/namespaces/kube-system/secrets/t";
-    s.server.delete(&format!("{lost}?{unsafe_delete}&gracePeriodSeconds=0")).await.is(422);
+    s.server
+        .delete(&format!("{lost}?{unsafe_delete}&gracePeriodSeconds=0"))
+        .await
+        .is(422);
     s.server.delete(&format!("{lost}?{unsafe_delete}")).await.is(200);
     s.server.get(lost).await.is(404);
     for readable in [format!("{SECRETS}/new?{unsafe_delete}"), format!("{SECRETS}?{unsafe_delete}")] {

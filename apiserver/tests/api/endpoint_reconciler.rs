@@ -14,7 +14,10 @@ const SERVICE: &str = "/api/v1/namespaces/default/services/kubernetes";
 const LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases";
 
 fn advertising(address: &str) -> Config {
-    Config { advertise_address: Some(address.parse().unwrap()), ..Default::default() }
+    Config {
+        advertise_address: Some(address.parse().unwrap()),
+        ..Default::default()
+    }
 }
 
 /// Returns the addresses in the Endpoints, asserting that the EndpointSlice matches.
@@ -59,7 +62,10 @@ async fn endpoints_track_the_running_front_ends() {
     // One front-end dies. Its lease expires, and the next reconciliation removes its address.
     bootstrap::run(one.app.clone(), 6443).await;
     let expired = Txn::new().delete("/registry/kuorum/masterleases/10.1.0.2:6443");
-    one.store.commit(expired, Instant::now() + Duration::from_secs(5)).await.unwrap();
+    one.store
+        .commit(expired, Instant::now() + Duration::from_secs(5))
+        .await
+        .unwrap();
     bootstrap::run(one.app.clone(), 6443).await;
     assert_eq!(addresses(&one).await, ["10.1.0.1"]);
 
@@ -91,7 +97,10 @@ async fn a_front_end_has_one_lease_that_a_restart_renews() {
 #[tokio::test]
 async fn a_front_end_of_the_other_family_does_not_displace_the_endpoints() {
     let ranges = ["fd00:1::/112", "10.96.0.0/16"].map(str::to_owned).to_vec();
-    let config = |address| Config { service_cluster_ip_range: ranges.clone(), ..advertising(address) };
+    let config = |address| Config {
+        service_cluster_ip_range: ranges.clone(),
+        ..advertising(address)
+    };
     let ipv6 = Server::with_config(config("fd00::5")).await;
     let ipv4 = Server::on_store(config("10.1.0.1"), ipv6.store.clone());
     bootstrap::run(ipv4.app.clone(), 6443).await;

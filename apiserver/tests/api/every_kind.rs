@@ -101,7 +101,9 @@ fn strip_type_meta(value: &mut Value) {
 
 fn schema(api_version: &str, kind: &str) -> Arc<Schema> {
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    catalog().kind(group, version, kind).unwrap_or_else(|| panic!("no type {api_version} {kind}"))
+    catalog()
+        .kind(group, version, kind)
+        .unwrap_or_else(|| panic!("no type {api_version} {kind}"))
 }
 
 /// A server and the format that is used to talk to it.
@@ -114,8 +116,10 @@ struct Client {
 impl Client {
     async fn request(&mut self, method: &str, path: &str, content_type: &str, body: Option<Vec<u8>>) -> TestResponse {
         let accept = self.format.content_type();
-        let response =
-            self.server.call_with(method, path, &[("accept", accept), ("content-type", content_type)], body).await;
+        let response = self
+            .server
+            .call_with(method, path, &[("accept", accept), ("content-type", content_type)], body)
+            .await;
         assert_eq!(
             response_content_type(&response.headers),
             accept,
@@ -176,7 +180,9 @@ impl Client {
         let (created, _) = self.object(sample, "POST", &sample.collection, media_type, Some(body)).await;
         if kind == "CustomResourceDefinition" {
             // The server updates the status once more when the CRD is established.
-            self.server.wait_until(&path, |crd| crd["status"]["conditions"][1]["status"] == "True").await;
+            self.server
+                .wait_until(&path, |crd| crd["status"]["conditions"][1]["status"] == "True")
+                .await;
         } else {
             assert_eq!(created, self.get_json(&path, &api_version, &kind).await);
         }
@@ -211,7 +217,9 @@ impl Client {
         let applied = json!({"apiVersion": api_version, "kind": kind, "metadata": {"labels": {"applied": "yes"}}});
         let apply = format!("{path}?fieldManager=applier");
         let applied = applied.to_string().into_bytes();
-        let (applied, _) = self.object(sample, "PATCH", &apply, "application/apply-patch+yaml", Some(applied)).await;
+        let (applied, _) = self
+            .object(sample, "PATCH", &apply, "application/apply-patch+yaml", Some(applied))
+            .await;
         assert_eq!(applied["metadata"]["labels"]["applied"], "yes");
         assert_eq!(applied, self.get_json(&path, &api_version, &kind).await);
 
@@ -224,7 +232,11 @@ impl Client {
         let mut responses = Vec::new();
         for format in [Format::Json, self.format] {
             let accept = format!("{};as=PartialObjectMetadata;v=v1;g=meta.k8s.io", format.content_type());
-            let response = self.server.call_with("GET", path, &[("accept", &accept)], None::<String>).await.is(200);
+            let response = self
+                .server
+                .call_with("GET", path, &[("accept", &accept)], None::<String>)
+                .await
+                .is(200);
             responses.push(format.read(&response.body, "meta.k8s.io/v1", "PartialObjectMetadata"));
             self.responses += 1;
         }
@@ -254,7 +266,11 @@ async fn every_kind_works_in_earlier_releases() {
 async fn run_lifecycles(release: Release, format: Format) {
     let mut config = Config { emulated_version: Some(release), ..serving_every_kind() };
     config.feature_gates.push("CBORServingAndStorage=true".to_owned());
-    let mut client = Client { server: Server::with_config(config).await, format, responses: 0 };
+    let mut client = Client {
+        server: Server::with_config(config).await,
+        format,
+        responses: 0,
+    };
     let mut samples = samples();
     let served = client.server.app.kinds.load_full();
     samples.retain(|sample| {
@@ -275,8 +291,13 @@ fn every_kind_has_a_sample() {
     let registry = Registry::builtin().unwrap();
     let is_creatable = |kind: &Kind| kind.descriptor.is_stored() && kind.descriptor.verbs.contains(&Verb::Create);
     let creatable = registry.iter().filter(|kind| is_creatable(kind));
-    let kinds: BTreeSet<_> = creatable.map(|kind| (kind.api_version.as_str(), kind.descriptor.kind)).collect();
+    let kinds: BTreeSet<_> = creatable
+        .map(|kind| (kind.api_version.as_str(), kind.descriptor.kind))
+        .collect();
     let samples = samples();
-    let sampled = samples.iter().map(|sample| (sample.text("apiVersion"), sample.text("kind"))).collect();
+    let sampled = samples
+        .iter()
+        .map(|sample| (sample.text("apiVersion"), sample.text("kind")))
+        .collect();
     assert_eq!(kinds.symmetric_difference(&sampled).collect::<Vec<_>>(), Vec::<&(&str, &str)>::new());
 }

@@ -27,20 +27,29 @@ fn all_names() -> Vec<String> {
 async fn create_large_objects(server: &Server) {
     for (number, name) in all_names().into_iter().enumerate() {
         let metadata = json!({"name": name, "labels": {"last": (number == OBJECTS - 1).to_string()}});
-        server.post(CONFIG_MAPS, &json!({"metadata": metadata, "data": {"k": "x".repeat(OBJECT_BYTES)}})).await.is(201);
+        server
+            .post(CONFIG_MAPS, &json!({"metadata": metadata, "data": {"k": "x".repeat(OBJECT_BYTES)}}))
+            .await
+            .is(201);
     }
 }
 
 fn names(list: &Value) -> Vec<String> {
     let items = list["items"].as_array().unwrap().iter();
-    items.map(|item| item["metadata"]["name"].as_str().unwrap().to_owned()).collect()
+    items
+        .map(|item| item["metadata"]["name"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 /// Returns the type and the name of each event.
 fn events(watch: &TestResponse) -> Vec<String> {
-    let events = serde_json::Deserializer::from_slice(&watch.body).into_iter::<Value>().map(Result::unwrap);
+    let events = serde_json::Deserializer::from_slice(&watch.body)
+        .into_iter::<Value>()
+        .map(Result::unwrap);
     let describe = |event: Value| {
-        [&event["type"], &event["object"]["metadata"]["name"]].map(|text| text.as_str().unwrap_or_default()).join(" ")
+        [&event["type"], &event["object"]["metadata"]["name"]]
+            .map(|text| text.as_str().unwrap_or_default())
+            .join(" ")
     };
     events.map(describe).collect()
 }
@@ -49,12 +58,20 @@ fn events(watch: &TestResponse) -> Vec<String> {
 async fn pages_are_short_and_consistent() {
     let server = without_caches().await;
     create_large_objects(&server).await;
-    let mut page = server.get(&format!("{CONFIG_MAPS}?limit=500&resourceVersion=0")).await.is(200).json();
+    let mut page = server
+        .get(&format!("{CONFIG_MAPS}?limit=500&resourceVersion=0"))
+        .await
+        .is(200)
+        .json();
     let mut found = names(&page);
     assert!(found.len() < OBJECTS && page["metadata"]["remainingItemCount"] == json!(OBJECTS - found.len()));
     server.delete(&format!("{CONFIG_MAPS}/c11")).await.is(200);
     while let Some(token) = page["metadata"]["continue"].as_str() {
-        page = server.get(&format!("{CONFIG_MAPS}?limit=500&continue={token}")).await.is(200).json();
+        page = server
+            .get(&format!("{CONFIG_MAPS}?limit=500&continue={token}"))
+            .await
+            .is(200)
+            .json();
         found.extend(names(&page));
     }
     assert_eq!(found, all_names());
@@ -65,7 +82,10 @@ async fn a_list_without_a_limit_is_complete_in_every_format() {
     let server = without_caches().await;
     create_large_objects(&server).await;
     let list = async |query: &str, accept: &str| {
-        server.call_with("GET", &format!("{CONFIG_MAPS}?{query}"), &[("accept", accept)], None::<String>).await.is(200)
+        server
+            .call_with("GET", &format!("{CONFIG_MAPS}?{query}"), &[("accept", accept)], None::<String>)
+            .await
+            .is(200)
     };
     let metadata = "as=PartialObjectMetadataList;g=meta.k8s.io;v=v1";
     for accept in ["*/*", &format!("{PROTOBUF}, */*"), &format!("{PROTOBUF};{metadata},application/json;{metadata}")] {
@@ -83,7 +103,11 @@ async fn a_list_without_a_limit_is_complete_in_every_format() {
 async fn deletecollection_deletes_all_pages_and_responds_with_them() {
     let server = without_caches().await;
     create_large_objects(&server).await;
-    let deleted = server.delete(&format!("{CONFIG_MAPS}?labelSelector=last=false")).await.is(200).json();
+    let deleted = server
+        .delete(&format!("{CONFIG_MAPS}?labelSelector=last=false"))
+        .await
+        .is(200)
+        .json();
     assert_eq!(names(&deleted), all_names()[..OBJECTS - 1]);
     assert_eq!(names(&server.get(CONFIG_MAPS).await.json()), ["c11"]);
 }
@@ -94,10 +118,15 @@ async fn a_watch_gets_initial_and_later_events() {
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     let query = "sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
     let all = server.watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1&{query}")).await;
-    let selected = server.watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1&labelSelector=x")).await;
+    let selected = server
+        .watch(&format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1&labelSelector=x"))
+        .await;
     server.post(CONFIG_MAPS, &config_map("b")).await.is(201);
     for label in [json!("y"), Value::Null] {
-        server.patch(&format!("{CONFIG_MAPS}/a"), MERGE, &json!({"metadata": {"labels": {"x": label}}})).await.is(200);
+        server
+            .patch(&format!("{CONFIG_MAPS}/a"), MERGE, &json!({"metadata": {"labels": {"x": label}}}))
+            .await
+            .is(200);
     }
     server.delete(&format!("{CONFIG_MAPS}/b")).await.is(200);
     let (all, selected) = tokio::join!(all, selected);
@@ -165,12 +194,18 @@ async fn controllers_count_and_delete_what_is_not_cached() {
     let server = without_caches().await;
     let controllers = server.run_controllers("*");
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
-    server.post("/api/v1/namespaces", &json!({"metadata": {"name": "team"}})).await.is(201);
+    server
+        .post("/api/v1/namespaces", &json!({"metadata": {"name": "team"}}))
+        .await
+        .is(201);
     for namespace in ["team", "default", "kube-public"] {
         let path = format!("/apis/example.com/v1/namespaces/{namespace}/widgets");
         server.post(&path, &widget("w", json!({}))).await.is(201);
     }
-    server.post(&format!("{NAMESPACE}/secrets"), &json!({"metadata": {"name": "s"}})).await.is(201);
+    server
+        .post(&format!("{NAMESPACE}/secrets"), &json!({"metadata": {"name": "s"}}))
+        .await
+        .is(201);
     let quota = json!({"metadata": {"name": "q"}, "spec": {"hard": {"secrets": "5"}}});
     server.post(&format!("{NAMESPACE}/resourcequotas"), &quota).await.is(201);
     server
@@ -247,9 +282,14 @@ async fn a_watch_by_node_gets_the_events_of_an_evicted_custom_resource() {
     crd["spec"]["versions"][0]["selectableFields"] = json!([{"jsonPath": ".spec.nodeName"}]);
     create_crd(&server, &crd).await;
 
-    let watch = server.watch(&format!("{WIDGETS}?watch=1&timeoutSeconds=1&fieldSelector=spec.nodeName=a")).await;
+    let watch = server
+        .watch(&format!("{WIDGETS}?watch=1&timeoutSeconds=1&fieldSelector=spec.nodeName=a"))
+        .await;
     server.post(WIDGETS, &widget("w", json!({"nodeName": "a"}))).await.is(201);
-    server.patch(&format!("{WIDGETS}/w"), MERGE, &json!({"spec": {"nodeName": "b"}})).await.is(200);
+    server
+        .patch(&format!("{WIDGETS}/w"), MERGE, &json!({"spec": {"nodeName": "b"}}))
+        .await
+        .is(200);
     assert_eq!(events(&watch.await), ["ADDED w", "DELETED w"]);
 }
 
@@ -259,13 +299,23 @@ async fn controllers_read_no_bodies_that_a_change_does_not_concern() {
     const ACCOUNTS: &str = "/api/v1/namespaces/default/serviceaccounts";
     let server = without_caches().await;
     let controllers = server.run_controllers("garbagecollector,serviceaccount-token");
-    let owner = server.post(ACCOUNTS, &json!({"metadata": {"name": "owner"}})).await.is(201).json();
+    let owner = server
+        .post(ACCOUNTS, &json!({"metadata": {"name": "owner"}}))
+        .await
+        .is(201)
+        .json();
     for name in all_names() {
         server.post(SECRETS, &json!({"metadata": {"name": name}})).await.is(201);
     }
-    server.post(CONFIG_MAPS, &crate::garbage_collection::owned("dependent", &[&owner])).await.is(201);
+    server
+        .post(CONFIG_MAPS, &crate::garbage_collection::owned("dependent", &[&owner]))
+        .await
+        .is(201);
 
-    server.delete(&format!("{ACCOUNTS}/owner?propagationPolicy=Foreground")).await.is(200);
+    server
+        .delete(&format!("{ACCOUNTS}/owner?propagationPolicy=Foreground"))
+        .await
+        .is(200);
     server.wait_until_gone(&format!("{ACCOUNTS}/owner")).await;
     let reads = server.store.memory_backend().unwrap().take_past_reads();
     assert!(reads.rows < OBJECTS, "{reads:?}");
@@ -279,7 +329,10 @@ async fn only_an_administrator_can_evict_the_caches() {
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     let evicted = async || server.get("/ui/state").await.json()["uncached"].clone();
 
-    server.call_with("POST", EVICT, &[("authorization", "Bearer alice-token")], None::<String>).await.is(403);
+    server
+        .call_with("POST", EVICT, &[("authorization", "Bearer alice-token")], None::<String>)
+        .await
+        .is(403);
     server.get(EVICT).await.is(405);
     assert_eq!(evicted().await, json!([]));
 

@@ -25,7 +25,9 @@ pub async fn server(seats: usize) -> Arc<Server> {
     tokio::spawn(flow_control::run(server.app.clone()));
     let server = Arc::new(server);
     for schema in kuorum_fairness::bootstrap::flow_schemas() {
-        server.wait_until(&format!("{SCHEMAS}/{}", schema.name), |object| condition(object)["status"] == "False").await;
+        server
+            .wait_until(&format!("{SCHEMAS}/{}", schema.name), |object| condition(object)["status"] == "False")
+            .await;
     }
     server
 }
@@ -56,7 +58,9 @@ pub async fn level_for_alice(server: &Server, response: Value) {
         },
     });
     server.post(SCHEMAS, &schema).await.is(201);
-    server.wait_until(&format!("{SCHEMAS}/alice"), |object| condition(object)["status"] == "False").await;
+    server
+        .wait_until(&format!("{SCHEMAS}/alice"), |object| condition(object)["status"] == "False")
+        .await;
 }
 
 /// Creates the ConfigMaps that the tests read, large enough that a list of them is streamed.
@@ -80,7 +84,9 @@ async fn occupy_seat(server: &Server) -> kuorum_apiserver_core::context::Respons
 }
 
 async fn alice_gets(server: &Server, name: &str) -> crate::harness::TestResponse {
-    server.call_with("GET", &format!("{CONFIG_MAPS}/{name}"), &[ALICE], None::<String>).await
+    server
+        .call_with("GET", &format!("{CONFIG_MAPS}/{name}"), &[ALICE], None::<String>)
+        .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -94,7 +100,9 @@ async fn bootstrap_objects_are_maintained() {
     server.delete(&exempt).await.is(200);
     server
         .wait_until(&exempt, |object| {
-            object["metadata"]["uid"].as_str().is_some_and(|uid| before["metadata"]["uid"] != uid)
+            object["metadata"]["uid"]
+                .as_str()
+                .is_some_and(|uid| before["metadata"]["uid"] != uid)
         })
         .await;
     // An object with autoupdate-spec enabled is reset, and one with it disabled is left alone.
@@ -137,7 +145,9 @@ async fn schema_without_its_level_is_dangling() {
     server.post(LEVELS, &level).await.is(201);
     server.wait_until(&path, |object| condition(object)["reason"] == "Found").await;
     server.delete(&format!("{LEVELS}/later")).await.is(200);
-    server.wait_until(&path, |object| condition(object)["reason"] == "NotFound").await;
+    server
+        .wait_until(&path, |object| condition(object)["reason"] == "NotFound")
+        .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -149,13 +159,18 @@ async fn responses_carry_the_classification_headers() {
     {
         let authorization = format!("Bearer {token}");
         let headers = [("authorization", authorization.as_str())];
-        let response = server.call_with("GET", &format!("{CONFIG_MAPS}/none"), &headers, None::<String>).await.is(404);
+        let response = server
+            .call_with("GET", &format!("{CONFIG_MAPS}/none"), &headers, None::<String>)
+            .await
+            .is(404);
         let schema = uid(server.get(&format!("{SCHEMAS}/{schema}")).await.json());
         let level = uid(server.get(&format!("{LEVELS}/{level}")).await.json());
         assert_eq!(response.headers["x-kubernetes-pf-flowschema-uid"], schema.as_str());
         assert_eq!(response.headers["x-kubernetes-pf-prioritylevel-uid"], level.as_str());
     }
-    let rejected = server.call_with("GET", CONFIG_MAPS, &[("authorization", "Bearer wrong")], None::<String>).await;
+    let rejected = server
+        .call_with("GET", CONFIG_MAPS, &[("authorization", "Bearer wrong")], None::<String>)
+        .await;
     assert!(rejected.is(401).headers.get("x-kubernetes-pf-flowschema-uid").is_none(), "rejected before classification");
 }
 
@@ -248,7 +263,13 @@ async fn requests_wait_in_queues_and_leave_them() {
     assert!(late.headers.contains_key("retry-after"));
     drop(held);
     let row = dump("dump_priority_levels").await;
-    let row: Vec<&str> = row.lines().find(|row| row.starts_with("alice,")).unwrap().split(',').map(str::trim).collect();
+    let row: Vec<&str> = row
+        .lines()
+        .find(|row| row.starts_with("alice,"))
+        .unwrap()
+        .split(',')
+        .map(str::trim)
+        .collect();
     // Three rejections: the full queue, the cancellation and the timeout.
     assert_eq!(row[2..], ["true", "false", "0", "0", "3", "3", "1", "1"], "{row:?}");
 }
@@ -280,7 +301,10 @@ async fn lists_take_seats_by_their_bytes_and_writes_by_their_watchers() {
         watches.push(watch(&server).await);
     }
     let body = Some(config_map("watched").to_string());
-    server.call_with("POST", CONFIG_MAPS, &[ALICE, ("content-type", "application/json")], body).await.is(201);
+    server
+        .call_with("POST", CONFIG_MAPS, &[ALICE, ("content-type", "application/json")], body)
+        .await
+        .is(201);
     let metrics = server.get("/metrics").await.is(200);
     let labels = "flow_schema=\"global-default\",priority_level=\"global-default\"";
     let counted = format!("apiserver_flowcontrol_watch_count_samples_sum{{{labels}}} 20");

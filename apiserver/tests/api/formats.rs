@@ -43,11 +43,15 @@ async fn discovery_in_protobuf() {
     let envelope = protobuf::decode_envelope(&response.body).unwrap();
     let schema = catalog().kind("apidiscovery.k8s.io", "v2", "APIGroupDiscoveryList").unwrap();
     let decoded = protobuf::decode(envelope.raw, &schema).unwrap();
-    let json =
-        get_with_headers(&server, "/apis", &[("accept", &accept.replace(PROTOBUF, "application/json"))]).await.is(200);
+    let json = get_with_headers(&server, "/apis", &[("accept", &accept.replace(PROTOBUF, "application/json"))])
+        .await
+        .is(200);
     let resources = |document: &Value| -> Vec<Value> {
-        let versions =
-            document["items"].as_array().unwrap().iter().flat_map(|group| group["versions"].as_array().unwrap());
+        let versions = document["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .flat_map(|group| group["versions"].as_array().unwrap());
         versions
             .flat_map(|version| version["resources"].as_array().unwrap())
             .map(|resource| json!([resource["resource"], resource["verbs"], resource["shortNames"]]))
@@ -75,7 +79,9 @@ async fn long_lists_have_the_same_objects_in_every_format() {
     for number in 30..=110 {
         // The cache holds no message of the last Pod, so its lists are encoded while they are sent.
         let value = "v".repeat(if number == 110 { 1000 } else { 1 });
-        let env: Vec<_> = (0..number).map(|at| json!({"name": format!("V{at}"), "value": value})).collect();
+        let env: Vec<_> = (0..number)
+            .map(|at| json!({"name": format!("V{at}"), "value": value}))
+            .collect();
         let spec = json!({"containers": [{"name": "c", "image": "i", "env": env}]});
         let pod = json!({"metadata": {"name": format!("p{number:03}")}, "spec": spec});
         created.push(summary(&server.post(PODS, &pod).await.is(201).json()));
@@ -100,12 +106,22 @@ async fn openapi_is_cached_by_its_hash() {
     let address = index["paths"]["apis/apps/v1"]["serverRelativeURL"].as_str().unwrap().to_owned();
     let plain = get_with_headers(&server, &address, &[]).await.is(200);
     assert_eq!(plain.headers["cache-control"], "public, immutable");
-    let zipped = get_with_headers(&server, &address, &[("accept-encoding", "gzip")]).await.is(200);
+    let zipped = get_with_headers(&server, &address, &[("accept-encoding", "gzip")])
+        .await
+        .is(200);
     assert_eq!(zipped.headers[CONTENT_ENCODING], "gzip");
     assert_eq!(unzipped(&zipped), plain.body);
     let tag = plain.headers[ETAG].to_str().unwrap();
-    assert!(get_with_headers(&server, &address, &[("if-none-match", tag)]).await.is(304).body.is_empty());
-    let moved = get_with_headers(&server, "/openapi/v3/apis/apps/v1?hash=old", &[]).await.is(301);
+    assert!(
+        get_with_headers(&server, &address, &[("if-none-match", tag)])
+            .await
+            .is(304)
+            .body
+            .is_empty()
+    );
+    let moved = get_with_headers(&server, "/openapi/v3/apis/apps/v1?hash=old", &[])
+        .await
+        .is(301);
     assert_eq!(moved.headers["location"], address.as_str());
 
     let accept = "application/com.github.proto-openapi.spec.v3@v1.0+protobuf";
@@ -120,7 +136,10 @@ async fn cbor_requires_its_feature_gate() {
     let server = Server::start().await;
     let path = format!("{CONFIG_MAPS}/a");
     get_with_headers(&server, &path, &[("accept", CBOR)]).await.is(406);
-    server.call_with("POST", CONFIG_MAPS, &[("content-type", CBOR)], Some("x")).await.is(415);
+    server
+        .call_with("POST", CONFIG_MAPS, &[("content-type", CBOR)], Some("x"))
+        .await
+        .is(415);
 
     let gates = vec!["CBORServingAndStorage=true".to_owned()];
     let server = Server::with_config(Config { feature_gates: gates, ..without_service_accounts() }).await;
@@ -140,7 +159,9 @@ async fn cbor_requires_its_feature_gate() {
     let applied = json!({"apiVersion": "v1", "kind": "ConfigMap", "data": {"applied": "1"}});
     cbor::encode(&applied, &mut configuration);
     let apply = [("content-type", "application/apply-patch+cbor")];
-    let applied = server.call_with("PATCH", &format!("{path}?fieldManager=me"), &apply, Some(configuration)).await;
+    let applied = server
+        .call_with("PATCH", &format!("{path}?fieldManager=me"), &apply, Some(configuration))
+        .await;
     assert_eq!(applied.is(200).json()["data"], json!({"k": "v", "applied": "1"}));
 
     let watch = get_with_headers(&server, &format!("{CONFIG_MAPS}?watch=1&timeoutSeconds=1"), &[("accept", CBOR)])
@@ -154,8 +175,9 @@ async fn cbor_requires_its_feature_gate() {
 #[tokio::test]
 async fn yaml_has_no_watch() {
     let server = Server::start().await;
-    let rejected =
-        get_with_headers(&server, &format!("{CONFIG_MAPS}?watch=1"), &[("accept", "application/yaml")]).await.is(406);
+    let rejected = get_with_headers(&server, &format!("{CONFIG_MAPS}?watch=1"), &[("accept", "application/yaml")])
+        .await
+        .is(406);
     let rejected = String::from_utf8(rejected.body).unwrap();
     assert!(rejected.contains("application/json;stream=watch"), "{rejected}");
 }
@@ -178,7 +200,9 @@ async fn a_watch_over_websocket() {
     let tokens = Some(pki.path("tokens.csv"));
     let running = start_with(Config { token_auth_file: tokens, ..config(&pki) }).await;
     for (accept, binary) in [("application/json", false), (PROTOBUF, true)] {
-        let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+        let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+            .await
+            .unwrap();
         let request = format!(
             "GET /api/v1/namespaces?watch=true&timeoutSeconds=1 HTTP/1.1\r\nHost: localhost\r\nOrigin: https://localhost\r\n\
              Authorization: Bearer secret\r\nAccept: {accept}\r\nConnection: keep-alive, Upgrade\r\nUpgrade: websocket\r\n\

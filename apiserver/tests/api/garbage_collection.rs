@@ -63,14 +63,22 @@ async fn foreground_deletion_waits_for_dependents() {
         let held = json!({"metadata": {"finalizers": ["example.com/held"]}});
         server.patch(&path_of("leaf"), MERGE, &held).await.is(200);
         // A deletion requested before the collector starts is still processed.
-        server.delete(&format!("{}?propagationPolicy=Foreground", path_of("top"))).await.is(200);
+        server
+            .delete(&format!("{}?propagationPolicy=Foreground", path_of("top")))
+            .await
+            .is(200);
         let controllers = server.run_controllers("garbage-collector-controller");
-        server.wait_until(&path_of("leaf"), |leaf| leaf["metadata"]["deletionTimestamp"].is_string()).await;
+        server
+            .wait_until(&path_of("leaf"), |leaf| leaf["metadata"]["deletionTimestamp"].is_string())
+            .await;
         for name in ["top", "middle"] {
             let waiting = server.get(&path_of(name)).await.is(200).json();
             assert_eq!(waiting["metadata"]["finalizers"], json!(["foregroundDeletion"]), "{name}");
         }
-        server.patch(&path_of("leaf"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+        server
+            .patch(&path_of("leaf"), MERGE, &json!({"metadata": {"finalizers": null}}))
+            .await
+            .is(200);
         server.wait_until_gone(&path_of("top")).await;
         server.get(&path_of("middle")).await.is(404);
         controllers.stop().await;
@@ -82,7 +90,10 @@ async fn orphan_deletion_keeps_dependents() {
     for server in [Server::start().await, without_caches().await] {
         let controllers = server.run_controllers("garbage-collector-controller");
         create_owner_chain(&server).await;
-        server.delete(&format!("{}?propagationPolicy=Orphan", path_of("top"))).await.is(200);
+        server
+            .delete(&format!("{}?propagationPolicy=Orphan", path_of("top")))
+            .await
+            .is(200);
         server.wait_until_gone(&path_of("top")).await;
         let orphan = server.get(&path_of("middle")).await.is(200).json();
         assert!(orphan["metadata"].get("ownerReferences").is_none());
@@ -152,7 +163,10 @@ async fn dependent_is_deleted_although_the_crd_of_its_owner_went_first() {
     server.delete(&crd).await.is(200);
     server.wait_until_gone(&crd).await;
     server.get(widgets).await.is(404);
-    server.patch(&path_of("dependent"), MERGE, &owned("dependent", &[&owner])).await.is(200);
+    server
+        .patch(&path_of("dependent"), MERGE, &owned("dependent", &[&owner]))
+        .await
+        .is(200);
     server.wait_until_gone(&path_of("dependent")).await;
     controllers.stop().await;
 }
@@ -195,7 +209,11 @@ async fn the_dependents_of_a_deleted_event_are_collected() {
         let event = json!({"metadata": {"name": "e"}, "involvedObject": {"namespace": "default"}});
         server.post(EVENTS, &event).await.is(201);
         // Validation forbids only an Event of the core group as an owner.
-        let grouped = server.get("/apis/events.k8s.io/v1/namespaces/default/events/e").await.is(200).json();
+        let grouped = server
+            .get("/apis/events.k8s.io/v1/namespaces/default/events/e")
+            .await
+            .is(200)
+            .json();
         server.post(CONFIG_MAPS, &owned("grouped", &[&grouped])).await.is(201);
         tokio::time::sleep(Duration::from_secs(40)).await;
         server.get(&path_of("grouped")).await.is(200);
@@ -212,7 +230,11 @@ async fn an_orphaning_owner_protects_a_dependent_whose_other_owner_is_gone() {
     let server = Server::start().await;
     server.store.memory_backend().unwrap().interleave_transactions();
     let a = server.post(CONFIG_MAPS, &config_map("a")).await.is(201).json();
-    let b = server.post(CONFIG_MAPS, &with_finalizer(owned("b", &[&a]), "orphan")).await.is(201).json();
+    let b = server
+        .post(CONFIG_MAPS, &with_finalizer(owned("b", &[&a]), "orphan"))
+        .await
+        .is(201)
+        .json();
     // There are more of them than workers, so `b` is deleted before some have had their turn.
     let names: Vec<_> = (0..80).map(|number| format!("c{number}")).collect();
     for name in &names {
@@ -242,7 +264,10 @@ async fn foreground_deletion_also_deletes_the_dependents_that_do_not_block() {
             server.post(CONFIG_MAPS, &dependent).await.is(201);
         }
 
-        server.delete(&format!("{}?propagationPolicy=Foreground", path_of("owner"))).await.is(200);
+        server
+            .delete(&format!("{}?propagationPolicy=Foreground", path_of("owner")))
+            .await
+            .is(200);
         let is_released = |owner: &Value| owner["metadata"]["finalizers"] == json!(["example.com/hold"]);
         server.wait_until(&path_of("owner"), is_released).await;
 
@@ -256,15 +281,26 @@ async fn a_new_dependent_of_a_blocked_owner_stays_until_the_deletion_goes_on() {
     let server = Server::start().await;
     let _controllers = server.run_controllers("garbagecollector");
     let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
-    server.post(CONFIG_MAPS, &with_finalizer(owned("held", &[&owner]), "example.com/hold")).await.is(201);
-    server.delete(&format!("{}?propagationPolicy=Foreground", path_of("owner"))).await.is(200);
-    server.wait_until(&path_of("held"), |held| held["metadata"]["deletionTimestamp"].is_string()).await;
+    server
+        .post(CONFIG_MAPS, &with_finalizer(owned("held", &[&owner]), "example.com/hold"))
+        .await
+        .is(201);
+    server
+        .delete(&format!("{}?propagationPolicy=Foreground", path_of("owner")))
+        .await
+        .is(200);
+    server
+        .wait_until(&path_of("held"), |held| held["metadata"]["deletionTimestamp"].is_string())
+        .await;
 
     server.post(CONFIG_MAPS, &owned("late", &[&owner])).await.is(201);
     tokio::time::sleep(Duration::from_secs(100)).await;
     server.get(&path_of("late")).await.is(200);
 
-    server.patch(&path_of("held"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server
+        .patch(&path_of("held"), MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
     server.wait_until_gone(&path_of("owner")).await;
     server.get(&path_of("late")).await.is(404);
 }
@@ -277,15 +313,23 @@ async fn a_dependent_is_orphaned_when_its_crd_serves_a_version_again() {
     let mut crd = widget_crd(json!({"type": "object"}));
     create_crd(&server, &crd).await;
     let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
-    server.post(WIDGETS, &with_owners(widget("w", json!({})), &[&owner])).await.is(201);
+    server
+        .post(WIDGETS, &with_owners(widget("w", json!({})), &[&owner]))
+        .await
+        .is(201);
 
     let mut set_served = async |served: bool| {
         crd["spec"]["versions"][0]["served"] = served.into();
         server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &crd).await.is(200);
-        server.wait_until(WIDGETS, |list| (list["kind"] == "WidgetList") == served).await;
+        server
+            .wait_until(WIDGETS, |list| (list["kind"] == "WidgetList") == served)
+            .await;
     };
     set_served(false).await;
-    server.delete(&format!("{}?propagationPolicy=Orphan", path_of("owner"))).await.is(200);
+    server
+        .delete(&format!("{}?propagationPolicy=Orphan", path_of("owner")))
+        .await
+        .is(200);
     tokio::time::sleep(Duration::from_secs(1)).await;
     set_served(true).await;
 
@@ -312,6 +356,8 @@ async fn finished_jobs_are_deleted_after_their_ttl() {
         "conditions": [condition("SuccessCriteriaMet"), condition("Complete")],
     }});
     server.patch(&format!("{JOBS}/j/status"), MERGE, &status).await.is(200);
-    server.wait_until(&format!("{JOBS}/j"), |job| job["metadata"]["deletionTimestamp"].is_string()).await;
+    server
+        .wait_until(&format!("{JOBS}/j"), |job| job["metadata"]["deletionTimestamp"].is_string())
+        .await;
     controllers.stop().await;
 }

@@ -18,8 +18,14 @@ fn sources(path: &Path) -> String {
     if let Ok(entries) = fs::read_dir(path) {
         return entries.map(|entry| sources(&entry.unwrap().path())).collect();
     }
-    let is_source = path.extension().is_some_and(|extension| ["rs", "yaml", "tsv"].iter().any(|end| extension == *end));
-    let text = if is_source { fs::read_to_string(path).unwrap() } else { String::new() };
+    let is_source = path
+        .extension()
+        .is_some_and(|extension| ["rs", "yaml", "tsv"].iter().any(|end| extension == *end));
+    let text = if is_source {
+        fs::read_to_string(path).unwrap()
+    } else {
+        String::new()
+    };
     text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().to_owned()
 }
 
@@ -28,7 +34,10 @@ fn consulted() -> BTreeSet<Gate> {
     let text = sources(Path::new(env!("CARGO_MANIFEST_DIR")));
     let mentions = Regex::new(r"(?:Gate::|\{gate: |\tgt=)([A-Za-z0-9,]+)").unwrap();
     let lists = mentions.captures_iter(&text).map(|captures| captures.get(1).unwrap().as_str());
-    lists.flat_map(|list| list.split(',')).filter_map(|name| name.parse().ok()).collect()
+    lists
+        .flat_map(|list| list.split(','))
+        .filter_map(|name| name.parse().ok())
+        .collect()
 }
 
 #[test]
@@ -45,7 +54,9 @@ fn a_gate_works_only_if_something_consults_it() {
 #[tokio::test]
 async fn storage_version_hashes_and_the_identity_lease_follow_their_gates() {
     for enabled in [true, false] {
-        let feature_gates = ["StorageVersionHash", "APIServerIdentity"].map(|gate| format!("{gate}={enabled}")).into();
+        let feature_gates = ["StorageVersionHash", "APIServerIdentity"]
+            .map(|gate| format!("{gate}={enabled}"))
+            .into();
         let server = Server::with_config(Config { feature_gates, ..without_service_accounts() }).await;
         let discovery = server.get("/apis/apps/v1").await.is(200).json();
         assert_eq!(discovery["resources"][0]["storageVersionHash"].is_set(), enabled);

@@ -121,7 +121,9 @@ impl Server {
         headers: &[(&str, &str)],
         body: Option<impl Into<bytes::Bytes>>,
     ) -> TestResponse {
-        let mut request = Request::builder().method(Method::from_bytes(method.as_bytes()).unwrap()).uri(path);
+        let mut request = Request::builder()
+            .method(Method::from_bytes(method.as_bytes()).unwrap())
+            .uri(path);
         if !headers.iter().any(|(name, _)| name.eq_ignore_ascii_case("authorization")) {
             request = request.header("authorization", "Bearer admin-token");
         }
@@ -149,7 +151,8 @@ impl Server {
     }
 
     pub async fn patch(&self, path: &str, content_type: &str, body: &Value) -> TestResponse {
-        self.call_with("PATCH", path, &[("content-type", content_type)], Some(body.to_string())).await
+        self.call_with("PATCH", path, &[("content-type", content_type)], Some(body.to_string()))
+            .await
     }
 }
 
@@ -217,12 +220,19 @@ impl Server {
 /// ServiceAccounts is not running.
 pub fn without_service_accounts() -> Config {
     let disable_admission_plugins = vec!["ServiceAccount".to_owned()];
-    Config { disable_admission_plugins, leader_elect: false, ..Config::default() }
+    Config {
+        disable_admission_plugins,
+        leader_elect: false,
+        ..Config::default()
+    }
 }
 
 /// Like [`without_service_accounts`], for a front-end of `release`.
 pub fn emulating(release: Release) -> Config {
-    Config { emulated_version: Some(release), ..without_service_accounts() }
+    Config {
+        emulated_version: Some(release),
+        ..without_service_accounts()
+    }
 }
 
 pub const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -237,7 +247,9 @@ async fn evict_and_restore(store: Store) {
     let mut random = StdRng::seed_from_u64(store.revision());
     loop {
         let due = store.revision() + random.random_range(1..6);
-        store.wait_for_revision(due, tokio::time::Instant::now() + Duration::from_secs(3600)).await;
+        store
+            .wait_for_revision(due, tokio::time::Instant::now() + Duration::from_secs(3600))
+            .await;
 
         if random.random_bool(0.6) {
             store.evict_all().await;

@@ -53,12 +53,21 @@ async fn exercise(server: &Server, collection: &str, object: &Value, deep_field:
     assert_eq!(read[deep_field], object[deep_field]);
     read["metadata"]["labels"]["put"] = json!("1");
     server.put(&path, &read).await.is(200);
-    server.patch(&path, MERGE, &json!({"metadata": {"labels": {"merge": "1"}}})).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"labels": {"merge": "1"}}}))
+        .await
+        .is(200);
     let test = json!({"op": "test", "path": format!("/{deep_field}"), "value": object[deep_field]});
     server.patch(&path, JSON_PATCH, &json!([test])).await.is(200);
     server.apply(&path, "second", object).await.is(200);
-    let yaml = server.call_with("GET", &path, &[("accept", "application/yaml")], None::<String>).await.is(200);
-    let put = server.call_with("PUT", &path, &[("content-type", "application/yaml")], Some(yaml.body)).await.is(200);
+    let yaml = server
+        .call_with("GET", &path, &[("accept", "application/yaml")], None::<String>)
+        .await
+        .is(200);
+    let put = server
+        .call_with("PUT", &path, &[("content-type", "application/yaml")], Some(yaml.body))
+        .await
+        .is(200);
     assert_eq!(body(&put)[deep_field], object[deep_field]);
     for accept in [
         "application/json",
@@ -68,7 +77,10 @@ async fn exercise(server: &Server, collection: &str, object: &Value, deep_field:
         "application/vnd.kubernetes.protobuf;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1",
     ] {
         let selected = format!("{collection}?labelSelector=l&includeObject=Object");
-        let listed = server.call_with("GET", &selected, &[("accept", accept)], None::<String>).await.is(200);
+        let listed = server
+            .call_with("GET", &selected, &[("accept", accept)], None::<String>)
+            .await
+            .is(200);
         assert!(String::from_utf8_lossy(&listed.body).contains("second"), "{accept}");
     }
     server.delete(&path).await.is(200);
@@ -105,19 +117,34 @@ async fn the_deepest_crd_is_served_and_published() {
     let map_of = |values: Value, _| Value::from_iter([("type", json!("object")), ("additionalProperties", values)]);
     let server = with_trees((0..levels).fold(json!({"type": "integer"}), map_of)).await;
     exercise(&server, TREES, &tree(nested(levels)), "spec").await;
-    assert!(server.post(TREES, &tree(nested(levels - 1))).await.is(422).message().contains("must be of type object"));
+    assert!(
+        server
+            .post(TREES, &tree(nested(levels - 1)))
+            .await
+            .is(422)
+            .message()
+            .contains("must be of type object")
+    );
     for (path, accept) in [
         ("/openapi/v3/apis/example.org/v1", "application/json"),
         ("/openapi/v3/apis/example.org/v1", "application/com.github.proto-openapi.spec.v3@v1.0+protobuf"),
         ("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", "application/yaml"),
     ] {
-        let document = server.call_with("GET", path, &[("accept", accept)], None::<String>).await.is(200);
+        let document = server
+            .call_with("GET", path, &[("accept", accept)], None::<String>)
+            .await
+            .is(200);
         assert!(String::from_utf8_lossy(&document.body).contains("color"), "{accept}");
     }
     let crd = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions/trees.example.org";
     let protobuf = "application/vnd.kubernetes.protobuf";
-    let read = server.call_with("GET", crd, &[("accept", protobuf)], None::<String>).await.is(200);
-    let put = server.call_with("PUT", crd, &[("content-type", protobuf)], Some(read.body)).await;
+    let read = server
+        .call_with("GET", crd, &[("accept", protobuf)], None::<String>)
+        .await
+        .is(200);
+    let put = server
+        .call_with("PUT", crd, &[("content-type", protobuf)], Some(read.body))
+        .await;
     // A controller may have written the status in between.
     assert!(matches!(put.code, 200 | 409), "{}", String::from_utf8_lossy(&put.body));
 }
@@ -139,7 +166,10 @@ async fn the_largest_object_can_be_deleted_one_finalizer_at_a_time() {
     let grown = server.patch(&path, MERGE, &json!({"color": "red"})).await.is(500);
     assert_eq!(grown.message(), "etcdserver: request is too large");
     for _ in 0..2 {
-        server.patch(&path, JSON_PATCH, &json!([{"op": "remove", "path": "/metadata/finalizers/0"}])).await.is(200);
+        server
+            .patch(&path, JSON_PATCH, &json!([{"op": "remove", "path": "/metadata/finalizers/0"}]))
+            .await
+            .is(200);
     }
     server.get(&path).await.is(404);
 }
@@ -160,7 +190,10 @@ async fn service_node_ports_are_capped_so_that_it_stays_deletable() {
 async fn an_object_with_many_finalizers_is_deleted_and_changed() {
     let server = Server::start().await;
     let finalizers = list(100_000, |n| json!(format!("a/{n:05}")));
-    server.post(CONFIG_MAPS, &json!({"metadata": {"name": "a", "finalizers": finalizers}})).await.is(201);
+    server
+        .post(CONFIG_MAPS, &json!({"metadata": {"name": "a", "finalizers": finalizers}}))
+        .await
+        .is(201);
     let path = format!("{CONFIG_MAPS}/a");
     server.delete(&path).await.is(200);
     let patched = server.patch(&path, MERGE, &json!({"data": {"k": "v"}})).await.is(200).json();
@@ -171,7 +204,10 @@ async fn an_object_with_many_finalizers_is_deleted_and_changed() {
 async fn all_terms_on_one_field_must_hold() {
     let server = Server::start().await;
     for (name, kind) in [("a", "x"), ("b", "y"), ("c", "z")] {
-        server.post(SECRETS, &json!({"metadata": {"name": name}, "type": kind})).await.is(201);
+        server
+            .post(SECRETS, &json!({"metadata": {"name": name}, "type": kind}))
+            .await
+            .is(201);
     }
     let many: String = (0..4000).map(|n| format!("type!={n},")).collect();
     for (terms, expected) in [
@@ -180,9 +216,17 @@ async fn all_terms_on_one_field_must_hold() {
         ("type=x,type=x,type=y", &[]),
         ("type=x,type!=x", &[]),
     ] {
-        let listed = server.get(&format!("{SECRETS}?fieldSelector={many}{terms}")).await.is(200).json();
-        let names: Vec<&str> =
-            listed["items"].as_array().unwrap().iter().filter_map(|item| item["metadata"]["name"].as_str()).collect();
+        let listed = server
+            .get(&format!("{SECRETS}?fieldSelector={many}{terms}"))
+            .await
+            .is(200)
+            .json();
+        let names: Vec<&str> = listed["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .filter_map(|item| item["metadata"]["name"].as_str())
+            .collect();
         assert_eq!(names, expected, "{terms}");
     }
 }
@@ -218,7 +262,10 @@ async fn duplicate_key_warnings_are_bounded() {
     let server = Server::start().await;
     let yaml = format!("apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: a}}\ndata:\n{}", "  k: v\n".repeat(200_000));
     let path = format!("{CONFIG_MAPS}/a?fieldManager=m");
-    let applied = server.call_with("PATCH", &path, &[("content-type", APPLY)], Some(yaml)).await.is(201);
+    let applied = server
+        .call_with("PATCH", &path, &[("content-type", APPLY)], Some(yaml))
+        .await
+        .is(201);
     let warnings = warnings(&applied);
     assert!(warnings.len() < 200 && warnings[1].contains("line 7"), "{warnings:?}");
 }
@@ -247,7 +294,10 @@ async fn the_error_for_a_review_does_not_grow_with_its_metadata() {
     let distinct = (0..20_000).map(|uid| json!({"uid": uid.to_string()})).collect();
     for (owners, bytes_max) in [(same, 2 << 10), (distinct, 1 << 20)] {
         let review = json!({"metadata": {"ownerReferences": owners}, "spec": {"resourceAttributes": {"verb": "get"}}});
-        let rejected = server.post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", &review).await.is(422);
+        let rejected = server
+            .post("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews", &review)
+            .await
+            .is(422);
         assert!(rejected.message().ends_with("must be empty"));
         assert!(rejected.body.len() < bytes_max, "{} bytes", rejected.body.len());
     }

@@ -18,13 +18,23 @@ const NODE_LEASES: &str = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lea
 async fn loading(plural: &str, config: Config) -> Server {
     let store = Store::memory();
     store.memory_backend().unwrap().hold_load(&format!("/registry/core/{plural}/"));
-    let server = Server::on_store(Config { authorization_mode: vec!["Node".into(), "RBAC".into()], ..config }, store);
+    let server = Server::on_store(
+        Config {
+            authorization_mode: vec!["Node".into(), "RBAC".into()],
+            ..config
+        },
+        store,
+    );
     bootstrap::run(server.app.clone(), 6443).await;
     server
 }
 
 fn finish_loading(server: &Server) {
-    server.store.memory_backend().unwrap().finish_load(&server.store.next_deferred().unwrap());
+    server
+        .store
+        .memory_backend()
+        .unwrap()
+        .finish_load(&server.store.next_deferred().unwrap());
 }
 
 fn pod() -> Value {
@@ -48,7 +58,9 @@ async fn a_kubelet_renews_its_lease_at_once_and_resumes_its_watches_later() {
     let watches = [(PODS, "spec.nodeName=n"), (CONFIG_MAPS, "metadata.name=mounted")]
         .map(|(path, field)| format!("{path}?watch=1&timeoutSeconds=1&resourceVersion={since}&fieldSelector={field}"));
 
-    as_node(&server, "POST", NODE_LEASES, Some(json!({"metadata": {"name": "n"}}))).await.is(201);
+    as_node(&server, "POST", NODE_LEASES, Some(json!({"metadata": {"name": "n"}})))
+        .await
+        .is(201);
     server.get("/readyz/informer-sync").await.is(500);
     // Each waits for a quarter of its timeout first.
     for (watch, later, retry_after) in [(&watches[0], 0, "2"), (&watches[1], 60, "30")] {
@@ -72,7 +84,10 @@ async fn single_objects_are_read_and_written_but_no_collection_looks_empty() {
     for query in ["", "?dryRun=All"] {
         server.post(&format!("{PODS}{query}"), &pod()).await.is(409);
     }
-    server.patch(&path, MERGE, &json!({"metadata": {"labels": {"k": "v"}}})).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"labels": {"k": "v"}}}))
+        .await
+        .is(200);
     assert_eq!(server.get(&path).await.is(200).json()["metadata"]["labels"]["k"], "v");
     server.get(PODS).await.is(429);
     server.delete(PODS).await.is(429);
@@ -109,8 +124,14 @@ async fn a_policy_waits_for_its_parameters_even_if_it_ignores_failures() {
         "policyName": "p", "validationActions": ["Deny"],
         "paramRef": {"name": "limits", "namespace": "default", "parameterNotFoundAction": "Allow"},
     }});
-    server.post(&format!("{GROUP}/validatingadmissionpolicies"), &policy).await.is(201);
-    server.post(&format!("{GROUP}/validatingadmissionpolicybindings"), &binding).await.is(201);
+    server
+        .post(&format!("{GROUP}/validatingadmissionpolicies"), &policy)
+        .await
+        .is(201);
+    server
+        .post(&format!("{GROUP}/validatingadmissionpolicybindings"), &binding)
+        .await
+        .is(201);
     let mut create = pin!(async { server.post(PODS, &pod()).await });
     assert!(timeout(Duration::from_secs(10), &mut create).await.is_err());
     finish_loading(&server);

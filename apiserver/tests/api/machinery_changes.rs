@@ -32,7 +32,10 @@ async fn objects_can_be_updated_after_their_namespace_is_gone() {
         lenient.post(path, &config_map("a")).await.is(201);
         let server = Server::on_store(emulating(release), lenient.store.clone());
         server.patch(&format!("{path}/a"), MERGE, &json!({"data": null})).await.is(code);
-        server.patch(&format!("{path}/b?fieldManager=m"), APPLY, &config_map("b")).await.is(404);
+        server
+            .patch(&format!("{path}/b?fieldManager=m"), APPLY, &config_map("b"))
+            .await
+            .is(404);
     }
 }
 
@@ -51,7 +54,9 @@ async fn malformed_patches_have_other_messages() {
         (APPLY, "{a: [", "error decoding patch: "),
     ] {
         for (server, is_new) in servers.iter().zip([false, true]) {
-            let response = server.call_with("PATCH", &path, &[("content-type", content_type)], Some(body)).await;
+            let response = server
+                .call_with("PATCH", &path, &[("content-type", content_type)], Some(body))
+                .await;
             let message = response.is(400).message();
             assert_eq!(message.starts_with(expected), is_new, "{content_type} {body}: {message}");
         }
@@ -123,8 +128,14 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
     }});
     let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p", "validationActions": ["Audit"]}});
     for (server, count) in old_and_new().await.into_iter().zip([1, 50]) {
-        server.post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.is(201);
-        server.post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding).await.is(201);
+        server
+            .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
+            .await
+            .is(201);
+        server
+            .post(&format!("{ADMISSION}/validatingadmissionpolicybindings"), &binding)
+            .await
+            .is(201);
         let directory = tempfile::tempdir().unwrap();
         let rules = directory.path().join("policy.yaml");
         let log = directory.path().join("audit.log");
@@ -140,10 +151,15 @@ async fn the_audit_log_has_up_to_fifty_failures_of_policies() {
 
         server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
         let event: Value = serde_json::from_slice(&std::fs::read(log).unwrap()).unwrap();
-        let failures = event["annotations"]["validation.policy.admission.k8s.io/validation_failure"].as_str().unwrap();
+        let failures = event["annotations"]["validation.policy.admission.k8s.io/validation_failure"]
+            .as_str()
+            .unwrap();
         assert!(failures.starts_with(r#"[{"message":"#), "{failures}");
         let failures: Vec<Value> = serde_json::from_str(failures).unwrap();
-        let indexes: Vec<i64> = failures.iter().map(|failure| failure["expressionIndex"].as_i64().unwrap()).collect();
+        let indexes: Vec<i64> = failures
+            .iter()
+            .map(|failure| failure["expressionIndex"].as_i64().unwrap())
+            .collect();
         assert_eq!(indexes, (0..count).collect::<Vec<i64>>());
     }
 }
@@ -182,7 +198,10 @@ async fn a_set_of_objects_gets_a_warning_once() {
         let warning = created.headers.get("warning").map(|text| text.to_str().unwrap());
         assert_eq!(warning.is_some_and(|text| text.contains("not supported by server-side apply")), warns);
         let patch = json!({"metadata": {"labels": {"a": "b"}}});
-        let patched = server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch).await.is(200);
+        let patched = server
+            .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch)
+            .await
+            .is(200);
         assert!(!patched.headers.contains_key("warning"));
     }
 }
@@ -202,6 +221,13 @@ async fn the_cost_of_a_rule_counts_on_short_names() {
 async fn new_expressions_cannot_use_includes_yet() {
     let crd = widget_crd(json!({"type": "object", "x-kubernetes-validations": [{"rule": "[1].includes(1)"}]}));
     for server in old_and_new().await {
-        assert!(server.post(CRDS, &crd).await.is(422).message().contains("undeclared reference to 'includes'"));
+        assert!(
+            server
+                .post(CRDS, &crd)
+                .await
+                .is(422)
+                .message()
+                .contains("undeclared reference to 'includes'")
+        );
     }
 }

@@ -11,15 +11,24 @@ pub const STREAMED_LIST: &str =
     "watch=1&sendInitialEvents=true&resourceVersionMatch=NotOlderThan&allowWatchBookmarks=true";
 
 pub fn with_gate(name: &str, enabled: bool) -> Config {
-    Config { feature_gates: vec![format!("{name}={enabled}")], ..emulating(Release::LATEST) }
+    Config {
+        feature_gates: vec![format!("{name}={enabled}")],
+        ..emulating(Release::LATEST)
+    }
 }
 
 #[tokio::test]
 async fn api_response_compression() {
     for enabled in [true, false] {
         let server = Server::with_config(with_gate("APIResponseCompression", enabled)).await;
-        server.post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "data": {"k": "v".repeat(200_000)}})).await.is(201);
-        let list = server.call_with("GET", CONFIG_MAPS, &[("accept-encoding", "gzip")], None::<&str>).await.is(200);
+        server
+            .post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "data": {"k": "v".repeat(200_000)}}))
+            .await
+            .is(201);
+        let list = server
+            .call_with("GET", CONFIG_MAPS, &[("accept-encoding", "gzip")], None::<&str>)
+            .await
+            .is(200);
         assert_eq!((list.headers.contains_key("content-encoding"), list.body.len() < 200_000), (enabled, enabled));
     }
 }
@@ -33,7 +42,11 @@ async fn watch_list() {
         let plain = format!("{CONFIG_MAPS}?watch=1&allowWatchBookmarks=true&timeoutSeconds=1");
         let (streamed, plain) = tokio::join!(server.get(&streamed), server.get(&plain));
         let streamed = String::from_utf8(streamed.is(if enabled { 200 } else { 422 }).body).unwrap();
-        assert!(streamed.contains(if enabled { "initial-events-end" } else { "unless the WatchList feature gate" }));
+        assert!(streamed.contains(if enabled {
+            "initial-events-end"
+        } else {
+            "unless the WatchList feature gate"
+        }));
         // A watch without a resourceVersion always begins with the existing objects. The gate marks their end.
         let plain = String::from_utf8(plain.is(200).body).unwrap();
         assert!(plain.starts_with(r#"{"type":"ADDED""#), "{plain}");
@@ -52,7 +65,10 @@ async fn exclude_admission_webhook_virtual_resources() {
             ("/apis/authentication.k8s.io/v1/tokenreviews", json!({"token": "t"})),
             ("/apis/authorization.k8s.io/v1/subjectaccessreviews", access),
         ] {
-            server.post(path, &json!({"spec": spec})).await.is(if enabled { 201 } else { 500 });
+            server
+                .post(path, &json!({"spec": spec}))
+                .await
+                .is(if enabled { 201 } else { 500 });
         }
 
         let path = format!("{ADMISSION}/{phase}webhookconfigurations/down");
@@ -74,9 +90,13 @@ async fn mutating_admission_policy() {
         "mutations": [{"patchType": "JSONPatch", "jsonPatch": {"expression": expression}}],
     }});
     let on = Server::with_config(with_gate("MutatingAdmissionPolicy", true)).await;
-    on.post(&format!("{ADMISSION}/mutatingadmissionpolicies"), &policy).await.is(201);
+    on.post(&format!("{ADMISSION}/mutatingadmissionpolicies"), &policy)
+        .await
+        .is(201);
     let binding = json!({"metadata": {"name": "p"}, "spec": {"policyName": "p"}});
-    on.post(&format!("{ADMISSION}/mutatingadmissionpolicybindings"), &binding).await.is(201);
+    on.post(&format!("{ADMISSION}/mutatingadmissionpolicybindings"), &binding)
+        .await
+        .is(201);
     let off = Server::on_store(with_gate("MutatingAdmissionPolicy", false), on.store.clone());
     assert_eq!(on.post(CONFIG_MAPS, &config_map("a")).await.is(201).json()["data"]["k"], "changed");
     assert_eq!(off.post(CONFIG_MAPS, &config_map("b")).await.is(201).json()["data"]["k"], "v");
@@ -88,7 +108,9 @@ async fn allow_unsafe_malformed_object_deletion() {
         let server = Server::with_config(with_gate("AllowUnsafeMalformedObjectDeletion", enabled)).await;
         store_unreadable(&server, "core/configmaps/default/lost").await;
         let path = format!("{CONFIG_MAPS}/lost");
-        let deleted = server.delete(&format!("{path}?ignoreStoreReadErrorWithClusterBreakingPotential=true")).await;
+        let deleted = server
+            .delete(&format!("{path}?ignoreStoreReadErrorWithClusterBreakingPotential=true"))
+            .await;
         assert_eq!((deleted.code, server.get(&path).await.code), if enabled { (200, 404) } else { (500, 500) });
     }
 }

@@ -41,7 +41,10 @@ async fn metrics_include_the_series_used_by_alerts() {
     server.get(&format!("{TEMPLATES}/a")).await.is(200);
     server.get(&format!("{TEMPLATES}/b")).await.is(404);
     let apply = json!({"apiVersion": "v1", "kind": "PodTemplate", "metadata": {"name": "a", "labels": {"a": "b"}}});
-    server.patch(&format!("{TEMPLATES}/a?fieldManager=m"), "application/apply-patch+yaml", &apply).await.is(200);
+    server
+        .patch(&format!("{TEMPLATES}/a?fieldManager=m"), "application/apply-patch+yaml", &apply)
+        .await
+        .is(200);
     server.get("/readyz").await.is(200);
     server.get("/api/v1/componentstatuses").await.is(200);
     let wrong = [("authorization", "Bearer nobody")];
@@ -50,7 +53,9 @@ async fn metrics_include_the_series_used_by_alerts() {
     // Keep a watch open during the scrape.
     let peer = kuorum_apiserver_core::auth::Peer::internal();
     let request = http::Request::get(format!("{TEMPLATES}?watch=1"));
-    let request = request.body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new())).unwrap();
+    let request = request
+        .body(kuorum_apiserver_core::body::Payload::from(bytes::Bytes::new()))
+        .unwrap();
     let mut watch = server.app.handle(peer.into(), request).await.into_body();
     watch.frame().await.unwrap().unwrap();
 
@@ -87,7 +92,11 @@ async fn metrics_include_the_series_used_by_alerts() {
         ("apiserver_resource_objects", kind.to_owned(), 1.0),
         ("apiserver_storage_objects", r#"{resource="podtemplates"}"#.to_owned(), 1.0),
         ("apiserver_storage_objects", r#"{resource="clusterroles.rbac.authorization.k8s.io"}"#.to_owned(), {
-            let roles = server.get("/apis/rbac.authorization.k8s.io/v1/clusterroles").await.is(200).json();
+            let roles = server
+                .get("/apis/rbac.authorization.k8s.io/v1/clusterroles")
+                .await
+                .is(200)
+                .json();
             roles["items"].as_array().unwrap().len() as f64
         }),
         ("apiserver_storage_events_received_total", kind.to_owned(), 2.0),
@@ -138,7 +147,10 @@ async fn a_deprecated_api_is_reported_with_the_release_that_removes_it() {
         return;
     }
     monitoring::start();
-    let config = Config { runtime_config: vec!["resource.k8s.io/v1beta2=true".to_owned()], ..Config::default() };
+    let config = Config {
+        runtime_config: vec!["resource.k8s.io/v1beta2=true".to_owned()],
+        ..Config::default()
+    };
     let server = Server::with_config(config).await;
 
     server.get("/apis/resource.k8s.io/v1beta2/deviceclasses").await.is(200);
@@ -197,7 +209,10 @@ async fn webhook_series_are_removed_with_the_configuration() {
     server.post(CONFIG_MAPS, &config_map("a")).await.is(500);
     assert!(scrape().await.contains("down.example.com"));
 
-    server.delete("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/down").await.is(200);
+    server
+        .delete("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/down")
+        .await
+        .is(200);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     assert!(!scrape().await.contains("down.example.com"));
 }
@@ -231,12 +246,17 @@ async fn fetches_of_an_oidc_issuers_keys_are_dated() {
     retries.abort();
     let mut key_sets = Vec::new();
     for generation in [1, 2] {
-        issuer.responses.set("/keys", 200, json!({"keys": [], "generation": generation}));
+        issuer
+            .responses
+            .set("/keys", 200, json!({"keys": [], "generation": generation}));
         oidc.initialize().await;
         let text = scrape().await;
         assert!(time(&text, "success") > time(&text, "failure"), "{text}");
-        key_sets
-            .extend(text.lines().filter(|line| line.starts_with(&format!("{PREFIX}_key_set_info"))).map(str::to_owned));
+        key_sets.extend(
+            text.lines()
+                .filter(|line| line.starts_with(&format!("{PREFIX}_key_set_info")))
+                .map(str::to_owned),
+        );
     }
     assert!(key_sets.len() == 2 && key_sets[0] != key_sets[1], "{key_sets:?}");
 
@@ -244,7 +264,11 @@ async fn fetches_of_an_oidc_issuers_keys_are_dated() {
     let gated = Server::with_config(config).await;
     let oidc = gated.app.authenticator.tokens.oidc.load()[0].clone();
     oidc.initialize().await;
-    assert!(!String::from_utf8(gated.get("/metrics").await.is(200).body).unwrap().contains(PREFIX));
+    assert!(
+        !String::from_utf8(gated.get("/metrics").await.is(200).body)
+            .unwrap()
+            .contains(PREFIX)
+    );
 }
 
 #[tokio::test]
@@ -259,7 +283,10 @@ async fn log_lines_of_a_request_carry_its_audit_id() {
     unreachable_webhook(&server, "validating", rule("CREATE", "configmaps"), "object.metadata.name == 'a'").await;
     for id in ["first", "second"] {
         let headers = [("audit-id", id), ("content-type", "application/json")];
-        server.call_with("POST", CONFIG_MAPS, &headers, Some(config_map("a").to_string())).await.is(500);
+        server
+            .call_with("POST", CONFIG_MAPS, &headers, Some(config_map("a").to_string()))
+            .await
+            .is(500);
     }
     let text = std::fs::read_to_string(log.path()).unwrap();
     let lines: Vec<_> = text.lines().filter(|line| line.contains("admission webhook failed")).collect();
@@ -275,7 +302,10 @@ pub fn rerun_in_subprocess() -> bool {
         return false;
     }
     let mut command = std::process::Command::new(std::env::current_exe().unwrap());
-    let output = command.args(["--exact", std::thread::current().name().unwrap()]).output().unwrap();
+    let output = command
+        .args(["--exact", std::thread::current().name().unwrap()])
+        .output()
+        .unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(text.contains(" 1 passed"), "{text}");
     true

@@ -15,9 +15,15 @@ async fn server() -> Server {
 
 /// Starts a server with NodeRestriction, the ServiceAccount `bot`, and the nodes n1 and n2.
 pub async fn restricted(config: Config) -> Server {
-    let server =
-        Server::with_config(Config { enable_admission_plugins: vec!["NodeRestriction".to_owned()], ..config }).await;
-    server.post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "bot"}})).await.is(201);
+    let server = Server::with_config(Config {
+        enable_admission_plugins: vec!["NodeRestriction".to_owned()],
+        ..config
+    })
+    .await;
+    server
+        .post(&format!("{DEFAULT}/serviceaccounts"), &json!({"metadata": {"name": "bot"}}))
+        .await
+        .is(201);
     for name in ["n1", "n2"] {
         server.post("/api/v1/nodes", &json!({"metadata": {"name": name}})).await.is(201);
     }
@@ -28,7 +34,9 @@ pub async fn restricted(config: Config) -> Server {
 pub async fn as_kubelet(server: &Server, method: &str, path: &str, body: Option<&Value>) -> TestResponse {
     let headers = [("impersonate-user", "system:node:n1"), ("impersonate-group", "system:nodes")];
     let kind = ("content-type", if method == "PATCH" { MERGE } else { "application/json" });
-    server.call_with(method, path, &[headers[0], headers[1], kind], body.map(Value::to_string)).await
+    server
+        .call_with(method, path, &[headers[0], headers[1], kind], body.map(Value::to_string))
+        .await
 }
 
 /// Creates a pod with the ServiceAccount `bot` and returns its UID.
@@ -36,8 +44,10 @@ pub async fn create_pod(server: &Server, name: &str, node: &str, volumes: Value)
     let spec = json!({
         "nodeName": node, "serviceAccountName": "bot", "volumes": volumes, "containers": [{"name": "c", "image": "i"}],
     });
-    let created =
-        server.post(&format!("{DEFAULT}/pods"), &json!({"metadata": {"name": name}, "spec": spec})).await.is(201);
+    let created = server
+        .post(&format!("{DEFAULT}/pods"), &json!({"metadata": {"name": name}, "spec": spec}))
+        .await
+        .is(201);
     created.json()["metadata"]["uid"].as_str().unwrap().to_owned()
 }
 
@@ -100,7 +110,10 @@ async fn node_cannot_change_its_owners_taints_or_restricted_labels() {
         (json!({"spec": {"configSource": {}}}), "is not allowed to update configSource"),
         (json!({"metadata": {"labels": {"node-restriction.kubernetes.io/x": "y"}}}), "is not allowed to modify labels"),
     ] {
-        let rejected = as_kubelet(&server, "PATCH", "/api/v1/nodes/n1", Some(&change)).await.is(403).message();
+        let rejected = as_kubelet(&server, "PATCH", "/api/v1/nodes/n1", Some(&change))
+            .await
+            .is(403)
+            .message();
         assert!(rejected.contains(expected), "{rejected}");
     }
     let label = json!({"metadata": {"labels": {"kubernetes.io/os": "linux"}}});
@@ -126,5 +139,7 @@ async fn mirror_pod_cannot_reference_api_objects() {
     let settings = json!([{"name": "c", "configMap": {"name": "c"}}]);
     let message = create_mirror_pod(&uid, settings).await.is(403).message();
     assert_eq!(message, "pods \"m\" is forbidden: node \"n1\" can not create pods that reference configmaps");
-    create_mirror_pod(&uid, json!([{"name": "h", "hostPath": {"path": "/"}}])).await.is(201);
+    create_mirror_pod(&uid, json!([{"name": "h", "hostPath": {"path": "/"}}]))
+        .await
+        .is(201);
 }

@@ -36,7 +36,10 @@ async fn open(server: &Server, [user, group]: [&str; 2], path: &str) -> Response
     let request = http::Request::get(path).header("authorization", "Bearer admin-token");
     let request = request.header("impersonate-user", user).header("impersonate-group", group);
     let peer = Peer::new(([127, 0, 0, 1], 1).into(), Vec::new());
-    server.app.handle(peer.into(), request.body(bytes::Bytes::new().into()).unwrap()).await
+    server
+        .app
+        .handle(peer.into(), request.body(bytes::Bytes::new().into()).unwrap())
+        .await
 }
 
 /// How many large lists a user sends at once.
@@ -48,7 +51,16 @@ fn concurrent_lists() -> usize {
 async fn read_objects(response: &mut Response, link: &Mutex<()>) {
     let mut bytes = 0;
     while bytes < OBJECTS * OBJECT_BYTES {
-        let part = response.body_mut().frame().await.unwrap().unwrap().into_data().ok().unwrap().remaining();
+        let part = response
+            .body_mut()
+            .frame()
+            .await
+            .unwrap()
+            .unwrap()
+            .into_data()
+            .ok()
+            .unwrap()
+            .remaining();
         let _turn = link.lock().await;
         sleep(Duration::from_micros((part / 2 / concurrent_lists()) as u64)).await;
         bytes += part;
@@ -73,7 +85,9 @@ async fn in_a_flood_of_lists_those_that_start_complete_and_the_rest_get_429() {
     }));
     let neighbor = async {
         sleep(Duration::from_millis(100)).await;
-        open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s")).await.status()
+        open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s"))
+            .await
+            .status()
     };
     let (completed, neighbor) = tokio::join!(agents, neighbor);
     assert!(completed.iter().sum::<usize>() > concurrent_lists(), "no queued list got its turn");
@@ -90,7 +104,12 @@ async fn clients_that_do_not_read_make_room_for_others() {
         open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s")).await.headers()[CAUSE_HEADER],
         "large-responses"
     );
-    assert_eq!(open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s&limit=1")).await.status(), 200);
+    assert_eq!(
+        open(&server, ALICE, &format!("{CONFIG_MAPS}?timeout=1s&limit=1"))
+            .await
+            .status(),
+        200
+    );
     assert_eq!(open(&server, ALICE, CONFIG_MAPS).await.status(), 200);
 }
 
@@ -104,7 +123,10 @@ async fn a_flow_schema_limits_cached_lists_and_initial_events_until_they_are_sen
     drop(list);
     let mut watch = open(&server, ALICE, &format!("{CONFIG_MAPS}?{STREAMED}")).await;
     assert_eq!([watch.status(), open(&server, ALICE, CONFIG_MAPS).await.status()], [200, 429]);
-    while tokio::time::timeout(Duration::from_millis(10), watch.body_mut().frame()).await.is_ok() {}
+    while tokio::time::timeout(Duration::from_millis(10), watch.body_mut().frame())
+        .await
+        .is_ok()
+    {}
     assert_eq!(open(&server, ALICE, CONFIG_MAPS).await.status(), 200);
 }
 
@@ -131,7 +153,12 @@ async fn slow_downloads_do_not_make_an_idle_server_reject_others() {
             }
         }));
     }
-    assert_eq!(open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s")).await.status(), 200);
+    assert_eq!(
+        open(&server, ["bob", "dev"], &format!("{CONFIG_MAPS}?timeout=1s"))
+            .await
+            .status(),
+        200
+    );
 }
 
 #[tokio::test(start_paused = true)]

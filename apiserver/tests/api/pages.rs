@@ -17,7 +17,11 @@ pub async fn put(server: &Server, namespace: &str, index: usize, bytes: usize) {
     let metadata = format!(r#""name":"c{index:03}","namespace":"{namespace}","labels":{{"digit":"{digit}"}}"#);
     let value = value::pack(format!(r#"{head}{metadata}}},"data":{{"k":"{pad}"}}}}"#).as_bytes(), head.len() as u32);
     let txn = Txn::new().put(format!("/registry/core/configmaps/{namespace}/c{index:03}"), value);
-    server.store.commit(txn, Instant::now() + Duration::from_secs(60)).await.unwrap();
+    server
+        .store
+        .commit(txn, Instant::now() + Duration::from_secs(60))
+        .await
+        .unwrap();
 }
 
 /// Evicts all earlier events from the ring, with ten writes.
@@ -53,7 +57,12 @@ async fn two_hundred_lists_in_progress_are_served_from_memory() {
     let mut tokens = Vec::new();
     for bytes in 0..200 {
         put(&server, "default", 1, bytes).await;
-        tokens.push(list(&server, "limit=1").await["metadata"]["continue"].as_str().unwrap().to_owned());
+        tokens.push(
+            list(&server, "limit=1").await["metadata"]["continue"]
+                .as_str()
+                .unwrap()
+                .to_owned(),
+        );
     }
     overflow_ring(&server, "other").await;
     for (bytes, token) in tokens.iter().enumerate() {
@@ -121,7 +130,11 @@ async fn resource_version_0_ignores_the_limit_except_for_events() {
         server.post("/api/v1/namespaces/default/events", &event).await.is(201);
     }
     for api in ["/api/v1", "/apis/events.k8s.io/v1"] {
-        let page = server.get(&format!("{api}/events?resourceVersion=0&limit=2")).await.is(200).json();
+        let page = server
+            .get(&format!("{api}/events?resourceVersion=0&limit=2"))
+            .await
+            .is(200)
+            .json();
         assert_eq!((items(&page).len(), page["metadata"]["continue"].is_string()), (2, true));
     }
 }

@@ -36,7 +36,10 @@ struct Probe {
 impl Probe {
     fn with_query(&self, query: &str) -> Probe {
         let separator = if self.uri.contains('?') { '&' } else { '?' };
-        Probe { uri: format!("{}{separator}{query}", self.uri), ..self.clone() }
+        Probe {
+            uri: format!("{}{separator}{query}", self.uri),
+            ..self.clone()
+        }
     }
 
     /// Sends the request and returns when the response headers arrive. Watches time out after a second.
@@ -53,7 +56,10 @@ impl Probe {
             request = request.header("connection", "Upgrade").header("upgrade", "SPDY/3.1");
         }
         let request = request.body(Payload::from(bytes::Bytes::from(body))).unwrap();
-        server.app.handle(Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new()).into(), request).await
+        server
+            .app
+            .handle(Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new()).into(), request)
+            .await
     }
 
     /// Returns the request's authorization attributes, parsed from the denial message for an anonymous user.
@@ -63,19 +69,34 @@ impl Probe {
             Regex::new(&format!(r#"{request} (?:in the namespace "([^"]*)"|at the cluster scope)$"#)).unwrap()
         });
         // A response to HEAD has no body to parse.
-        let method = if self.method == Method::HEAD { Method::GET } else { self.method.clone() };
+        let method = if self.method == Method::HEAD {
+            Method::GET
+        } else {
+            self.method.clone()
+        };
         let denial = ResponseSummary::read(
-            Probe { method, ..self.clone() }.send(server, Some("system:anonymous"), String::new()).await,
+            Probe { method, ..self.clone() }
+                .send(server, Some("system:anonymous"), String::new())
+                .await,
         )
         .await;
-        let captures = DENIED.captures(&denial.message).unwrap_or_else(|| panic!("{self:?}: {denial:?}"));
+        let captures = DENIED
+            .captures(&denial.message)
+            .unwrap_or_else(|| panic!("{self:?}: {denial:?}"));
         let part = |index| captures.get(index).map_or("", |part| part.as_str()).to_owned();
         let verb = part(1);
         let resource = part(2);
         let subresource = part(3);
         let group = part(4);
         let namespace = part(5);
-        AuthorizedAttributes { verb, group, resource, subresource, namespace, name: denial.status_name }
+        AuthorizedAttributes {
+            verb,
+            group,
+            resource,
+            subresource,
+            namespace,
+            name: denial.status_name,
+        }
     }
 }
 
@@ -93,7 +114,11 @@ impl AuthorizedAttributes {
     /// Returns the request that client-go sends for these attributes, or `None` if there is none.
     fn canonical(&self, version: &str, sent: &Probe) -> Option<Probe> {
         let AuthorizedAttributes { verb, group, resource, subresource, namespace, name } = self;
-        let base = if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") };
+        let base = if group.is_empty() {
+            format!("/api/{version}")
+        } else {
+            format!("/apis/{group}/{version}")
+        };
         let is_namespace_object = resource == "namespaces" && namespace == name;
         let scope = if namespace.is_empty() || is_namespace_object {
             String::new()
@@ -103,7 +128,12 @@ impl AuthorizedAttributes {
         let collection = format!("{base}{scope}/{resource}");
         let selector = match name.as_str() {
             // A selector without an object name only narrows the request, so keep it as sent.
-            "" => sent.uri.split(['?', '&']).find(|pair| pair.starts_with("fieldSelector=")).unwrap_or("").to_owned(),
+            "" => sent
+                .uri
+                .split(['?', '&'])
+                .find(|pair| pair.starts_with("fieldSelector="))
+                .unwrap_or("")
+                .to_owned(),
             name => format!("fieldSelector=metadata.name%3D{name}"),
         };
         let object = format!("{collection}/{name}/{subresource}").trim_end_matches('/').to_owned();
@@ -188,7 +218,10 @@ impl ResponseSummary {
                 ResponseSummary { form: "list", objects, ..empty }
             }
             Ok([object]) => ResponseSummary { form: "object", objects: [summarize(object)].into(), ..empty },
-            _ => ResponseSummary { message: String::from_utf8_lossy(&body).into_owned(), ..empty },
+            _ => ResponseSummary {
+                message: String::from_utf8_lossy(&body).into_owned(),
+                ..empty
+            },
         }
     }
 
@@ -215,11 +248,22 @@ async fn outcomes(subject: &Subject, user: Option<&str>, probes: &[Probe]) -> Ve
 /// how many were served.
 async fn compare_with_canonical(subject: Subject) -> usize {
     let descriptor = &subject.kind.descriptor;
-    let subresources = descriptor.subresources.iter().map(|subresource| subresource.name).chain(["", "unknown"]);
-    let dry_run =
-        |probe: &Probe| if probe.method == Method::GET { probe.clone() } else { probe.with_query("dryRun=All") };
-    let probes: Vec<Probe> =
-        subresources.flat_map(|name| subject.probes(name, &METHODS)).map(|p| dry_run(&p)).collect();
+    let subresources = descriptor
+        .subresources
+        .iter()
+        .map(|subresource| subresource.name)
+        .chain(["", "unknown"]);
+    let dry_run = |probe: &Probe| {
+        if probe.method == Method::GET {
+            probe.clone()
+        } else {
+            probe.with_query("dryRun=All")
+        }
+    };
+    let probes: Vec<Probe> = subresources
+        .flat_map(|name| subject.probes(name, &METHODS))
+        .map(|p| dry_run(&p))
+        .collect();
     let mut served = Vec::new();
     for (probe, outcome) in probes.iter().zip(outcomes(&subject, None, &probes).await) {
         if outcome.is_unrouted() {
@@ -259,7 +303,9 @@ async fn compare_with_canonical(subject: Subject) -> usize {
 /// Runs `test` on every resource and returns the sum of the results.
 async fn for_every_resource(test: impl AsyncFn(Subject) -> usize) -> usize {
     let runs = stream::iter(Subject::all().await).map(|subject| async { test(subject.await).await });
-    runs.buffer_unordered(SERVERS_MAX).fold(0, |sum, count| async move { sum + count }).await
+    runs.buffer_unordered(SERVERS_MAX)
+        .fold(0, |sum, count| async move { sum + count })
+        .await
 }
 
 #[tokio::test]

@@ -17,7 +17,12 @@ async fn create_quota(server: &Server, hard: Value) {
     let quota =
         json!({"apiVersion": "v1", "kind": "ResourceQuota", "metadata": {"name": "few"}, "spec": {"hard": hard}});
     server.post(path, &quota).await.is(201);
-    let used: kuorum_schema::Map = hard.as_object().unwrap().keys().map(|name| (name.clone(), json!("0"))).collect();
+    let used: kuorum_schema::Map = hard
+        .as_object()
+        .unwrap()
+        .keys()
+        .map(|name| (name.clone(), json!("0")))
+        .collect();
     let status = json!({"status": {"hard": hard, "used": used}});
     server.patch(&format!("{path}/few/status"), MERGE, &status).await.is(200);
 }
@@ -90,7 +95,11 @@ async fn always_pull_images_applies_to_ephemeral_containers() {
     let created = server.post(PODS, &pinned).await.is(201).json();
     assert_eq!(created["spec"]["containers"][0]["imagePullPolicy"], "Always");
     let debugged = json!({"spec": {"ephemeralContainers": [{"name": "d", "image": "y", "imagePullPolicy": "Never"}]}});
-    let created = server.patch(&format!("{PODS}/a/ephemeralcontainers"), MERGE, &debugged).await.is(200).json();
+    let created = server
+        .patch(&format!("{PODS}/a/ephemeralcontainers"), MERGE, &debugged)
+        .await
+        .is(200)
+        .json();
     assert_eq!(created["spec"]["ephemeralContainers"][0]["imagePullPolicy"], "Always");
 }
 

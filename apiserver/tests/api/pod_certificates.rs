@@ -89,7 +89,11 @@ async fn a_request_proves_possession_of_a_strong_key() {
         (json!({"maxExpirationSeconds": 86401, "signerName": "a.kubernetes.io/b"}), "in the range [3600, 86400]"),
         (json!({"unverifiedUserAnnotations": {"a": "b"}}), "must be a domain-prefixed key"),
     ] {
-        let message = server.post(REQUESTS, &request("a", &with(&valid, changes))).await.is(422).message();
+        let message = server
+            .post(REQUESTS, &request("a", &with(&valid, changes)))
+            .await
+            .is(422)
+            .message();
         assert!(message.contains(expected), "{message}");
     }
     let annotated = with(&valid, json!({"unverifiedUserAnnotations": {"example.com/a": "b"}}));
@@ -98,13 +102,20 @@ async fn a_request_proves_possession_of_a_strong_key() {
     let row = json!(["a", "web", "bot", "n1", "example.com/web", "Pending", "example.com/a=b"]);
     assert_eq!(rows(&server, &format!("{REQUESTS}?fieldSelector=spec.podName%3Dweb")).await, [row]);
     let other_pod = json!({"spec": {"podName": "other"}});
-    let message = server.patch(&format!("{REQUESTS}/a"), MERGE, &other_pod).await.is(422).message();
+    let message = server
+        .patch(&format!("{REQUESTS}/a"), MERGE, &other_pod)
+        .await
+        .is(422)
+        .message();
     assert!(message.ends_with("field is immutable"), "{message}");
 }
 
 #[tokio::test]
 async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
-    let config = Config { runtime_config: vec!["certificates.k8s.io/v1beta1=true".to_owned()], ..Config::default() };
+    let config = Config {
+        runtime_config: vec!["certificates.k8s.io/v1beta1=true".to_owned()],
+        ..Config::default()
+    };
     let server = Server::with_config(config).await;
     let key = KeyPair::generate().unwrap();
     let public_key = STANDARD.encode(key.subject_public_key_info());
@@ -112,7 +123,11 @@ async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
         let proof = STANDARD.encode(key.sign(uid).unwrap());
         with(&spec(&key), json!({"stubPKCS10Request": null, "pkixPublicKey": public_key, "proofOfPossession": proof}))
     };
-    let message = server.post(BETA_REQUESTS, &request("a", &proving(b"other"))).await.is(422).message();
+    let message = server
+        .post(BETA_REQUESTS, &request("a", &proving(b"other")))
+        .await
+        .is(422)
+        .message();
     assert!(message.ends_with("could not verify proof-of-possession signature"), "{message}");
     server.post(BETA_REQUESTS, &request("a", &proving(b"p"))).await.is(201);
 
@@ -131,7 +146,10 @@ async fn the_key_of_a_beta_request_is_proven_and_survives_v1() {
     for path in [REQUESTS, BETA_REQUESTS] {
         let smuggled = json!({"metadata": with(&unproven, json!({"name": "c"})), "spec": spec(&key)});
         server.post(path, &smuggled).await.is(422);
-        server.patch(&format!("{path}/b"), MERGE, &json!({"metadata": unproven})).await.is(422);
+        server
+            .patch(&format!("{path}/b"), MERGE, &json!({"metadata": unproven}))
+            .await
+            .is(422);
     }
 }
 
@@ -180,7 +198,10 @@ async fn the_status_is_written_once_with_a_certificate_for_the_key() {
 #[tokio::test]
 async fn only_the_signer_writes_the_status() {
     let server = Server::start().await;
-    server.post(REQUESTS, &request("a", &spec(&KeyPair::generate().unwrap()))).await.is(201);
+    server
+        .post(REQUESTS, &request("a", &spec(&KeyPair::generate().unwrap())))
+        .await
+        .is(201);
     let sign = |signer: &str| json!({"verbs": ["sign"], "resources": ["signers"], "resourceNames": [signer]});
     let resources = json!(["podcertificaterequests", "podcertificaterequests/status"]);
     grant(&server, "write", "eve", json!({"verbs": ["patch"], "resources": resources})).await;
@@ -201,7 +222,10 @@ async fn only_the_signer_writes_the_status() {
 
 /// Starts a server with NodeRestriction, and returns the specs of valid requests for a pod on n1 and for one on n2.
 async fn cluster() -> (Server, Value, Value) {
-    let config = Config { enable_admission_plugins: vec!["NodeRestriction".to_owned()], ..Config::default() };
+    let config = Config {
+        enable_admission_plugins: vec!["NodeRestriction".to_owned()],
+        ..Config::default()
+    };
     let server = Server::with_config(config).await;
     let create = async |path: &str, name: &str, fields: Value| {
         let object = with(&json!({"metadata": {"name": name}}), fields);
@@ -342,7 +366,10 @@ async fn a_projection_names_a_signer_a_key_type_and_files() {
         (json!({"keyPath": "../key"}), "must not contain '..'"),
         (json!({"certificateChainPath": "key"}), "conflicting duplicate paths"),
     ] {
-        let message = project(&server, json!([{"podCertificate": with(&valid, changes)}])).await.is(422).message();
+        let message = project(&server, json!([{"podCertificate": with(&valid, changes)}]))
+            .await
+            .is(422)
+            .message();
         assert!(message.contains(expected), "{expected}: {message}");
     }
     let nested = with(&valid, json!({"certificateChainPath": "key/chain"}));
@@ -354,8 +381,10 @@ async fn a_projection_names_a_signer_a_key_type_and_files() {
 #[tokio::test]
 async fn a_projection_is_dropped_while_the_gate_is_off() {
     let source = json!({"signerName": "example.com/web", "keyType": "ED25519", "keyPath": "key"});
-    let turned_off =
-        Config { feature_gates: vec!["PodCertificateRequest=false".to_owned()], ..without_service_accounts() };
+    let turned_off = Config {
+        feature_gates: vec!["PodCertificateRequest=false".to_owned()],
+        ..without_service_accounts()
+    };
     for (config, is_kept, v1) in [
         (without_service_accounts(), true, 200),
         (turned_off, false, 404),

@@ -12,12 +12,19 @@ const SERVICES: &str = "/api/v1/namespaces/default/services";
 /// Creates a pod and returns it.
 async fn create_pod(server: &Server, name: &str, node: &str) -> Value {
     let spec = json!({"nodeName": node, "containers": [{"name": "c", "image": "i"}]});
-    server.post(PODS, &json!({"metadata": {"name": name, "labels": {"app": "a"}}, "spec": spec})).await.is(201).json()
+    server
+        .post(PODS, &json!({"metadata": {"name": name, "labels": {"app": "a"}}, "spec": spec}))
+        .await
+        .is(201)
+        .json()
 }
 
 fn condition<'a>(pod: &'a Value, kind: &str) -> &'a Value {
     let conditions = pod["status"]["conditions"].as_array().expect("conditions");
-    conditions.iter().find(|condition| condition["type"] == kind).expect("a condition of this type")
+    conditions
+        .iter()
+        .find(|condition| condition["type"] == kind)
+        .expect("a condition of this type")
 }
 
 #[tokio::test]
@@ -28,7 +35,11 @@ async fn binding_sets_no_annotation_or_label_that_an_update_could_not() {
     let added = format!("{APP_ARMOR}/c");
     let existing = format!("{APP_ARMOR}/confined");
     let metadata = json!({"name": "p", "annotations": {(existing.as_str()): "runtime/default"}});
-    let created = server.post(PODS, &json!({"metadata": metadata, "spec": spec})).await.is(201).json();
+    let created = server
+        .post(PODS, &json!({"metadata": metadata, "spec": spec}))
+        .await
+        .is(201)
+        .json();
     let binding = |map: &str, key: &str, value: &str| json!({"metadata": {"name": "p", map: {key: value}}, "target": {"name": "n"}});
     let path = format!("{PODS}/p/binding");
     let large = "x".repeat(256 * 1024);
@@ -94,12 +105,23 @@ async fn binding_honors_preconditions() {
     server.patch(&format!("{PODS}/p/status"), MERGE, &unschedulable).await.is(200);
     let binding = |metadata: Value| json!({"metadata": metadata, "target": {"kind": "Node", "name": "n"}});
     let path = format!("{PODS}/p/binding");
-    let message = server.post(&path, &binding(json!({"name": "p", "uid": "other"}))).await.is(409).message();
+    let message = server
+        .post(&path, &binding(json!({"name": "p", "uid": "other"})))
+        .await
+        .is(409)
+        .message();
     assert!(message.contains("Key: /registry/pods/default/p, ResourceVersion: 0"), "{message}");
     let old = &created["metadata"]["resourceVersion"];
-    let message = server.post(&path, &binding(json!({"name": "p", "resourceVersion": old}))).await.is(409).message();
+    let message = server
+        .post(&path, &binding(json!({"name": "p", "resourceVersion": old})))
+        .await
+        .is(409)
+        .message();
     assert!(message.contains("Precondition failed: ResourceVersion in precondition"), "{message}");
-    server.post(&path, &binding(json!({"name": "p", "uid": created["metadata"]["uid"]}))).await.is(201);
+    server
+        .post(&path, &binding(json!({"name": "p", "uid": created["metadata"]["uid"]})))
+        .await
+        .is(201);
     let bound = server.get(&format!("{PODS}/p")).await.json();
     assert_eq!((&bound["spec"]["nodeName"], &bound["status"]["nominatedNodeName"]), (&json!("n"), &Value::Null));
     assert_eq!(bound["status"]["conditions"][0]["status"], "True");
@@ -116,17 +138,26 @@ async fn eviction_sets_the_disruption_target_condition() {
     let elsewhere = json!({"metadata": {"name": "p", "namespace": "other"}});
     server.post(&format!("{PODS}/p/eviction"), &elsewhere).await.is(400);
     let mismatched = json!({"metadata": {"name": "p"}, "deleteOptions": {"dryRun": ["Some"]}});
-    let rejected = server.post(&format!("{PODS}/p/eviction?dryRun=All"), &mismatched).await.is(500).message();
+    let rejected = server
+        .post(&format!("{PODS}/p/eviction?dryRun=All"), &mismatched)
+        .await
+        .is(500)
+        .message();
     assert_eq!(rejected, "Non-matching dry-run options in request and content: [All] and [Some]");
     evict(json!({"preconditions": {"uid": "other"}})).await.is(409);
     evict(json!({"propagationPolicy": "Sideways"})).await.is(422);
-    evict(json!({"preconditions": {"uid": created["metadata"]["uid"]}})).await.is(201);
+    evict(json!({"preconditions": {"uid": created["metadata"]["uid"]}}))
+        .await
+        .is(201);
     let terminating = server.get(&format!("{PODS}/p")).await.json();
     assert_eq!(condition(&terminating, "DisruptionTarget")["reason"], "EvictionByEvictionAPI");
     // A pod that is already terminating also gets the condition.
     create_pod(&server, "q", "n").await;
     server.delete(&format!("{PODS}/q")).await.is(200);
-    server.post(&format!("{PODS}/q/eviction"), &json!({"metadata": {"name": "q"}})).await.is(201);
+    server
+        .post(&format!("{PODS}/q/eviction"), &json!({"metadata": {"name": "q"}}))
+        .await
+        .is(201);
     let terminating = server.get(&format!("{PODS}/q")).await.json();
     assert_eq!(condition(&terminating, "DisruptionTarget")["status"], "True");
 }
@@ -137,8 +168,20 @@ async fn streams_need_a_kubelet_and_an_upgrade() {
     create_pod(&server, "p", "n").await;
     let get = async |path: &str| server.get(&format!("{PODS}/p/{path}")).await;
     assert_eq!(get("exec?dryRun=All").await.is(400).message(), "dryRun is not supported");
-    assert!(get("portforward?ports=x").await.is(400).message().starts_with("cannot convert to []int32: "));
-    assert!(get("portforward?ports=80,65536").await.is(400).message().ends_with("value out of range"));
+    assert!(
+        get("portforward?ports=x")
+            .await
+            .is(400)
+            .message()
+            .starts_with("cannot convert to []int32: ")
+    );
+    assert!(
+        get("portforward?ports=80,65536")
+            .await
+            .is(400)
+            .message()
+            .ends_with("value out of range")
+    );
     get("exec").await.is(404);
     server.post(NODES, &json!({"metadata": {"name": "n"}})).await.is(201);
     for path in ["exec", "log"] {
@@ -191,7 +234,9 @@ fn revision(object: &Value) -> u64 {
 }
 
 async fn pods_at(server: &Server, revision: u64) -> Value {
-    let list = server.get(&format!("{PODS}?resourceVersion={revision}&resourceVersionMatch=Exact")).await;
+    let list = server
+        .get(&format!("{PODS}?resourceVersion={revision}&resourceVersionMatch=Exact"))
+        .await;
     list.is(200).json()["items"].clone()
 }
 
@@ -199,7 +244,10 @@ async fn pods_at(server: &Server, revision: u64) -> Value {
 async fn an_evicted_pod_has_its_condition_before_it_terminates() {
     let server = Server::start().await;
     create_pod(&server, "p", "n").await;
-    server.post(&format!("{PODS}/p/eviction"), &json!({"metadata": {"name": "p"}})).await.is(201);
+    server
+        .post(&format!("{PODS}/p/eviction"), &json!({"metadata": {"name": "p"}}))
+        .await
+        .is(201);
     let terminating = server.get(&format!("{PODS}/p")).await.json();
     let before = pods_at(&server, revision(&terminating) - 1).await;
     assert_eq!(condition(&before[0], "DisruptionTarget")["status"], "True");

@@ -49,7 +49,9 @@ impl FrontEnd {
         let socket = self.send(header).await;
         let connector = TlsConnector::from(Arc::new(self.pki.client_config(TLS12_AND_13)));
         let mut stream = connector.connect("localhost".try_into().unwrap(), socket).await?;
-        stream.write_all(format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes()).await?;
+        stream
+            .write_all(format!("GET {path} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes())
+            .await?;
         stream.flush().await?;
 
         let mut status = [0; "HTTP/1.1 200".len()];
@@ -103,8 +105,12 @@ async fn a_malformed_oversized_or_slow_header_closes_the_connection() {
     let mut slow = front_end.send(&V1[..20]).await;
 
     front_end.assert_closes(b"PROXY TCP4 192.0.2.256 192.0.2.9 257 443\r\n").await;
-    front_end.assert_closes(format!("PROXY UNKNOWN {}\r\n", "x".repeat(100)).as_bytes()).await;
-    front_end.assert_closes(&[&V2[..14], [0x10; 2 + 0x1010].as_slice()].concat()).await;
+    front_end
+        .assert_closes(format!("PROXY UNKNOWN {}\r\n", "x".repeat(100)).as_bytes())
+        .await;
+    front_end
+        .assert_closes(&[&V2[..14], [0x10; 2 + 0x1010].as_slice()].concat())
+        .await;
     assert_eq!(slow.read_u8().await.unwrap_err().kind(), ErrorKind::UnexpectedEof);
     stop(front_end.running).await;
 }
@@ -123,7 +129,9 @@ async fn a_second_header_is_refused_like_plain_http() {
 #[tokio::test]
 async fn the_address_of_the_loopback_client_grants_nothing() {
     let front_end = FrontEnd::trusting(&["127.0.0.1"]).await;
-    let status = front_end.get(b"PROXY TCP4 127.0.0.1 127.0.0.1 0 443\r\n", "/api/v1/secrets").await;
+    let status = front_end
+        .get(b"PROXY TCP4 127.0.0.1 127.0.0.1 0 443\r\n", "/api/v1/secrets")
+        .await;
     assert_eq!(status.unwrap(), 403);
     stop(front_end.running).await;
 }

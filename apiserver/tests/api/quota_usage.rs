@@ -17,7 +17,10 @@ async fn with_quota(spec: Value) -> (Server, Controllers) {
     let class = json!({"metadata": {"name": "gpu"}, "spec": {"extendedResourceName": EXPLICIT}});
     server.post("/apis/resource.k8s.io/v1/deviceclasses", &class).await.is(201);
     let controllers = server.run_controllers("resourcequota-controller");
-    server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": spec})).await.is(201);
+    server
+        .post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": spec}))
+        .await
+        .is(201);
     server.wait_until(QUOTA, |quota| quota["status"]["used"].is_object()).await;
     (server, controllers)
 }
@@ -39,7 +42,14 @@ fn claim(name: &str, count: u32) -> Value {
 async fn pod_level_resources_replace_container_resources() {
     let (server, _controllers) = with_quota(json!({"hard": {"requests.cpu": "1"}})).await;
     let mut pod = pod("a", json!({}));
-    assert!(server.post(PODS, &pod).await.is(403).message().contains("must specify requests.cpu for: c"));
+    assert!(
+        server
+            .post(PODS, &pod)
+            .await
+            .is(403)
+            .message()
+            .contains("must specify requests.cpu for: c")
+    );
     pod["spec"]["resources"] = json!({"requests": {"cpu": "2"}});
     assert!(server.post(PODS, &pod).await.is(403).message().contains("exceeded quota"));
     pod["spec"]["resources"] = json!({"requests": {"cpu": "300m"}});
@@ -72,7 +82,9 @@ async fn claims_and_pods_share_the_quota_of_an_extended_resource() {
         server.post(CLAIMS, &claim("b", 1)).await.is(403);
         // The quota controller also counts both kinds.
         server.delete(&format!("{PODS}/a")).await.is(200);
-        server.wait_until(QUOTA, |quota| quota["status"]["used"][&resource] == "2").await;
+        server
+            .wait_until(QUOTA, |quota| quota["status"]["used"][&resource] == "2")
+            .await;
     }
 }
 
@@ -93,7 +105,9 @@ async fn pod_charge_covers_one_generated_claim() {
     server.post(CLAIMS, &generated("m", 3, uid)).await.is(403);
     let first = generated("m", 2, uid);
     let second = generated("n", 2, uid);
-    kuorum_cache_testing::InMemory::memory_backend(&server.store).unwrap().interleave_transactions();
+    kuorum_cache_testing::InMemory::memory_backend(&server.store)
+        .unwrap()
+        .interleave_transactions();
     let (first, second) = tokio::join!(server.post(CLAIMS, &first), server.post(CLAIMS, &second));
     assert_eq!((first.code.min(second.code), first.code.max(second.code)), (201, 403));
     for name in ["a", "z"] {

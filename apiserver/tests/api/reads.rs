@@ -15,7 +15,10 @@ const PARTIAL_LIST: &str = "application/json;as=PartialObjectMetadataList;v=v1;g
 
 fn names(list: &Value) -> Vec<String> {
     let items = list["items"].as_array().expect("a list");
-    items.iter().map(|item| item["metadata"]["name"].as_str().unwrap_or_default().to_owned()).collect()
+    items
+        .iter()
+        .map(|item| item["metadata"]["name"].as_str().unwrap_or_default().to_owned())
+        .collect()
 }
 
 /// A watch that is read line by line.
@@ -31,7 +34,10 @@ impl WatchStream {
             .header("authorization", "Bearer admin-token")
             .header("accept", accept);
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        let response = server.app.handle(peer.into(), request.body(Payload::from(bytes::Bytes::new())).unwrap()).await;
+        let response = server
+            .app
+            .handle(peer.into(), request.body(Payload::from(bytes::Bytes::new())).unwrap())
+            .await;
         assert_eq!(response.status(), 200);
         WatchStream { body: response.into_body(), text: Vec::new() }
     }
@@ -61,7 +67,10 @@ impl WatchStream {
 }
 
 fn pairs(events: &[(&str, &str)]) -> Vec<(String, String)> {
-    events.iter().map(|(kind, name)| ((*kind).to_owned(), (*name).to_owned())).collect()
+    events
+        .iter()
+        .map(|(kind, name)| ((*kind).to_owned(), (*name).to_owned()))
+        .collect()
 }
 
 #[tokio::test]
@@ -79,13 +88,21 @@ async fn pages_come_from_one_snapshot() {
     let mut seen = names(&first);
     let mut page = first.clone();
     while let Some(token) = page["metadata"]["continue"].as_str() {
-        page = server.get(&format!("{CONFIG_MAPS}?limit=3&continue={token}")).await.is(200).json();
+        page = server
+            .get(&format!("{CONFIG_MAPS}?limit=3&continue={token}"))
+            .await
+            .is(200)
+            .json();
         assert_eq!(page["metadata"]["resourceVersion"], first["metadata"]["resourceVersion"]);
         seen.extend(names(&page));
     }
     assert_eq!(seen, all);
     // With a selector, the remaining count is unknown.
-    let selected = server.get(&format!("{CONFIG_MAPS}?limit=2&fieldSelector=metadata.name!%3Dc0")).await.is(200).json();
+    let selected = server
+        .get(&format!("{CONFIG_MAPS}?limit=2&fieldSelector=metadata.name!%3Dc0"))
+        .await
+        .is(200)
+        .json();
     assert_eq!(names(&selected), ["c1", "c2"]);
     assert!(selected["metadata"]["remainingItemCount"].is_null() && selected["metadata"]["continue"].is_string());
 }
@@ -97,7 +114,9 @@ async fn scale_table_has_its_own_columns() {
     let controller = json!({"metadata": {"name": "r"}, "spec": {"replicas": 2, "template": template}});
     let path = "/api/v1/namespaces/default/replicationcontrollers";
     server.post(path, &controller).await.is(201);
-    let scale = server.call_with("GET", &format!("{path}/r/scale"), &[("accept", TABLE)], None::<String>).await;
+    let scale = server
+        .call_with("GET", &format!("{path}/r/scale"), &[("accept", TABLE)], None::<String>)
+        .await;
     let scale = scale.is(200).json();
     let columns = scale["columnDefinitions"].as_array().expect("columns");
     let columns: Vec<&Value> = columns.iter().map(|column| &column["name"]).collect();
@@ -124,13 +143,23 @@ async fn list_options_are_validated_in_order() {
         let response = server.get(&format!("{CONFIG_MAPS}?{query}")).await.is(code);
         assert!(response.message().starts_with(expected_text), "{query}: {}", response.message());
     }
-    server.get("/apis/rbac.authorization.k8s.io/v1/clusterroles?fieldSelector=metadata.namespace%3D").await.is(200);
-    let cluster_scoped = server.get("/api/v1/nodes?fieldSelector=metadata.namespace%3D").await.is(400).message();
+    server
+        .get("/apis/rbac.authorization.k8s.io/v1/clusterroles?fieldSelector=metadata.namespace%3D")
+        .await
+        .is(200);
+    let cluster_scoped = server
+        .get("/api/v1/nodes?fieldSelector=metadata.namespace%3D")
+        .await
+        .is(400)
+        .message();
     assert_eq!(cluster_scoped, "field label not supported: metadata.namespace");
     let other = "/api/v1/watch/namespaces/default/configmaps/a?fieldSelector=metadata.name%3Db";
     assert_eq!(server.get(other).await.is(400).message(), "fieldSelector metadata.name doesn't match requested name");
     for method in ["POST", "PUT", "PATCH", "DELETE"] {
-        server.call(method, "/api/v1/watch/namespaces/default/configmaps/a", Some(&config_map("a"))).await.is(405);
+        server
+            .call(method, "/api/v1/watch/namespaces/default/configmaps/a", Some(&config_map("a")))
+            .await
+            .is(405);
     }
     let unnamed = server.get(&format!("{CONFIG_MAPS}/a%25")).await.is(400).message();
     assert_eq!(unnamed, "Name parameter invalid: \"a%\": may not contain '%'");
@@ -147,12 +176,23 @@ async fn expired_list_returns_a_new_continue_token() {
     let first = server.get(&format!("{CONFIG_MAPS}?limit=2")).await.is(200).json();
     let token = first["metadata"]["continue"].as_str().unwrap();
     // Compaction expires the token, although the first page's snapshot is still in memory.
-    server.patch(&format!("{CONFIG_MAPS}/c3"), MERGE, &json!({"data": {"n": "1"}})).await.is(200);
+    server
+        .patch(&format!("{CONFIG_MAPS}/c3"), MERGE, &json!({"data": {"n": "1"}}))
+        .await
+        .is(200);
     server.store.memory_backend().unwrap().compact(u64::MAX);
-    let expired = server.get(&format!("{CONFIG_MAPS}?limit=2&continue={token}")).await.is(410).json();
+    let expired = server
+        .get(&format!("{CONFIG_MAPS}?limit=2&continue={token}"))
+        .await
+        .is(410)
+        .json();
     assert_eq!(expired["reason"], "Expired");
     let token = expired["metadata"]["continue"].as_str().expect("a new continue token");
-    let rest = server.get(&format!("{CONFIG_MAPS}?limit=9&continue={token}")).await.is(200).json();
+    let rest = server
+        .get(&format!("{CONFIG_MAPS}?limit=9&continue={token}"))
+        .await
+        .is(200)
+        .json();
     assert_eq!(names(&rest), ["c2", "c3"]);
     let version = first["metadata"]["resourceVersion"].as_str().unwrap();
     let exact = format!("{CONFIG_MAPS}?resourceVersion={version}&resourceVersionMatch=Exact");
@@ -177,7 +217,11 @@ async fn long_list_is_consistent_across_formats() {
     let one = server.get(&format!("{CONFIG_MAPS}/c001")).await.is(200).json();
     assert_eq!((&list["items"][1]["data"], &list["items"][1]["metadata"]), (&one["data"], &one["metadata"]));
     let as_json = async |accept: &str| {
-        server.call_with("GET", CONFIG_MAPS, &[("accept", accept)], None::<String>).await.is(200).json()
+        server
+            .call_with("GET", CONFIG_MAPS, &[("accept", accept)], None::<String>)
+            .await
+            .is(200)
+            .json()
     };
     let table = as_json(TABLE).await;
     assert_eq!(table["rows"].as_array().unwrap().len(), count);
@@ -185,7 +229,10 @@ async fn long_list_is_consistent_across_formats() {
     assert_eq!(table["rows"][1]["object"]["metadata"], one["metadata"]);
     let partial = as_json(PARTIAL_LIST).await;
     assert_eq!(names(&partial), names(&list));
-    let yaml = server.call_with("GET", CONFIG_MAPS, &[("accept", "application/yaml")], None::<String>).await.is(200);
+    let yaml = server
+        .call_with("GET", CONFIG_MAPS, &[("accept", "application/yaml")], None::<String>)
+        .await
+        .is(200);
     assert!(yaml.body.starts_with(b"apiVersion: v1\nitems:\n"));
 }
 
@@ -339,5 +386,12 @@ async fn a_continue_token_combines_with_any_field_selector() {
         let page = server.get(&format!("{rest}&fieldSelector={selector}")).await.is(200).json();
         assert_eq!(names(&page).concat(), expected);
     }
-    assert!(server.get(&format!("{rest}&resourceVersion=x")).await.is(400).message().ends_with("when using continue"));
+    assert!(
+        server
+            .get(&format!("{rest}&resourceVersion=x"))
+            .await
+            .is(400)
+            .message()
+            .ends_with("when using continue")
+    );
 }

@@ -39,7 +39,10 @@ pub fn format_status(response: &TestResponse) -> String {
 /// Returns a Deployment with one container.
 pub fn deployment(name: &str, container: Value) -> Value {
     let mut full_container = json!({"name": "c", "image": "i"});
-    full_container.as_object_mut().unwrap().extend(container.as_object().unwrap().clone());
+    full_container
+        .as_object_mut()
+        .unwrap()
+        .extend(container.as_object().unwrap().clone());
     json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": name},
         "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": {
@@ -54,13 +57,19 @@ pub fn container(deployment: &Value) -> &Value {
 
 /// Returns the `Warning` headers of a response.
 pub fn warnings(response: &TestResponse) -> Vec<String> {
-    response.headers.get_all("warning").iter().map(|value| value.to_str().unwrap().to_owned()).collect()
+    response
+        .headers
+        .get_all("warning")
+        .iter()
+        .map(|value| value.to_str().unwrap().to_owned())
+        .collect()
 }
 
 impl Server {
     /// Server-side apply.
     pub async fn apply(&self, path: &str, manager: &str, configuration: &Value) -> TestResponse {
-        self.patch(&format!("{path}?fieldManager={manager}"), APPLY, configuration).await
+        self.patch(&format!("{path}?fieldManager={manager}"), APPLY, configuration)
+            .await
     }
 
     /// Creates a CRD for `plural` in the group `example.org` and waits until it is served.
@@ -70,10 +79,13 @@ impl Server {
             "metadata": {"name": format!("{plural}.example.org")},
             "spec": {"group": "example.org", "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions},
         });
-        self.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd).await.is(201);
+        self.post("/apis/apiextensions.k8s.io/v1/customresourcedefinitions", &crd)
+            .await
+            .is(201);
         for version in versions.as_array().unwrap() {
             let version = version["name"].as_str().unwrap();
-            self.wait_until(&format!("/apis/example.org/{version}/{plural}"), |list| list["items"].is_array()).await;
+            self.wait_until(&format!("/apis/example.org/{version}/{plural}"), |list| list["items"].is_array())
+                .await;
         }
     }
 }

@@ -35,10 +35,20 @@ async fn create_widgets(server: &Server) {
 /// Sends a request, and checks that its response is long and is generated in short parts.
 async fn assert_streamed(server: &Server, [method, path, accept]: [&str; 3], body: Option<Value>) {
     let content_type = if method == "PATCH" { MERGE } else { "application/json" };
-    let request = Request::builder().method(method).uri(path).header("authorization", "Bearer admin-token");
+    let request = Request::builder()
+        .method(method)
+        .uri(path)
+        .header("authorization", "Bearer admin-token");
     let payload = Payload::from(bytes::Bytes::from(body.map(|body| body.to_string()).unwrap_or_default()));
-    let request = request.header("accept", accept).header("content-type", content_type).body(payload).unwrap();
-    let mut response = server.app.handle(Peer::new(([127, 0, 0, 1], 1).into(), Vec::new()).into(), request).await;
+    let request = request
+        .header("accept", accept)
+        .header("content-type", content_type)
+        .body(payload)
+        .unwrap();
+    let mut response = server
+        .app
+        .handle(Peer::new(([127, 0, 0, 1], 1).into(), Vec::new()).into(), request)
+        .await;
     let case = format!("{method} {path} as {accept}: {}", response.status());
     assert!(response.status().is_success(), "{case}");
     assert_eq!(http_body::Body::size_hint(response.body()).exact(), None, "{case}: the body was encoded whole");
@@ -78,7 +88,10 @@ async fn every_response_with_a_deep_object_is_sent_in_parts() {
         }
     }
     // A watch is never indented.
-    let watch = server.get(&format!("{WIDGETS}?watch=1&timeoutSeconds=1&pretty=true")).await.is(200);
+    let watch = server
+        .get(&format!("{WIDGETS}?watch=1&timeoutSeconds=1&pretty=true"))
+        .await
+        .is(200);
     assert!(watch.body.len() < 200_000);
 }
 
@@ -104,14 +117,23 @@ async fn lists_have_the_bytes_of_their_whole_encoding() {
     let page = format!("{CONFIG_MAPS}?limit=1");
     let empty = format!("{CONFIG_MAPS}?labelSelector=none");
     let get = async |path: &str, accept: String| {
-        server.call_with("GET", path, &[("accept", &accept)], None::<&str>).await.is(200).body
+        server
+            .call_with("GET", path, &[("accept", &accept)], None::<&str>)
+            .await
+            .is(200)
+            .body
     };
     // The rows of ClusterRoles have no age, which could change between two requests.
     let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles?limit=3";
-    let objects = [WIDGETS, CONFIG_MAPS, &page, &empty].into_iter().flat_map(|path| [(path, ""), (path, METADATA)]);
+    let objects = [WIDGETS, CONFIG_MAPS, &page, &empty]
+        .into_iter()
+        .flat_map(|path| [(path, ""), (path, METADATA)]);
     for (path, view) in objects.chain([(roles, TABLE), (&*empty, TABLE)]) {
         // Pin the revision, which a controller's write could advance.
-        let revision = server.get(path).await.json()["metadata"]["resourceVersion"].as_str().unwrap().to_owned();
+        let revision = server.get(path).await.json()["metadata"]["resourceVersion"]
+            .as_str()
+            .unwrap()
+            .to_owned();
         let separator = if path.contains('?') { '&' } else { '?' };
         let path = format!("{path}{separator}resourceVersion={revision}&resourceVersionMatch=Exact");
         let compact = get(&path, format!("application/json{view}")).await;

@@ -32,7 +32,11 @@ const WATCHES: usize = 18;
 type Connection = SendRequest<Empty<Bytes>>;
 
 fn sharing(pki: &Pki, secure_port: u16) -> Config {
-    let mut config = Config { secure_port, advertise_address: Some([10, 1, 0, 1].into()), ..config(pki) };
+    let mut config = Config {
+        secure_port,
+        advertise_address: Some([10, 1, 0, 1].into()),
+        ..config(pki)
+    };
     config.serving.permit_port_sharing = true;
     config
 }
@@ -46,7 +50,10 @@ async fn connect(pki: &Pki, address: SocketAddr) -> Connection {
 
 /// Starts a watch, or returns `None` after a GOAWAY.
 async fn watch(mut connection: Connection) -> Option<Incoming> {
-    let response = connection.send_request(http::Request::get(WATCH).body(Empty::new()).unwrap()).await.ok()?;
+    let response = connection
+        .send_request(http::Request::get(WATCH).body(Empty::new()).unwrap())
+        .await
+        .ok()?;
     assert_eq!(response.status(), 200);
     Some(response.into_body())
 }
@@ -74,7 +81,12 @@ async fn one_watch_of_a_connection_ends_after_its_goaway_and_before_the_others()
     tokio::time::resume();
     drop(release);
 
-    let bodies = others.collect::<Vec<_>>().await.into_iter().chain([first]).map(|body| body.unwrap().to_bytes());
+    let bodies = others
+        .collect::<Vec<_>>()
+        .await
+        .into_iter()
+        .chain([first])
+        .map(|body| body.unwrap().to_bytes());
     assert_eq!(bodies.filter(|body| body.starts_with(br#"{"type":"BOOKMARK""#)).count(), WATCHES);
     running.task.await.unwrap().unwrap();
 }
@@ -122,7 +134,10 @@ async fn a_stale_front_end_ends_its_watches_and_refuses_new_ones_until_it_is_cur
 async fn a_takeover_fails_no_health_check_and_keeps_the_registration() {
     let pki = Pki::new();
     let store = Store::memory();
-    let other = Config { advertise_address: Some([10, 1, 0, 2].into()), ..Config::default() };
+    let other = Config {
+        advertise_address: Some([10, 1, 0, 2].into()),
+        ..Config::default()
+    };
     let other = Server::on_store(other, store.clone());
     let old = start_on(sharing(&pki, 0), store.clone()).await;
     let address = old.address;
@@ -142,7 +157,11 @@ async fn a_takeover_fails_no_health_check_and_keeps_the_registration() {
 
     assert!(bootstrap::is_another_ready(&other.app, 6443).await);
     bootstrap::run(other.app.clone(), 6443).await;
-    let endpoints = other.get("/api/v1/namespaces/default/endpoints/kubernetes").await.is(200).json();
+    let endpoints = other
+        .get("/api/v1/namespaces/default/endpoints/kubernetes")
+        .await
+        .is(200)
+        .json();
     assert_eq!(endpoints["subsets"][0]["addresses"][0]["ip"], "10.1.0.1");
     stop(takeover.await.unwrap()).await;
 }
@@ -161,7 +180,10 @@ async fn only_a_running_front_end_at_another_address_can_take_clients() {
 fn client_hello(pki: &Pki) -> Vec<u8> {
     let config = Arc::new(pki.client_config(TLS12_AND_13));
     let mut hello = Vec::new();
-    rustls::ClientConnection::new(config, "localhost".try_into().unwrap()).unwrap().write_tls(&mut hello).unwrap();
+    rustls::ClientConnection::new(config, "localhost".try_into().unwrap())
+        .unwrap()
+        .write_tls(&mut hello)
+        .unwrap();
     hello
 }
 

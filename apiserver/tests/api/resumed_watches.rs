@@ -13,8 +13,14 @@ fn version_of(object: &Value) -> String {
 }
 
 async fn events_after(server: &Server, path: &str, version: &str) -> Vec<Value> {
-    let response = server.get(&format!("{path}?watch=1&timeoutSeconds=1&resourceVersion={version}")).await.is(200);
-    serde_json::Deserializer::from_slice(&response.body).into_iter().map(Result::unwrap).collect()
+    let response = server
+        .get(&format!("{path}?watch=1&timeoutSeconds=1&resourceVersion={version}"))
+        .await
+        .is(200);
+    serde_json::Deserializer::from_slice(&response.body)
+        .into_iter()
+        .map(Result::unwrap)
+        .collect()
 }
 
 /// Checks that there are `count` events after `version`, and resumes after each. Returns them.
@@ -33,7 +39,10 @@ async fn an_object_that_charges_several_quotas() {
     let quotas = format!("{CORE}/resourcequotas");
     for name in ["a", "b", "c"] {
         let hard = json!({"configmaps": "10"});
-        server.post(&quotas, &json!({"metadata": {"name": name}, "spec": {"hard": hard}})).await.is(201);
+        server
+            .post(&quotas, &json!({"metadata": {"name": name}, "spec": {"hard": hard}}))
+            .await
+            .is(201);
         let status = json!({"status": {"hard": hard, "used": {"configmaps": "0"}}});
         server.patch(&format!("{quotas}/{name}/status"), MERGE, &status).await.is(200);
     }
@@ -51,7 +60,11 @@ async fn a_service_that_takes_and_releases_two_addresses() {
     let before = version_of(&server.get(ADDRESSES).await.json());
     let services = format!("{CORE}/services");
     let spec = json!({"type": "NodePort", "ipFamilyPolicy": "RequireDualStack", "ports": [{"port": 80}]});
-    let created = server.post(&services, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(201).json();
+    let created = server
+        .post(&services, &json!({"metadata": {"name": "a"}, "spec": spec}))
+        .await
+        .is(201)
+        .json();
     let deleted = server.delete(&format!("{services}/a")).await.is(200).json();
     assert_resumable(&server, ADDRESSES, &before, 4).await;
     let events = assert_resumable(&server, &services, &before, 2).await;

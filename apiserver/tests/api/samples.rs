@@ -37,10 +37,17 @@ impl Sample {
 
 /// Returns a configuration that serves every kind and version of its release.
 pub fn serving_every_kind() -> Config {
-    let gates = GROUP_VERSIONS.iter().flat_map(|version| version.kinds).filter_map(|descriptor| descriptor.gate);
+    let gates = GROUP_VERSIONS
+        .iter()
+        .flat_map(|version| version.kinds)
+        .filter_map(|descriptor| descriptor.gate);
     let with_requirements = gates.flat_map(|gate| gate.requires().iter().copied().chain([gate]));
     let feature_gates = with_requirements.map(|gate| format!("{gate}=true")).collect();
-    Config { feature_gates, runtime_config: vec!["api/all=true".to_owned()], ..without_service_accounts() }
+    Config {
+        feature_gates,
+        runtime_config: vec!["api/all=true".to_owned()],
+        ..without_service_accounts()
+    }
 }
 
 /// Returns the stored kinds that are available under `features`, each with a valid object.
@@ -49,10 +56,16 @@ pub fn stored_kinds(features: Features) -> Vec<(Arc<Kind>, Value)> {
     let samples = samples();
     let with_sample = |kind: &Arc<Kind>| {
         let name = (kind.api_version.as_str(), kind.descriptor.kind);
-        let sample = samples.iter().find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name);
+        let sample = samples
+            .iter()
+            .find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name);
         (kind.clone(), sample.unwrap_or_else(|| panic!("{name:?} has no sample")).object.clone())
     };
-    registry.iter().filter(|kind| kind.descriptor.is_stored()).map(with_sample).collect()
+    registry
+        .iter()
+        .filter(|kind| kind.descriptor.is_stored())
+        .map(with_sample)
+        .collect()
 }
 
 pub fn samples() -> Vec<Sample> {
@@ -69,7 +82,15 @@ pub fn samples() -> Vec<Sample> {
             steps.push(scenario["steps"].as_array().unwrap().iter().find(created).unwrap().clone());
         }
     }
-    steps.extend(yaml::to_json(MORE_SAMPLES.as_bytes()).unwrap().value.as_array().unwrap().iter().cloned());
+    steps.extend(
+        yaml::to_json(MORE_SAMPLES.as_bytes())
+            .unwrap()
+            .value
+            .as_array()
+            .unwrap()
+            .iter()
+            .cloned(),
+    );
     let concrete =
         |step: Value| -> Value { serde_json::from_str(&step.to_string().replace("{ns}", "default")).unwrap() };
     let sample = |step: Value| Sample {
@@ -86,7 +107,9 @@ fn in_other_versions(samples: &[Sample]) -> Vec<Sample> {
     let registry = Registry::builtin().unwrap();
     let sample_of = |kind: &Kind| {
         let name = (kind.api_version.as_str(), kind.descriptor.kind);
-        samples.iter().find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name)
+        samples
+            .iter()
+            .find(|sample| (sample.text("apiVersion"), sample.text("kind")) == name)
     };
     let convert = |kind: &Arc<Kind>| {
         let mut versions = registry.iter().filter(|other| other.storage_prefix == kind.storage_prefix);
@@ -94,10 +117,20 @@ fn in_other_versions(samples: &[Sample]) -> Vec<Sample> {
         let mut object = sample.object.clone();
         kind.convert_for_field_manager(other, &mut object);
         // All versions share one namespace of names.
-        if let Some(name) = object["metadata"]["name"].as_str().filter(|name| name.parse::<IpAddr>().is_err()) {
+        if let Some(name) = object["metadata"]["name"]
+            .as_str()
+            .filter(|name| name.parse::<IpAddr>().is_err())
+        {
             object["metadata"]["name"] = format!("{name}-{}", kind.descriptor.version).into();
         }
-        Some(Sample { collection: sample.collection.replace(&other.api_version, &kind.api_version), object })
+        Some(Sample {
+            collection: sample.collection.replace(&other.api_version, &kind.api_version),
+            object,
+        })
     };
-    registry.iter().filter(|kind| sample_of(kind).is_none()).filter_map(convert).collect()
+    registry
+        .iter()
+        .filter(|kind| sample_of(kind).is_none())
+        .filter_map(convert)
+        .collect()
 }

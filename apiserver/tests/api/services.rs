@@ -34,7 +34,11 @@ async fn an_external_name_has_no_internal_traffic_policy() {
     let service = |policy: &str| json!({"metadata": {"name": "a"}, "spec": spec(policy)});
     server.post(SERVICES, &service("Other")).await.is(422);
     let created = server.post(SERVICES, &service("Cluster")).await.is(201).json();
-    let patched = server.patch(&format!("{SERVICES}/a"), MERGE, &service("Local")).await.is(200).json();
+    let patched = server
+        .patch(&format!("{SERVICES}/a"), MERGE, &service("Local"))
+        .await
+        .is(200)
+        .json();
     assert_eq!([&created, &patched].map(|service| service["spec"].get("internalTrafficPolicy")), [None, None]);
 }
 
@@ -63,13 +67,23 @@ async fn node_ports_follow_the_type() {
     assert!((30000..=32767).contains(&port));
     let mut taken = service("b", "NodePort");
     taken["spec"]["ports"][0]["nodePort"] = json!(port);
-    assert!(server.post(SERVICES, &taken).await.is(422).message().contains("provided port is already allocated"));
+    assert!(
+        server
+            .post(SERVICES, &taken)
+            .await
+            .is(422)
+            .message()
+            .contains("provided port is already allocated")
+    );
     let path = format!("{SERVICES}/a");
     // An update that omits the node port keeps it.
     let kept = server.put(&path, &service("a", "NodePort")).await.is(200).json();
     assert_eq!(kept["spec"]["ports"][0]["nodePort"], port);
     assert_eq!(kept["spec"]["clusterIP"], created["spec"]["clusterIP"]);
-    server.patch(&path, MERGE, &json!({"spec": {"type": "ClusterIP"}})).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"spec": {"type": "ClusterIP"}}))
+        .await
+        .is(200);
     server.post(SERVICES, &taken).await.is(201);
 }
 
@@ -83,9 +97,17 @@ async fn conditions_outlive_the_load_balancer() {
         json!({"type": "Ready", "status": "True", "reason": "R", "message": "", "lastTransitionTime": time});
     let status = json!({"status": {"loadBalancer": {"ingress": [{"ip": "192.0.2.1"}]}, "conditions": [condition]}});
     server.patch(&format!("{path}/status"), MERGE, &status).await.is(200);
-    let changed = server.patch(&path, MERGE, &json!({"spec": {"type": "ClusterIP"}})).await.is(200).json();
+    let changed = server
+        .patch(&path, MERGE, &json!({"spec": {"type": "ClusterIP"}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(changed["status"], json!({"loadBalancer": {}, "conditions": [condition]}));
-    let labelled = server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200).json();
+    let labelled = server
+        .patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(labelled["status"], changed["status"]);
 }
 
@@ -96,7 +118,9 @@ async fn a_dropped_traffic_policy_can_be_applied_again() {
     service["spec"]["externalName"] = "a.example".into();
     service["spec"]["internalTrafficPolicy"] = "Cluster".into();
     server.post(SERVICES, &service).await.is(201);
-    let applied = server.patch(&format!("{SERVICES}/a?fieldManager=b"), "application/apply-patch+yaml", &service).await;
+    let applied = server
+        .patch(&format!("{SERVICES}/a?fieldManager=b"), "application/apply-patch+yaml", &service)
+        .await;
     assert_eq!(applied.is(200).json()["spec"].get("internalTrafficPolicy"), None);
 }
 
@@ -129,7 +153,10 @@ async fn the_generated_name_of_an_ip_address_has_no_suffix() {
 
 #[tokio::test]
 async fn full_range_is_reported() {
-    let config = Config { service_cluster_ip_range: vec!["10.9.0.0/29".to_owned()], ..Config::default() };
+    let config = Config {
+        service_cluster_ip_range: vec!["10.9.0.0/29".to_owned()],
+        ..Config::default()
+    };
     let server = Server::with_config(config).await;
     // Of eight addresses, the network, broadcast and `kubernetes` Service addresses leave five.
     for i in 0..5 {
@@ -150,7 +177,12 @@ const ADDRESSES: &str = "/apis/networking.k8s.io/v1/ipaddresses";
 
 async fn allocated_addresses(server: &Server) -> Vec<String> {
     let list = server.get(ADDRESSES).await.is(200).json();
-    list["items"].as_array().unwrap().iter().map(|a| a["metadata"]["name"].as_str().unwrap().to_owned()).collect()
+    list["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|a| a["metadata"]["name"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 #[tokio::test]
@@ -163,14 +195,29 @@ async fn second_family_follows_the_ip_family_policy() {
     let policy = |policy: &str| json!({"spec": {"ipFamilyPolicy": policy}});
     let dual = server.patch(&path, MERGE, &policy("PreferDualStack")).await.is(200).json();
     assert_eq!(dual["spec"]["clusterIPs"][0], created["spec"]["clusterIP"]);
-    assert!(allocated_addresses(&server).await.contains(&dual["spec"]["clusterIPs"][1].as_str().unwrap().to_owned()));
+    assert!(
+        allocated_addresses(&server)
+            .await
+            .contains(&dual["spec"]["clusterIPs"][1].as_str().unwrap().to_owned())
+    );
     let changed = json!({"spec": {"clusterIPs": [dual["spec"]["clusterIP"], "fd00:9::77"]}});
-    assert!(server.patch(&path, MERGE, &changed).await.is(422).message().contains("may not change once set"));
+    assert!(
+        server
+            .patch(&path, MERGE, &changed)
+            .await
+            .is(422)
+            .message()
+            .contains("may not change once set")
+    );
     let single = server.patch(&path, MERGE, &policy("SingleStack")).await.is(200).json();
     assert_eq!(single["spec"]["clusterIPs"], created["spec"]["clusterIPs"]);
     assert_eq!(allocated_addresses(&server).await.len(), 2);
     let external = json!({"spec": {"type": "ExternalName", "externalName": "example.com"}});
-    assert!(server.patch(&path, MERGE, &external).await.is(200).json()["spec"].get("clusterIP").is_none());
+    assert!(
+        server.patch(&path, MERGE, &external).await.is(200).json()["spec"]
+            .get("clusterIP")
+            .is_none()
+    );
     assert_eq!(allocated_addresses(&server).await, ["10.9.0.1"]);
 }
 
@@ -178,13 +225,21 @@ async fn second_family_follows_the_ip_family_policy() {
 async fn dry_run_allocates_nothing() {
     let server = Server::start().await;
     for kind in ["ClusterIP", "NodePort", "LoadBalancer"] {
-        let dry_run = server.post(&format!("{SERVICES}?dryRun=All"), &service("a", kind)).await.is(201).json();
+        let dry_run = server
+            .post(&format!("{SERVICES}?dryRun=All"), &service("a", kind))
+            .await
+            .is(201)
+            .json();
         assert_eq!(dry_run["spec"]["clusterIP"], "10.0.0.0");
     }
     server.post(SERVICES, &service("a", "ClusterIP")).await.is(201);
     let held = allocated_addresses(&server).await;
     let node_port = json!({"spec": {"type": "NodePort"}});
-    let dry_run = server.patch(&format!("{SERVICES}/a?dryRun=All"), MERGE, &node_port).await.is(200).json();
+    let dry_run = server
+        .patch(&format!("{SERVICES}/a?dryRun=All"), MERGE, &node_port)
+        .await
+        .is(200)
+        .json();
     assert_eq!(dry_run["spec"]["ports"][0]["nodePort"], 32769);
     server.delete(&format!("{SERVICES}/a?dryRun=All")).await.is(200);
     assert_eq!(allocated_addresses(&server).await, held);
@@ -209,14 +264,23 @@ async fn health_check_node_port_is_allocated_and_released() {
     other["spec"]["ports"][0]["nodePort"] = port.clone();
     server.post(SERVICES, &other).await.is(422);
     let path = format!("{SERVICES}/a");
-    server.patch(&path, MERGE, &json!({"spec": {"healthCheckNodePort": 31999}})).await.is(422);
-    server.patch(&path, MERGE, &json!({"spec": {"externalTrafficPolicy": "Cluster"}})).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"spec": {"healthCheckNodePort": 31999}}))
+        .await
+        .is(422);
+    server
+        .patch(&path, MERGE, &json!({"spec": {"externalTrafficPolicy": "Cluster"}}))
+        .await
+        .is(200);
     server.post(SERVICES, &other).await.is(201);
 }
 
 #[tokio::test]
 async fn another_range_is_used_when_the_first_is_full() {
-    let config = Config { service_cluster_ip_range: vec!["10.9.0.0/29".to_owned()], ..Config::default() };
+    let config = Config {
+        service_cluster_ip_range: vec!["10.9.0.0/29".to_owned()],
+        ..Config::default()
+    };
     let server = Server::with_config(Config { leader_elect: false, ..config }).await;
     for i in 0..5 {
         server.post(SERVICES, &service(&format!("s{i}"), "ClusterIP")).await.is(201);
@@ -229,7 +293,12 @@ async fn another_range_is_used_when_the_first_is_full() {
     server.post(CIDRS, &extra).await.is(201);
     let controllers = server.run_controllers("service-cidr-controller");
     let path = format!("{CIDRS}/extra");
-    let condition = |cidr: &Value| cidr["status"]["conditions"][0]["status"].as_str().unwrap_or_default().to_owned();
+    let condition = |cidr: &Value| {
+        cidr["status"]["conditions"][0]["status"]
+            .as_str()
+            .unwrap_or_default()
+            .to_owned()
+    };
     server.wait_until(&path, |cidr| condition(cidr) == "True").await;
     let more = server.post(SERVICES, &service("more", "ClusterIP")).await.is(201).json();
     assert!(more["spec"]["clusterIP"].as_str().unwrap().starts_with("10.10.0."));
@@ -286,7 +355,9 @@ async fn ranges_that_do_not_suit_the_stored_objects_get_events() {
 
     for reason in ["KubernetesDefaultServiceCIDRInconsistent", "ClusterIPOutOfRange", "PortOutOfRange"] {
         let path = format!("/api/v1/events?fieldSelector=reason%3D{reason}");
-        first.wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == 1)).await;
+        first
+            .wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == 1))
+            .await;
     }
     restarted.app.drain.cancel();
     check.await.unwrap();
@@ -315,9 +386,13 @@ async fn stale_ip_addresses_are_deleted_with_an_event() {
 
     for (reason, count) in [("IPAddressNotAllocated", 2), ("IPAddressWrongReference", 1)] {
         let path = format!("/api/v1/events?fieldSelector=reason%3D{reason}");
-        server.wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == count)).await;
+        server
+            .wait_until(&path, |events| events["items"].as_array().is_some_and(|items| items.len() == count))
+            .await;
     }
-    server.wait_until(&format!("{ADDRESSES}/{used}"), |address| address["spec"]["parentRef"]["name"] == "a").await;
+    server
+        .wait_until(&format!("{ADDRESSES}/{used}"), |address| address["spec"]["parentRef"]["name"] == "a")
+        .await;
     server.get(&format!("{ADDRESSES}/192.0.2.1")).await.is(200);
     server.get(&format!("{ADDRESSES}/192.0.2.3")).await.is(404);
     server.app.drain.cancel();

@@ -40,7 +40,10 @@ fn serving(pki: &Pki, serving: ServingOptions) -> Config {
 }
 
 pub fn without_http2_dos_mitigation(config: Config) -> Config {
-    Config { feature_gates: vec!["UnauthenticatedHTTP2DOSMitigation=false".to_owned()], ..config }
+    Config {
+        feature_gates: vec!["UnauthenticatedHTTP2DOSMitigation=false".to_owned()],
+        ..config
+    }
 }
 
 pub async fn stop(running: RunningServer) {
@@ -52,7 +55,10 @@ pub async fn stop(running: RunningServer) {
 async fn only_configured_cipher_suites_are_negotiated() {
     let pki = Pki::new();
     let suite = "TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256";
-    let options = ServingOptions { tls_cipher_suites: vec![suite.to_owned()], ..ServingOptions::default() };
+    let options = ServingOptions {
+        tls_cipher_suites: vec![suite.to_owned()],
+        ..ServingOptions::default()
+    };
     let running = start_with(serving(&pki, options)).await;
     let stream = connect(&pki, running.address, "localhost", TLS12, b"h2").await.unwrap();
     let negotiated = stream.get_ref().1.negotiated_cipher_suite().unwrap().suite();
@@ -88,8 +94,10 @@ async fn aes_128_is_chosen_unless_the_client_prefers_chacha() {
     for (cipher_suites, expected) in
         [(vec![AES_256, CHACHA, AES_128], AES_128), (vec![CHACHA, AES_128], CHACHA), (vec![AES_256], AES_256)]
     {
-        let provider =
-            rustls::crypto::CryptoProvider { cipher_suites, ..rustls::crypto::aws_lc_rs::default_provider() };
+        let provider = rustls::crypto::CryptoProvider {
+            cipher_suites,
+            ..rustls::crypto::aws_lc_rs::default_provider()
+        };
         let connector =
             tokio_rustls::TlsConnector::from(Arc::new(pki.client_config_with(provider, &[&rustls::version::TLS13])));
         let socket = TcpStream::connect(running.address).await.unwrap();
@@ -113,15 +121,25 @@ async fn sni_selects_the_certificate() {
     let running = start_with(serving(&pki, options)).await;
     // The client verifies that the certificate matches the name.
     for name in ["localhost", "api.example.com", "own.example.org", "other.example.com"] {
-        connect(&pki, running.address, name, TLS12_AND_13, b"h2").await.unwrap_or_else(|e| panic!("{name}: {e}"));
+        connect(&pki, running.address, name, TLS12_AND_13, b"h2")
+            .await
+            .unwrap_or_else(|e| panic!("{name}: {e}"));
     }
     for name in ["a.b.example.com", "example.org"] {
         assert!(connect(&pki, running.address, name, TLS12_AND_13, b"h2").await.is_err(), "{name}");
     }
     stop(running).await;
 
-    let bad = serving(&pki, ServingOptions { tls_sni_cert_key: vec![pair("absent", "")], ..ServingOptions::default() });
-    let error = run_embedded(bad, Store::memory(), CancellationToken::new(), Box::new(drop)).await.unwrap_err();
+    let bad = serving(
+        &pki,
+        ServingOptions {
+            tls_sni_cert_key: vec![pair("absent", "")],
+            ..ServingOptions::default()
+        },
+    );
+    let error = run_embedded(bad, Store::memory(), CancellationToken::new(), Box::new(drop))
+        .await
+        .unwrap_err();
     assert!(error.to_string().contains("absent.key: No such file"), "{error}");
 }
 
@@ -131,14 +149,17 @@ async fn goaway_chance_closes_connections_gracefully() {
     let options = ServingOptions { goaway_chance: 0.02, ..ServingOptions::default() };
     let running = start_ready(&pki, without_http2_dos_mitigation(serving(&pki, options))).await;
     let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"h2").await.unwrap();
-    let (mut sender, connection) =
-        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+    let (mut sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
+        .await
+        .unwrap();
     let connection = tokio::spawn(connection);
     let mut served = 0;
     // At a 2% chance per request, 10,000 requests without a GOAWAY are practically impossible.
     while served < 10_000 && sender.ready().await.is_ok() {
-        let request =
-            http::Request::builder().uri("https://localhost/version").body(Empty::<bytes::Bytes>::new()).unwrap();
+        let request = http::Request::builder()
+            .uri("https://localhost/version")
+            .body(Empty::<bytes::Bytes>::new())
+            .unwrap();
         // A request that started before the GOAWAY gets a response. A later one is never started.
         let Ok(response) = sender.send_request(request).await else { break };
         assert_eq!(response.status(), 200);
@@ -172,9 +193,14 @@ async fn the_uri_limit_is_as_documented() {
     let pki = Pki::new();
     let running = start_ready(&pki, config(&pki)).await;
     for (length, status) in [(65_534, "HTTP/1.1 200"), (65_535, "HTTP/1.1 414")] {
-        let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+        let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+            .await
+            .unwrap();
         let uri = format!("/version?{}", "x".repeat(length - "/version?".len()));
-        stream.write_all(format!("GET {uri} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes()).await.unwrap();
+        stream
+            .write_all(format!("GET {uri} HTTP/1.1\r\nhost: localhost\r\n\r\n").as_bytes())
+            .await
+            .unwrap();
         stream.flush().await.unwrap();
         let mut response = [0; 12];
         stream.read_exact(&mut response).await.unwrap();
@@ -188,7 +214,9 @@ async fn a_request_may_have_16384_headers() {
     let pki = Pki::new();
     let running = start_ready(&pki, config(&pki)).await;
     for (count, status) in [(16_384, "HTTP/1.1 200"), (16_385, "HTTP/1.1 431")] {
-        let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+        let mut stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+            .await
+            .unwrap();
         let headers = Vec::from_iter((1..count).map(|number| format!("x-{number}: a\r\n"))).concat();
         let request = format!("GET /version HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n");
         stream.write_all(request.as_bytes()).await.unwrap();
@@ -212,7 +240,9 @@ async fn headers_beyond_the_limit_are_431() {
             .body(Empty::<bytes::Bytes>::new())
             .unwrap()
     };
-    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+        .await
+        .unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     assert_eq!(sender.send_request(request()).await.unwrap().status(), 431);
@@ -235,14 +265,19 @@ async fn headers_beyond_the_limit_are_431() {
 async fn a_request_may_have_thousands_of_headers() {
     let pki = Pki::new();
     let running = start_ready(&pki, config(&pki)).await;
-    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+        .await
+        .unwrap();
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let mut request = http::Request::builder().uri("/version").header("host", "localhost");
     for group in 0..2000 {
         request = request.header("x-group", group);
     }
-    let response = sender.send_request(request.body(Empty::<bytes::Bytes>::new()).unwrap()).await.unwrap();
+    let response = sender
+        .send_request(request.body(Empty::<bytes::Bytes>::new()).unwrap())
+        .await
+        .unwrap();
     assert_eq!(response.status(), 200);
     drop((response, sender));
     stop(running).await;
@@ -266,14 +301,22 @@ async fn rejected_request_may_finish_its_body() {
     let pki = Pki::new();
     let running = start_with(without_http2_dos_mitigation(config(&pki))).await;
     let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"h2").await.unwrap();
-    let (mut sender, connection) =
-        hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+    let (mut sender, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
+        .await
+        .unwrap();
     tokio::spawn(connection);
     let post = || {
         let (tx, body) =
             tokio::sync::mpsc::channel::<Result<http_body::Frame<bytes::Bytes>, std::convert::Infallible>>(1);
         let body = http_body_util::StreamBody::new(tokio_stream::wrappers::ReceiverStream::new(body));
-        (tx, http::Request::builder().method("POST").uri("https://localhost/nowhere").body(body).unwrap())
+        (
+            tx,
+            http::Request::builder()
+                .method("POST")
+                .uri("https://localhost/nowhere")
+                .body(body)
+                .unwrap(),
+        )
     };
     let (rest, request) = post();
     let response = sender.send_request(request).await.unwrap();
@@ -296,13 +339,19 @@ async fn draining_server_responds_429_with_retry_after() {
     // A request with an unfinished body keeps the server from exiting.
     let path = "/api/v1/namespaces?watch=true";
     let admin = pki.client("root", "system:masters");
-    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+        .await
+        .unwrap();
     let (mut open, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     let (tx, body) = tokio::sync::mpsc::channel::<Result<http_body::Frame<bytes::Bytes>, std::convert::Infallible>>(1);
     let body = http_body_util::StreamBody::new(tokio_stream::wrappers::ReceiverStream::new(body));
-    let request =
-        http::Request::builder().method("POST").uri("/version").header("host", "localhost").body(body).unwrap();
+    let request = http::Request::builder()
+        .method("POST")
+        .uri("/version")
+        .header("host", "localhost")
+        .body(body)
+        .unwrap();
     let waiting = tokio::spawn(async move { open.send_request(request).await });
     let watch = send(&pki, running.address, true, Some(admin), path).await;
     assert_eq!(watch.status(), 200);

@@ -32,7 +32,10 @@ async fn an_update_of_a_crd_converts_each_object_once() {
     }
     let spec = json!({"type": "object", "properties": {"size": {"type": "integer", "default": 7}}});
     let patch = json!({"spec": {"versions": widget_crd(spec)["spec"]["versions"]}});
-    server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch).await.is(200);
+    server
+        .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch)
+        .await
+        .is(200);
     server.wait_until(WIDGETS, |list| list["items"][2]["spec"]["size"] == 7).await;
     for path in [WIDGETS, &format!("{WIDGETS}/a"), WIDGETS] {
         server.get(path).await.is(200);
@@ -62,7 +65,10 @@ async fn equal_versions_share_one_conversion_that_precedes_the_first_read() {
     versions[0]["storage"] = false.into();
     versions[1]["name"] = "v2".into();
     let patch = json!({"spec": {"versions": versions.to_vec()}});
-    server.patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch).await.is(200);
+    server
+        .patch(&format!("{CRDS}/widgets.example.com"), MERGE, &patch)
+        .await
+        .is(200);
     while count(&server, SLOW_PATH, "conversion").await < 2 {
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
@@ -95,7 +101,10 @@ async fn a_recount_of_a_quota_reads_only_the_pods_that_have_changed() {
     }
     let _controllers = server.run_controllers("resourcequota-controller");
     let quota = format!("{QUOTAS}/q");
-    server.post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"cpu": "99"}}})).await.is(201);
+    server
+        .post(QUOTAS, &json!({"metadata": {"name": "q"}, "spec": {"hard": {"cpu": "99"}}}))
+        .await
+        .is(201);
     let wait_for_usage = async |name: &str, used: &str| {
         server.wait_until(&quota, |quota| quota["status"]["used"][name] == used).await;
     };
@@ -103,13 +112,19 @@ async fn a_recount_of_a_quota_reads_only_the_pods_that_have_changed() {
     let before = count(&server, SLOW_PATH, "quota_usage").await;
     server.delete(&format!("{PODS}/p5")).await.is(200);
     wait_for_usage("cpu", "10").await;
-    server.patch(&format!("{PODS}/p4/status"), MERGE, &json!({"status": {"phase": "Failed"}})).await.is(200);
+    server
+        .patch(&format!("{PODS}/p4/status"), MERGE, &json!({"status": {"phase": "Failed"}}))
+        .await
+        .is(200);
     wait_for_usage("cpu", "6").await;
     // The deleted Pod may have been read once more, while it was terminating.
     let read = count(&server, SLOW_PATH, "quota_usage").await - before;
     assert!(before >= 5 && (1..=2).contains(&read), "{before} {read}");
 
-    server.patch(&quota, MERGE, &json!({"spec": {"hard": {"pods": "9"}}})).await.is(200);
+    server
+        .patch(&quota, MERGE, &json!({"spec": {"hard": {"pods": "9"}}}))
+        .await
+        .is(200);
     wait_for_usage("pods", "3").await;
 }
 
@@ -125,7 +140,9 @@ async fn objects_that_wait_for_finalizers_are_not_deleted_again() {
     held["metadata"]["finalizers"] = json!(["example.com/hold"]);
     server.post(WIDGETS, &held).await.is(201);
     server.delete(&format!("{CRDS}/widgets.example.com")).await.is(200);
-    server.wait_until(&format!("{WIDGETS}/held"), |held| held["metadata"]["deletionTimestamp"].is_string()).await;
+    server
+        .wait_until(&format!("{WIDGETS}/held"), |held| held["metadata"]["deletionTimestamp"].is_string())
+        .await;
     let after_two_checks = async || {
         let checks = async || count(&server, "workqueue_adds_total", r#"name="crd""#).await;
         let first = checks().await;
@@ -149,11 +166,20 @@ async fn a_new_crd_rechecks_only_the_dependents_of_unknown_kinds() {
     let _controllers = server.run_controllers("garbagecollector");
     let owner = server.post(CONFIG_MAPS, &config_map("owner")).await.is(201).json();
     for number in 0..20 {
-        server.post(CONFIG_MAPS, &owned(&format!("kept-{number}"), &[&owner])).await.is(201);
+        server
+            .post(CONFIG_MAPS, &owned(&format!("kept-{number}"), &[&owner]))
+            .await
+            .is(201);
     }
     let absent = |api_version: &str, kind: &str| json!({"apiVersion": api_version, "kind": kind, "metadata": {"name": "absent", "uid": kind}});
-    server.post(CONFIG_MAPS, &owned("of-widget", &[&absent("example.com/v1", "Widget")])).await.is(201);
-    server.post(CONFIG_MAPS, &owned("last", &[&absent("v1", "Secret")])).await.is(201);
+    server
+        .post(CONFIG_MAPS, &owned("of-widget", &[&absent("example.com/v1", "Widget")]))
+        .await
+        .is(201);
+    server
+        .post(CONFIG_MAPS, &owned("last", &[&absent("v1", "Secret")]))
+        .await
+        .is(201);
     server.wait_until_gone(&format!("{CONFIG_MAPS}/last")).await;
 
     let checks = async || count(&server, "workqueue_adds_total", "garbage_collector").await;

@@ -47,11 +47,20 @@ impl Fixture {
         let store = Store::memory();
         let shutdown = CancellationToken::new();
         std::fs::write(pki.path("tokens.csv"), "admin-token,admin,admin,system:masters\n").unwrap();
-        let config = Config { token_auth_file: Some(pki.path("tokens.csv")), request_timeout, ..config(&pki) };
+        let config = Config {
+            token_auth_file: Some(pki.path("tokens.csv")),
+            request_timeout,
+            ..config(&pki)
+        };
         let (address_tx, address_rx) = tokio::sync::oneshot::channel();
         let started = Box::new(move |address| address_tx.send(address).unwrap());
         tokio::spawn(run_embedded(config, store.clone(), shutdown.clone(), started));
-        let fixture = Fixture { pki, store, address: address_rx.await.unwrap(), _shutdown: shutdown.drop_guard() };
+        let fixture = Fixture {
+            pki,
+            store,
+            address: address_rx.await.unwrap(),
+            _shutdown: shutdown.drop_guard(),
+        };
         fixture.rewrite().await;
         fixture
     }
@@ -74,7 +83,10 @@ impl Fixture {
         let mut tls = self.pki.client_config(TLS12_AND_13);
         tls.alpn_protocols = vec![protocol.to_vec()];
         let socket = socket.connect(self.address).await.unwrap();
-        tokio_rustls::TlsConnector::from(Arc::new(tls)).connect("localhost".try_into().unwrap(), socket).await.unwrap()
+        tokio_rustls::TlsConnector::from(Arc::new(tls))
+            .connect("localhost".try_into().unwrap(), socket)
+            .await
+            .unwrap()
     }
 
     /// Sends an HTTP/1.1 request and reads only the status code.
@@ -91,7 +103,9 @@ impl Fixture {
     /// Opens an HTTP/2 connection whose streams stall independently.
     async fn http2(&self) -> Http2 {
         let mut builder = http2::Builder::new(TokioExecutor::new());
-        builder.initial_stream_window_size(64 << 10).initial_connection_window_size(64 << 20);
+        builder
+            .initial_stream_window_size(64 << 10)
+            .initial_connection_window_size(64 << 20);
         let (sender, connection) = builder.handshake(TokioIo::new(self.connect(b"h2").await)).await.unwrap();
         tokio::spawn(connection);
         Http2(sender)
@@ -171,7 +185,11 @@ async fn a_watch_that_is_behind_at_its_timeout_ends_after_a_whole_event() {
         }
     }
     assert!(events.ends_with(b"}\n"));
-    assert!(serde_json::Deserializer::from_slice(&events).into_iter::<Value>().all(|event| event.is_ok()));
+    assert!(
+        serde_json::Deserializer::from_slice(&events)
+            .into_iter::<Value>()
+            .all(|event| event.is_ok())
+    );
 }
 
 #[tokio::test]
@@ -189,8 +207,11 @@ async fn an_early_rejection_keeps_an_http1_connection_or_announces_its_end() {
     stream.flush().await.unwrap();
     let _ = stream.read_to_end(&mut responses).await;
     let responses = String::from_utf8(responses).unwrap();
-    let closes: Vec<_> =
-        responses.split("HTTP/1.1 401").skip(1).map(|text| text.contains("connection: close")).collect();
+    let closes: Vec<_> = responses
+        .split("HTTP/1.1 401")
+        .skip(1)
+        .map(|text| text.contains("connection: close"))
+        .collect();
     assert_eq!(closes, [false, true], "{responses}");
 }
 
@@ -210,8 +231,11 @@ async fn a_body_that_was_read_in_part_ends_an_http1_connection_with_notice() {
     stream.flush().await.unwrap();
     let _ = stream.read_to_end(&mut responses).await;
     let responses = String::from_utf8(responses).unwrap();
-    let ends: Vec<_> =
-        responses.split("HTTP/1.1 ").skip(1).map(|text| (&text[..3], text.contains("connection: close"))).collect();
+    let ends: Vec<_> = responses
+        .split("HTTP/1.1 ")
+        .skip(1)
+        .map(|text| (&text[..3], text.contains("connection: close")))
+        .collect();
     assert_eq!(ends, [("404", false), ("504", true)], "{responses}");
     assert!(responses.contains("Timeout: request did not complete within the allotted timeout"));
 }

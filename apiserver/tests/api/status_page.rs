@@ -14,9 +14,14 @@ async fn the_annotations_of_a_lease_stay_text() {
     for key in [ADDRESS_ANNOTATION, READINESS_ANNOTATION] {
         lease["metadata"]["annotations"][key] = MARKUP.into();
     }
-    server.post("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", &lease).await.is(201);
+    server
+        .post("/apis/coordination.k8s.io/v1/namespaces/kube-system/leases", &lease)
+        .await
+        .is(201);
     let is_listed = |entry: &kuorum_schema::Value| entry["address"] == MARKUP && entry["readiness"] == MARKUP;
-    server.wait_until("/ui/state", |state| state["frontEnds"].as_array().unwrap().iter().any(is_listed)).await;
+    server
+        .wait_until("/ui/state", |state| state["frontEnds"].as_array().unwrap().iter().any(is_listed))
+        .await;
 
     let headers = server.get("/ui/state").await.is(200).headers;
     assert_eq!([&headers["content-type"], &headers["x-content-type-options"]], ["application/json", "nosniff"]);
@@ -46,6 +51,8 @@ async fn the_silence_of_a_front_end_does_not_depend_on_its_clock() {
             let seconds = entry["silentSeconds"].as_i64().unwrap().unsigned_abs();
             entry["name"] == name && (1..=started.elapsed().as_secs()).contains(&seconds)
         };
-        server.wait_until("/ui/state", |state| state["frontEnds"].as_array().unwrap().iter().any(is_counted)).await;
+        server
+            .wait_until("/ui/state", |state| state["frontEnds"].as_array().unwrap().iter().any(is_counted))
+            .await;
     }
 }

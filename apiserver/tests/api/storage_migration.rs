@@ -19,7 +19,9 @@ const BETA_MIGRATIONS: &str = "/apis/storagemigration.k8s.io/v1beta1/storagevers
 /// Creates a migration, and returns its path.
 async fn create(server: &Server, collection: &str, group: &str, resource: &str) -> String {
     let spec = json!({"resource": {"group": group, "resource": resource}});
-    let created = server.post(collection, &json!({"metadata": {"generateName": "m-"}, "spec": spec})).await;
+    let created = server
+        .post(collection, &json!({"metadata": {"generateName": "m-"}, "spec": spec}))
+        .await;
     format!("{collection}/{}", created.is(201).json()["metadata"]["name"].as_str().unwrap())
 }
 
@@ -31,10 +33,13 @@ fn message<'a>(object: &'a Value, state: &str) -> Option<&'a str> {
 
 /// Waits for the end of a migration, and returns the message of its success or failure.
 async fn outcome(server: &Server, path: &str) -> Result<String, String> {
-    let ended =
-        server.wait_until(path, |found| message(found, "Succeeded").or(message(found, "Failed")).is_some()).await;
+    let ended = server
+        .wait_until(path, |found| message(found, "Succeeded").or(message(found, "Failed")).is_some())
+        .await;
     assert_eq!(message(&ended, "Running"), None);
-    message(&ended, "Succeeded").map(str::to_owned).ok_or_else(|| message(&ended, "Failed").unwrap().to_owned())
+    message(&ended, "Succeeded")
+        .map(str::to_owned)
+        .ok_or_else(|| message(&ended, "Failed").unwrap().to_owned())
 }
 
 async fn migrate(server: &Server, group: &str, resource: &str) -> Result<String, String> {
@@ -56,7 +61,10 @@ async fn add_webhook(server: &Server, resource: &str) -> TestServer {
         "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 30,
     });
     let configuration = json!({"metadata": {"name": "validate"}, "webhooks": [webhook]});
-    server.post(&format!("{ADMISSION}/validatingwebhookconfigurations"), &configuration).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/validatingwebhookconfigurations"), &configuration)
+        .await
+        .is(201);
     backend
 }
 
@@ -97,10 +105,15 @@ async fn custom_resources_move_to_the_storage_version_and_the_crd_forgets_the_ol
     second["storage"] = false.into();
     crd["spec"]["versions"].as_array_mut().unwrap().push(second);
     create_crd(&server, &crd).await;
-    server.post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({}))).await.is(201);
+    server
+        .post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({})))
+        .await
+        .is(201);
     let set = |index: u8, value: bool| json!({"op": "add", "path": format!("/spec/versions/{index}/storage"), "value": value});
     let path = format!("{CRDS}/widgets.example.com");
-    let switched = server.patch(&path, "application/json-patch+json", &json!([set(0, false), set(1, true)])).await;
+    let switched = server
+        .patch(&path, "application/json-patch+json", &json!([set(0, false), set(1, true)]))
+        .await;
     assert_eq!(switched.is(200).json()["status"]["storedVersions"], json!(["v1", "v2"]));
 
     // The migration exists before the controller starts, as after a change of the leader.
@@ -118,7 +131,10 @@ async fn a_crd_that_changes_during_its_migration_keeps_its_stored_versions() {
     let server = Server::start().await;
     let controllers = server.run_controllers(CONTROLLER);
     let crd = create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
-    server.post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({}))).await.is(201);
+    server
+        .post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", json!({})))
+        .await
+        .is(201);
     let backend = add_webhook(&server, "widgets").await;
     let migration = create(&server, MIGRATIONS, "example.com", "widgets").await;
     let path = format!("{CRDS}/widgets.example.com");
@@ -182,7 +198,9 @@ async fn the_beta_version_needs_its_gate() {
         server.get(BETA_MIGRATIONS).await.is(if enabled { 200 } else { 404 });
         if enabled {
             let controllers = server.run_controllers(CONTROLLER);
-            outcome(&server, &create(&server, BETA_MIGRATIONS, "", "namespaces").await).await.unwrap();
+            outcome(&server, &create(&server, BETA_MIGRATIONS, "", "namespaces").await)
+                .await
+                .unwrap();
             controllers.stop().await;
         }
     }

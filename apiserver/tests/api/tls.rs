@@ -56,8 +56,9 @@ impl Pki {
     ) -> rustls::ClientConfig {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(self.ca.clone()).unwrap();
-        let builder =
-            rustls::ClientConfig::builder_with_provider(provider.into()).with_protocol_versions(versions).unwrap();
+        let builder = rustls::ClientConfig::builder_with_provider(provider.into())
+            .with_protocol_versions(versions)
+            .unwrap();
         builder.with_root_certificates(roots).with_no_client_auth()
     }
 
@@ -169,8 +170,9 @@ pub async fn send(
         .body(Empty::<bytes::Bytes>::new())
         .unwrap();
     if http2 {
-        let (mut send, connection) =
-            hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await.unwrap();
+        let (mut send, connection) = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream))
+            .await
+            .unwrap();
         tokio::spawn(connection);
         send.send_request(request).await.unwrap()
     } else {
@@ -225,14 +227,24 @@ async fn replaced_cas_are_trusted_and_published() {
         loop {
             let (_, body) = get(&pki, running.address, true, Some(next.client("root", "system:masters")), PATH).await;
             let config_map: kuorum_schema::Value = serde_json::from_str(&body).unwrap();
-            if expected.iter().all(|(key, both)| config_map["data"][*key].as_str() == Some(both)) {
+            if expected
+                .iter()
+                .all(|(key, both)| config_map["data"][*key].as_str() == Some(both))
+            {
                 return;
             }
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(crate::harness::TIMEOUT, published).await.expect("the new CAs are in the ConfigMap");
-    assert_eq!(get(&pki, running.address, true, Some(pki.client("root", "system:masters")), PATH).await.0, 401);
+    tokio::time::timeout(crate::harness::TIMEOUT, published)
+        .await
+        .expect("the new CAs are in the ConfigMap");
+    assert_eq!(
+        get(&pki, running.address, true, Some(pki.client("root", "system:masters")), PATH)
+            .await
+            .0,
+        401
+    );
 }
 
 #[tokio::test]
@@ -250,8 +262,13 @@ async fn a_deleted_extension_trust_config_map_comes_back() {
 async fn a_port_in_use_is_one_clear_error() {
     let pki = Pki::new();
     let taken = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let config = Config { secure_port: taken.local_addr().unwrap().port(), ..config(&pki) };
-    let error = run_embedded(config, Store::memory(), CancellationToken::new(), Box::new(drop)).await.unwrap_err();
+    let config = Config {
+        secure_port: taken.local_addr().unwrap().port(),
+        ..config(&pki)
+    };
+    let error = run_embedded(config, Store::memory(), CancellationToken::new(), Box::new(drop))
+        .await
+        .unwrap_err();
     assert!(error.to_string().starts_with("cannot listen on 127.0.0.1:"), "{error}");
     assert!(error.to_string().ends_with("choose another port with --secure-port"), "{error}");
 }

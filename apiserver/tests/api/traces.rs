@@ -34,7 +34,11 @@ async fn start_server(collector: SocketAddr, rate: u32) -> Server {
     let mut config = without_service_accounts();
     config.observability.tracing_config_file = Some(file.path().to_owned());
     // Bootstrapping would be sampled too, and could fill the queue.
-    if rate == 0 { Server::with_config(config).await } else { Server::unbootstrapped(config) }
+    if rate == 0 {
+        Server::with_config(config).await
+    } else {
+        Server::unbootstrapped(config)
+    }
 }
 
 /// Sends a request as part of a sampled trace. It is a POST if it has a body.
@@ -43,7 +47,9 @@ async fn send(server: &Server, token: &str, path: &str, body: Option<kuorum_sche
     let parent = format!("00-{TRACE}-{CLIENT_SPAN}-01");
     let headers = [("authorization", &*bearer), ("traceparent", &*parent), ("content-type", "application/json")];
     let method = if body.is_some() { "POST" } else { "GET" };
-    server.call_with(method, path, &headers, body.map(|body| body.to_string())).await
+    server
+        .call_with(method, path, &headers, body.map(|body| body.to_string()))
+        .await
 }
 
 /// Shuts tracing down, and returns all spans in the order in which they ended.
@@ -53,11 +59,19 @@ async fn flush(server: &Server, collector: &Collector) -> Vec<Span> {
     for resource in received.iter().map(|spans| spans.resource.as_ref().unwrap()) {
         assert_eq!(attribute(&resource.attributes, "service.name"), "apiserver");
     }
-    received.into_iter().flat_map(|resource| resource.scope_spans).flat_map(|scope| scope.spans).collect()
+    received
+        .into_iter()
+        .flat_map(|resource| resource.scope_spans)
+        .flat_map(|scope| scope.spans)
+        .collect()
 }
 
 fn attribute(attributes: &[KeyValue], key: &str) -> String {
-    match attributes.iter().find(|pair| pair.key == key).and_then(|pair| pair.value.clone()?.value) {
+    match attributes
+        .iter()
+        .find(|pair| pair.key == key)
+        .and_then(|pair| pair.value.clone()?.value)
+    {
         Some(Value::StringValue(text)) => text,
         Some(Value::IntValue(number)) => number.to_string(),
         _ => String::new(),
@@ -69,7 +83,10 @@ fn hex(id: &[u8]) -> String {
 }
 
 fn named<'a>(spans: &'a [Span], name: &str) -> &'a Span {
-    spans.iter().find(|span| span.name == name).unwrap_or_else(|| panic!("no span {name} in {spans:?}"))
+    spans
+        .iter()
+        .find(|span| span.name == name)
+        .unwrap_or_else(|| panic!("no span {name} in {spans:?}"))
 }
 
 fn has_failed(span: &Span) -> bool {
@@ -77,7 +94,10 @@ fn has_failed(span: &Span) -> bool {
 }
 
 fn last_traceparent(backend: &TestServer) -> String {
-    backend.responses.requests().pop().unwrap().headers["traceparent"].to_str().unwrap().to_owned()
+    backend.responses.requests().pop().unwrap().headers["traceparent"]
+        .to_str()
+        .unwrap()
+        .to_owned()
 }
 
 fn client_config(backend: &TestServer, path: &str) -> kuorum_schema::Value {
@@ -97,7 +117,10 @@ async fn start_webhook(server: &Server) -> TestServer {
     });
     let configuration = json!({"metadata": {"name": "check"}, "webhooks": [webhook]});
     for phase in ["mutating", "validating"] {
-        server.post(&format!("{ADMISSION}/{phase}webhookconfigurations"), &configuration).await.is(201);
+        server
+            .post(&format!("{ADMISSION}/{phase}webhookconfigurations"), &configuration)
+            .await
+            .is(201);
     }
     backend
 }
@@ -148,7 +171,9 @@ async fn a_failed_conversion_fails_its_span_and_that_of_the_request() {
     crd["spec"]["conversion"] = json!({"strategy": "Webhook", "webhook": webhook});
     create_crd(&server, &crd).await;
     let widget = json!({"apiVersion": "example.com/v1beta1", "kind": "Widget", "metadata": {"name": "a"}});
-    send(&server, ADMIN, "/apis/example.com/v1beta1/namespaces/default/widgets", Some(widget)).await.is(500);
+    send(&server, ADMIN, "/apis/example.com/v1beta1/namespaces/default/widgets", Some(widget))
+        .await
+        .is(500);
 
     let spans = flush(&server, &collector).await;
     let call = spans.iter().rfind(|span| span.name == "Call conversion webhook").unwrap();
@@ -198,7 +223,9 @@ async fn the_trace_of_an_untrusted_client_is_only_linked() {
         let request = named(&spans, name);
         assert!(hex(&request.trace_id) != TRACE && request.parent_span_id.is_empty(), "{request:?}");
         assert_eq!(hex(&request.links[0].trace_id), TRACE);
-        let failed = spans.iter().filter(|span| span.trace_id == request.trace_id && has_failed(span));
+        let failed = spans
+            .iter()
+            .filter(|span| span.trace_id == request.trace_id && has_failed(span));
         assert_eq!(failed.map(|span| span.name.as_str()).collect::<Vec<_>>(), [step]);
     }
 }
@@ -208,9 +235,15 @@ async fn spans_hold_neither_secrets_nor_long_texts() {
     let collector = Collector::start().await;
     let server = start_server(collector.address, 0).await;
     let invalid = json!({"metadata": {"name": "a"}, "stringData": {"hunter2 ": "hunter2"}});
-    send(&server, ADMIN, "/api/v1/namespaces/default/secrets?password=hunter2", Some(invalid)).await.is(422);
-    send(&server, ADMIN, "/api/v1/namespaces/default/pods/a/proxy/login/hunter2/", None).await.is(404);
-    send(&server, ADMIN, &format!("/api/v1/{}", "x".repeat(10_000)), None).await.is(404);
+    send(&server, ADMIN, "/api/v1/namespaces/default/secrets?password=hunter2", Some(invalid))
+        .await
+        .is(422);
+    send(&server, ADMIN, "/api/v1/namespaces/default/pods/a/proxy/login/hunter2/", None)
+        .await
+        .is(404);
+    send(&server, ADMIN, &format!("/api/v1/{}", "x".repeat(10_000)), None)
+        .await
+        .is(404);
 
     let spans = flush(&server, &collector).await;
     let proxy = named(&spans, "GET /api/v1/namespaces/{:namespace}/pods/{:name}/proxy");

@@ -30,7 +30,10 @@ fn bundle(name: &str, signer: &str, text: &str) -> Value {
 pub async fn grant(server: &Server, name: &str, user: &str, mut rule: Value) {
     const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
     rule["apiGroups"] = json!(["certificates.k8s.io"]);
-    server.post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": name}, "rules": [rule]})).await.is(201);
+    server
+        .post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": name}, "rules": [rule]}))
+        .await
+        .is(201);
     let binding = json!({
         "metadata": {"name": name}, "roleRef": {"kind": "ClusterRole", "name": name},
         "subjects": [{"kind": "User", "name": user}],
@@ -48,7 +51,12 @@ pub async fn as_user(server: &Server, user: &str, method: &str, path: &str, body
 pub async fn rows(server: &Server, path: &str) -> Vec<Value> {
     let accept = [("accept", "application/json;as=Table;g=meta.k8s.io;v=v1")];
     let table = server.call_with("GET", path, &accept, None::<String>).await.is(200).json();
-    table["rows"].as_array().unwrap().iter().map(|row| row["cells"].clone()).collect()
+    table["rows"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|row| row["cells"].clone())
+        .collect()
 }
 
 #[tokio::test]
@@ -69,7 +77,10 @@ async fn a_bundle_has_distinct_ca_certificates() {
         assert!(message.ends_with(expected), "{message}");
     }
     let damaged = one.replacen('\n', "\n!\n", 1);
-    server.post(BUNDLES, &bundle("roots", "", &format!("# old\n{one}{damaged}\n# new\n{other}"))).await.is(201);
+    server
+        .post(BUNDLES, &bundle("roots", "", &format!("# old\n{one}{damaged}\n# new\n{other}")))
+        .await
+        .is(201);
     let change = |text: &str| json!({"spec": {"trustBundle": text}});
     server.patch(&format!("{BUNDLES}/roots"), MERGE, &change("")).await.is(422);
     server.patch(&format!("{BUNDLES}/roots"), MERGE, &change(&other)).await.is(200);
@@ -88,10 +99,17 @@ async fn a_bundle_is_named_after_its_signer() {
         let message = server.post(BUNDLES, &bundle(name, signer, &ca)).await.is(422).message();
         assert!(message.contains(expected), "{message}");
     }
-    server.post(BUNDLES, &bundle("example.com:a:roots", "example.com/a", &ca)).await.is(201);
+    server
+        .post(BUNDLES, &bundle("example.com:a:roots", "example.com/a", &ca))
+        .await
+        .is(201);
     server.post(BUNDLES, &bundle("roots", "", &ca)).await.is(201);
     let unsigned = json!({"spec": {"signerName": null}});
-    let message = server.patch(&format!("{BUNDLES}/example.com:a:roots"), MERGE, &unsigned).await.is(422).message();
+    let message = server
+        .patch(&format!("{BUNDLES}/example.com:a:roots"), MERGE, &unsigned)
+        .await
+        .is(422)
+        .message();
     assert!(message.contains(r#"spec.signerName: Invalid value: "": field is immutable"#), "{message}");
 
     let signed = json!(["example.com:a:roots", "example.com/a"]);
@@ -114,14 +132,18 @@ async fn writing_the_bundle_of_a_signer_needs_attest() {
     assert!(message.ends_with(r#"user not permitted to attest for signerName "example.com/a""#), "{message}");
     eve("PATCH", &path, &replacement).await.is(403);
     // The garbage collector and the storage version migrator write bundles without changing them.
-    eve("PATCH", &path, &json!({"metadata": {"finalizers": ["example.com/keep"]}})).await.is(200);
+    eve("PATCH", &path, &json!({"metadata": {"finalizers": ["example.com/keep"]}}))
+        .await
+        .is(200);
 
     let attest = json!({"verbs": ["attest"], "resources": ["signers"], "resourceNames": ["example.com/*"]});
     grant(&server, "attest", "eve", attest).await;
     eve("POST", BUNDLES, &signed("new")).await.is(201);
     eve("PATCH", &path, &replacement).await.is(200);
 
-    as_user(&server, "system:serviceaccount:default:any", "GET", BUNDLES, None).await.is(200);
+    as_user(&server, "system:serviceaccount:default:any", "GET", BUNDLES, None)
+        .await
+        .is(200);
     as_kubelet(&server, "GET", BUNDLES, None).await.is(200);
     as_user(&server, "eve", "GET", BUNDLES, None).await.is(403);
 }
@@ -160,7 +182,10 @@ async fn a_projection_selects_by_name_or_by_signer() {
         (json!({"path": "/ca", "name": "a"}), "must be a relative path"),
         (json!({"name": "a"}), "clusterTrustBundle.path: Required value"),
     ] {
-        let message = project(&server, json!([{"clusterTrustBundle": source}])).await.is(422).message();
+        let message = project(&server, json!([{"clusterTrustBundle": source}]))
+            .await
+            .is(422)
+            .message();
         assert!(message.contains(expected), "{expected}: {message}");
     }
 }
@@ -171,8 +196,11 @@ async fn a_projection_is_dropped_while_a_gate_is_off() {
     for (gates, is_kept, bundles) in
         [("", true, 200), ("ClusterTrustBundleProjection=false", false, 200), ("ClusterTrustBundle=false", false, 404)]
     {
-        let server =
-            Server::with_config(Config { feature_gates: vec![gates.to_owned()], ..without_service_accounts() }).await;
+        let server = Server::with_config(Config {
+            feature_gates: vec![gates.to_owned()],
+            ..without_service_accounts()
+        })
+        .await;
         let pod = project(&server, json!([{"clusterTrustBundle": source}])).await.is(201).json();
         let stored = &pod["spec"]["volumes"][0]["projected"]["sources"][0];
         assert_eq!(stored["clusterTrustBundle"].is_object(), is_kept, "{gates}");

@@ -36,7 +36,9 @@ impl Client {
         let id = self.next_id;
         self.next_id += 2;
         let block = [&[0x82, 0x87, 0x84, 0x01, 9][..], b"localhost", fields].concat();
-        self.stream.write_all(&frame(HEADERS, END_STREAM | END_HEADERS, id, &block)).await?;
+        self.stream
+            .write_all(&frame(HEADERS, END_STREAM | END_HEADERS, id, &block))
+            .await?;
         self.stream.flush().await?;
         loop {
             let mut head = [0; 9];
@@ -58,7 +60,11 @@ fn field(name: &str, value: &str) -> Vec<u8> {
 
 fn with_token(pki: &Pki) -> Config {
     std::fs::write(pki.path("tokens.csv"), "secret,alice,1\n").unwrap();
-    Config { token_auth_file: Some(pki.path("tokens.csv")), http2_max_streams_per_connection: 5, ..config(pki) }
+    Config {
+        token_auth_file: Some(pki.path("tokens.csv")),
+        http2_max_streams_per_connection: 5,
+        ..config(pki)
+    }
 }
 
 #[tokio::test]
@@ -98,14 +104,18 @@ async fn credentials_or_the_feature_gate_keep_the_connection() {
 async fn accepted_sockets_have_tcp_keepalive() {
     let pki = Pki::new();
     let running = start_with(config(&pki)).await;
-    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1").await.unwrap();
+    let stream = connect(&pki, running.address, "localhost", TLS12_AND_13, b"http/1.1")
+        .await
+        .unwrap();
     let server = running.address.port();
     let client = stream.get_ref().0.local_addr().unwrap().port();
     // Find the server's socket in the kernel's table. Timer 2 is keepalive, which is only listed while no data is
     // unacknowledged.
     let timer = || {
         let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
-        let line = table.lines().find(|line| line.contains(&format!(":{server:04X} 0100007F:{client:04X} ")))?;
+        let line = table
+            .lines()
+            .find(|line| line.contains(&format!(":{server:04X} 0100007F:{client:04X} ")))?;
         Some(line.split_whitespace().nth(5)?.split_once(':')?.0.to_owned())
     };
     let armed = async {
@@ -113,7 +123,9 @@ async fn accepted_sockets_have_tcp_keepalive() {
             tokio::task::yield_now().await;
         }
     };
-    tokio::time::timeout(std::time::Duration::from_secs(20), armed).await.expect("no keep-alive timer");
+    tokio::time::timeout(std::time::Duration::from_secs(20), armed)
+        .await
+        .expect("no keep-alive timer");
     drop(stream);
     stop(running).await;
 }

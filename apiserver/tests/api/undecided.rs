@@ -50,7 +50,9 @@ impl Fixture {
     async fn start(guard: &Guard, held_loads: &[&str]) -> Self {
         let backend = Backend::start().await;
         let store = Store::memory();
-        held_loads.iter().for_each(|prefix| store.memory_backend().unwrap().hold_load(prefix));
+        held_loads
+            .iter()
+            .for_each(|prefix| store.memory_backend().unwrap().hold_load(prefix));
         let server = Server::on_store(guard.config(&backend), store);
         bootstrap::run(server.app.clone(), 6443).await;
         let credentials = guard.install(&server, &backend).await;
@@ -78,8 +80,11 @@ impl Fixture {
 
 /// Returns the outcome of each request on a new server.
 async fn outcomes(guard: &Guard, state: State) -> Vec<Outcome> {
-    let held_loads: &[&str] =
-        if state == State::Loading { &["/registry/core/pods/", "/registry/core/secrets/"] } else { &[] };
+    let held_loads: &[&str] = if state == State::Loading {
+        &["/registry/core/pods/", "/registry/core/secrets/"]
+    } else {
+        &[]
+    };
     let mut fixture = Fixture::start(guard, held_loads).await;
     match state {
         State::Healthy => {}
@@ -93,7 +98,10 @@ async fn outcomes(guard: &Guard, state: State) -> Vec<Outcome> {
             return fixture.send_all("timeout=200ms").await;
         }
         State::Starting => {
-            let config = Config { request_timeout: Duration::from_millis(200), ..guard.config(&fixture.backend) };
+            let config = Config {
+                request_timeout: Duration::from_millis(200),
+                ..guard.config(&fixture.backend)
+            };
             fixture.server = Server::before_loading(config, Store::memory());
         }
         State::Loading => return fixture.send_all("timeout=500ms").await,

@@ -16,7 +16,12 @@ fn csr_pem(label: &str) -> &'static str {
         include_str!("../../../proto/certificates/tests/requests/supported.pem"),
         include_str!("../../../proto/certificates/tests/requests/unsupported.pem")
     );
-    ALL.split("# ").find(|entry| entry.starts_with(label)).unwrap().split_once('\n').unwrap().1
+    ALL.split("# ")
+        .find(|entry| entry.starts_with(label))
+        .unwrap()
+        .split_once('\n')
+        .unwrap()
+        .1
 }
 
 async fn create(server: &Server, pem: &str) -> TestResponse {
@@ -29,7 +34,9 @@ async fn a_signing_request_must_prove_possession_of_its_key() {
     let server = Server::start().await;
     let p521 = csr_pem("P-521 with SHA-512");
     // The subject is CN=a; this makes it CN=b.
-    let mut der = STANDARD.decode(p521.lines().filter(|line| !line.starts_with('-')).collect::<String>()).unwrap();
+    let mut der = STANDARD
+        .decode(p521.lines().filter(|line| !line.starts_with('-')).collect::<String>())
+        .unwrap();
     let name = der.windows(3).position(|part| part == b"\x0c\x01a").unwrap();
     der[name + 2] = b'b';
     let forged =
@@ -53,7 +60,9 @@ async fn a_signing_request_must_prove_possession_of_its_key() {
     };
     let message = issue(&p521.replace(" REQUEST", "")).await.is(422).message();
     assert!(message.ends_with("x509: malformed certificate"), "{message}");
-    issue(&rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap().cert.pem()).await.is(200);
+    issue(&rcgen::generate_simple_self_signed(["a".to_owned()]).unwrap().cert.pem())
+        .await
+        .is(200);
 }
 
 #[tokio::test]
@@ -66,7 +75,9 @@ async fn a_header_that_is_not_utf_8_does_not_count_as_absent() {
         }
         server.send(request.body(Payload::from(bytes::Bytes::new())).unwrap()).await
     };
-    get(CONFIG_MAPS, &[("authorization", b"Bearer admin-token"), ("impersonate-user", b"j\xf6rg")]).await.is(403);
+    get(CONFIG_MAPS, &[("authorization", b"Bearer admin-token"), ("impersonate-user", b"j\xf6rg")])
+        .await
+        .is(403);
     get("/version", &[]).await.is(200);
     get("/version", &[("authorization", b"Bearer t\xf6ken")]).await.is(401);
 }

@@ -24,7 +24,10 @@ const JOBS: &str = "/apis/batch/v1/namespaces/work/jobs";
 const STATEFUL_SETS: &str = "/apis/apps/v1/namespaces/default/statefulsets";
 
 fn with_apis(config: Config, settings: &str) -> Config {
-    Config { runtime_config: settings.split(',').map(str::to_owned).collect(), ..config }
+    Config {
+        runtime_config: settings.split(',').map(str::to_owned).collect(),
+        ..config
+    }
 }
 
 /// Starts another front-end on the store of `first`.
@@ -44,7 +47,10 @@ async fn commit(store: &Store, txn: Txn) {
 
 /// Returns the error with which the front-end's process would exit.
 async fn exit_reason(server: &Server) -> String {
-    tokio::time::timeout(TIMEOUT, release::run(server.app.clone())).await.unwrap().to_string()
+    tokio::time::timeout(TIMEOUT, release::run(server.app.clone()))
+        .await
+        .unwrap()
+        .to_string()
 }
 
 fn template() -> Value {
@@ -127,7 +133,10 @@ async fn an_imported_cluster_serves_the_inferred_release_unless_the_flag_correct
 async fn a_cluster_follows_the_upgrades_of_kubeadm_up_to_the_baseline() {
     let first = Server::with_config(emulating(V1_34)).await;
     for (reported, served) in [("v1.36.0", V1_34), ("v1.35.1", V1_35), ("v1.36.0", V1_36), ("v1.37.0", V1_36)] {
-        let config = Config { reported_version: reported.parse().ok(), ..without_service_accounts() };
+        let config = Config {
+            reported_version: reported.parse().ok(),
+            ..without_service_accounts()
+        };
         assert_eq!(join(&first, config).await.app.features().release(), served, "{reported}");
     }
 }
@@ -153,7 +162,10 @@ async fn messages_and_deprecations_follow_the_release() {
         assert!(status["message"].as_str().unwrap().contains(message), "{status}");
         let classes = server.get("/apis/resource.k8s.io/v1beta1/deviceclasses").await;
         assert_eq!((classes.code, classes.headers.contains_key("warning")), (200, is_deprecated));
-        server.get("/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies").await.is(404);
+        server
+            .get("/apis/admissionregistration.k8s.io/v1/mutatingadmissionpolicies")
+            .await
+            .is(404);
     }
 }
 
@@ -161,14 +173,21 @@ async fn messages_and_deprecations_follow_the_release() {
 async fn a_pod_status_loses_disabled_fields_and_a_claim_of_1_34_keeps_its_tolerations() {
     let server = Server::with_config(emulating(V1_34)).await;
     let pods = "/api/v1/namespaces/default/pods";
-    server.post(pods, &json!({"metadata": {"name": "a"}, "spec": template()["spec"].clone()})).await.is(201);
+    server
+        .post(pods, &json!({"metadata": {"name": "a"}, "spec": template()["spec"].clone()}))
+        .await
+        .is(201);
     let patch = json!({"status": {"extendedResourceClaimStatus": {"resourceClaimName": "c"}}});
     let pod = server.patch(&format!("{pods}/a/status"), MERGE, &patch).await.is(200).json();
     assert!(pod["status"]["extendedResourceClaimStatus"].is_null());
 
     let request = json!({"name": "r", "exactly": {"deviceClassName": "c", "tolerations": [{"operator": "Exists"}]}});
     let claim = json!({"metadata": {"name": "a"}, "spec": {"devices": {"requests": [request]}}});
-    let claim = server.post("/apis/resource.k8s.io/v1/namespaces/default/resourceclaims", &claim).await.is(201).json();
+    let claim = server
+        .post("/apis/resource.k8s.io/v1/namespaces/default/resourceclaims", &claim)
+        .await
+        .is(201)
+        .json();
     assert!(claim["spec"]["devices"]["requests"][0]["exactly"]["tolerations"].is_set());
 }
 
@@ -188,9 +207,20 @@ async fn openapi_has_unions_and_the_options_of_the_release() {
 #[tokio::test]
 async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
     let old = Server::with_config(emulating(V1_36)).await;
-    let is_guarded = || !old.store.memory_backend().unwrap().keys(&format!("/registry/{VERSION_GUARD_KEY}")).is_empty();
+    let is_guarded = || {
+        !old.store
+            .memory_backend()
+            .unwrap()
+            .keys(&format!("/registry/{VERSION_GUARD_KEY}"))
+            .is_empty()
+    };
     assert!(!is_guarded(), "earlier builds of kuorum can serve 1.36");
-    let epoch = || old.store.resource("/registry/kuorum/admission/")?.get("", "epoch").map(|key| key.revision());
+    let epoch = || {
+        old.store
+            .resource("/registry/kuorum/admission/")?
+            .get("", "epoch")
+            .map(|key| key.revision())
+    };
     let epoch_before = epoch();
     let new = join(&old, emulating(V1_37)).await;
     assert!(is_guarded());
@@ -206,7 +236,11 @@ async fn after_a_raise_the_older_front_end_keeps_what_the_newer_one_stores() {
 
     assert_eq!(minor(&join(&old, without_service_accounts()).await).await, "37");
     let lowering = Server::on_store(emulating(V1_36), old.store.clone());
-    assert!(exit_reason(&lowering).await.contains("serves Kubernetes 1.37, and cannot be lowered to 1.36"));
+    assert!(
+        exit_reason(&lowering)
+            .await
+            .contains("serves Kubernetes 1.37, and cannot be lowered to 1.36")
+    );
     lowering.get("/readyz").await.is(500);
 }
 
@@ -217,7 +251,9 @@ async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
     assert!(exit_reason(&server).await.contains("now holds a cluster of Kubernetes 1.36"));
     let with_forgotten_flag = Server::on_store(emulating(V1_37), server.store.clone());
     assert!(
-        exit_reason(&with_forgotten_flag).await.contains("a restore has rolled the cluster back to Kubernetes 1.36")
+        exit_reason(&with_forgotten_flag)
+            .await
+            .contains("a restore has rolled the cluster back to Kubernetes 1.36")
     );
     assert_eq!(minor(&join(&server, without_service_accounts()).await).await, "36");
     let future = kuorum_cache::value::pack(br#"{"metadata":{"name":"version"},"emulatedVersion":"1.99"}"#, 13);
@@ -228,7 +264,10 @@ async fn a_front_end_stops_if_the_cluster_becomes_one_that_it_cannot_serve() {
 #[tokio::test]
 async fn a_group_that_is_off_is_served_nowhere_and_its_objects_stay() {
     let first = Server::start().await;
-    first.post("/api/v1/namespaces", &json!({"metadata": {"name": "work"}})).await.is(201);
+    first
+        .post("/api/v1/namespaces", &json!({"metadata": {"name": "work"}}))
+        .await
+        .is(201);
     let mut job = json!({"metadata": {"name": "a"}, "spec": {"template": template()}});
     job["spec"]["template"]["spec"]["restartPolicy"] = "Never".into();
     let job = first.post(JOBS, &job).await.is(201).json();
@@ -272,19 +311,28 @@ async fn the_server_and_its_controllers_work_with_only_the_core_group() {
     server.get("/readyz").await.is(200);
     assert_eq!(server.get("/apis").await.is(200).json()["groups"], json!([]));
 
-    server.wait_until("/api/v1/namespaces/default/serviceaccounts/default", |found| found["kind"] != "Status").await;
+    server
+        .wait_until("/api/v1/namespaces/default/serviceaccounts/default", |found| found["kind"] != "Status")
+        .await;
     let pod = json!({"metadata": {"name": "a"}, "spec": template()["spec"]});
     server.post("/api/v1/namespaces/default/pods", &pod).await.is(201);
     let service = json!({"metadata": {"name": "a"}, "spec": {"ports": [{"port": 80}]}});
     assert!(
-        server.post("/api/v1/namespaces/default/services", &service).await.is(201).json()["spec"]["clusterIP"]
+        server
+            .post("/api/v1/namespaces/default/services", &service)
+            .await
+            .is(201)
+            .json()["spec"]["clusterIP"]
             .is_string()
     );
 
     // The default roles are in force, although nobody can read them.
     let as_alice = [("authorization", "Bearer alice-token")];
     server.call_with("GET", "/api", &as_alice, None::<String>).await.is(200);
-    server.call_with("POST", CONFIG_MAPS, &as_alice, Some(config_map("a").to_string())).await.is(403);
+    server
+        .call_with("POST", CONFIG_MAPS, &as_alice, Some(config_map("a").to_string()))
+        .await
+        .is(403);
     server.get("/apis/rbac.authorization.k8s.io/v1/clusterroles").await.is(404);
     controllers.stop().await;
 }
@@ -297,8 +345,18 @@ async fn a_kind_that_is_served_only_as_beta_is_stored_as_v1() {
     let without_gate = Server::with_config(beta()).await;
     without_gate.get(BETA).await.is(404);
 
-    let old = join(&without_gate, Config { feature_gates: vec!["ClusterTrustBundle=true".to_owned()], ..beta() }).await;
-    let sample = crate::samples::samples().into_iter().find(|sample| sample.collection == BETA).unwrap();
+    let old = join(
+        &without_gate,
+        Config {
+            feature_gates: vec!["ClusterTrustBundle=true".to_owned()],
+            ..beta()
+        },
+    )
+    .await;
+    let sample = crate::samples::samples()
+        .into_iter()
+        .find(|sample| sample.collection == BETA)
+        .unwrap();
     let created = old.post(BETA, &sample.object).await.is(201).json();
     assert_eq!(old.get(&sample.path()).await.is(200).json(), created);
     old.get(V1).await.is(404);
@@ -315,7 +373,10 @@ async fn a_taint_rule_of_1_34_has_no_status_and_shows_no_stashed_fields() {
     for (release, has_status) in [(V1_34, false), (V1_35, true)] {
         let server = Server::with_config(with_apis(emulating(release), "resource.k8s.io/v1alpha3=true")).await;
         let spec = json!({"deviceSelector": {"deviceClassName": "c"}, "taint": {"key": "k", "effect": "NoSchedule"}});
-        server.post(rules, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(201);
+        server
+            .post(rules, &json!({"metadata": {"name": "a"}, "spec": spec}))
+            .await
+            .is(201);
         assert_eq!(server.get(rules).await.json()["items"][0]["status"].is_object(), has_status);
         let accept = [("accept", "application/json;as=Table;v=v1;g=meta.k8s.io")];
         let table = server.call_with("GET", rules, &accept, None::<String>).await.is(200).json();
@@ -334,7 +395,10 @@ async fn under_1_34_the_spec_in_an_applied_status_conflicts_with_another_version
         v2["storage"] = false.into();
         crd["spec"]["versions"].as_array_mut().unwrap().push(v2);
         create_crd(&server, &crd).await;
-        server.post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", 1.into())).await.is(201);
+        server
+            .post("/apis/example.com/v1/namespaces/default/widgets", &widget("a", 1.into()))
+            .await
+            .is(201);
         let config = json!({"apiVersion": "example.com/v2", "kind": "Widget", "metadata": {"name": "a"}, "spec": 2});
         let status = "/apis/example.com/v2/namespaces/default/widgets/a/status?fieldManager=other";
         server.patch(status, APPLY, &config).await.is(code);

@@ -36,7 +36,9 @@ struct Client {
 impl Client {
     /// Decodes the next part of the response. Returns false at the end.
     async fn receive(&mut self) -> bool {
-        let Some(part) = next_part(&mut self.body).await else { return false };
+        let Some(part) = next_part(&mut self.body).await else {
+            return false;
+        };
         self.received_bytes += part.len();
         self.decoder.write_all(&part).and_then(|()| self.decoder.flush()).unwrap();
         true

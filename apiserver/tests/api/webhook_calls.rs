@@ -16,7 +16,10 @@ pub struct Fixture {
 
 impl Fixture {
     pub async fn start() -> Self {
-        Fixture { server: Server::start().await, backend: TestServer::start(MockResponses::default()).await }
+        Fixture {
+            server: Server::start().await,
+            backend: TestServer::start(MockResponses::default()).await,
+        }
     }
 
     pub fn client_config(&self, path: &str) -> Value {
@@ -34,7 +37,12 @@ impl Fixture {
 
     /// Returns the `request` of each review that was sent to `path`.
     pub fn received(&self, path: &str) -> Vec<Value> {
-        let requests = self.backend.responses.requests().into_iter().filter(|request| request.path == path);
+        let requests = self
+            .backend
+            .responses
+            .requests()
+            .into_iter()
+            .filter(|request| request.path == path);
         requests.map(|request| request.body["request"].clone()).collect()
     }
 
@@ -46,7 +54,10 @@ impl Fixture {
             "sideEffects": "None", "admissionReviewVersions": ["v1"], "timeoutSeconds": 30,
         });
         let configuration = json!({"metadata": {"name": "mutate"}, "webhooks": [webhook]});
-        self.server.post(&format!("{ADMISSION}/mutatingwebhookconfigurations"), &configuration).await.is(201);
+        self.server
+            .post(&format!("{ADMISSION}/mutatingwebhookconfigurations"), &configuration)
+            .await
+            .is(201);
     }
 
     /// Defines widgets whose `spec.replicas` is `spec.size` in `v1beta1`. Only `v1`, which is stored, can be scaled, and
@@ -72,7 +83,10 @@ impl Fixture {
 
     async fn stop_serving_beta(&self) {
         let patch = json!([{"op": "replace", "path": "/spec/versions/1/served", "value": false}]);
-        self.server.patch(&format!("{CRDS}/widgets.example.com"), "application/json-patch+json", &patch).await.is(200);
+        self.server
+            .patch(&format!("{CRDS}/widgets.example.com"), "application/json-patch+json", &patch)
+            .await
+            .is(200);
     }
 
     async fn apply(&self, version: &str, manager: &str, spec: Value) -> TestResponse {
@@ -130,13 +144,20 @@ async fn a_page_with_a_field_selector_converts_only_as_far_as_it_reads() {
         fixture.server.post(&widgets("v1"), &widget).await.is(201);
     }
     let list = async |query: &str| {
-        let list = fixture.server.get(&format!("{}?fieldSelector=spec.size%3D250{query}", widgets("v1beta1"))).await;
+        let list = fixture
+            .server
+            .get(&format!("{}?fieldSelector=spec.size%3D250{query}", widgets("v1beta1")))
+            .await;
         let items = list.is(200).json()["items"].as_array().cloned().unwrap();
         assert!(items.iter().all(|item| item["spec"]["size"] == 250));
         items.iter().map(|item| item["metadata"]["name"].clone()).collect::<Vec<_>>()
     };
     let converted = || -> usize {
-        fixture.received("/convert").iter().map(|review| review["objects"].as_array().unwrap().len()).sum()
+        fixture
+            .received("/convert")
+            .iter()
+            .map(|review| review["objects"].as_array().unwrap().len())
+            .sum()
     };
     assert_eq!(list("&limit=1").await, ["w250"]);
     assert_eq!(converted(), 500);
@@ -150,7 +171,14 @@ async fn managers_keep_their_fields_in_a_version_that_is_no_longer_served() {
     fixture.define_widgets().await;
     fixture.apply("v1beta1", "old", json!({"size": 1})).await.is(201);
     fixture.stop_serving_beta().await;
-    assert!(fixture.apply("v1", "new", json!({"replicas": 2})).await.is(409).message().contains(".spec.size"));
+    assert!(
+        fixture
+            .apply("v1", "new", json!({"replicas": 2}))
+            .await
+            .is(409)
+            .message()
+            .contains(".spec.size")
+    );
     let patched = fixture.patch("v1", "", json!({"note": "n"})).await.is(200).json();
     assert_eq!(owners(&patched), ["edit note", "old size"]);
     let moved = fixture.apply("v1", "old", json!({"color": "blue"})).await.is(200).json();
@@ -186,10 +214,17 @@ async fn the_conversion_webhook_receives_the_defaults_of_the_requested_version()
     let fixture = Fixture::start().await;
     fixture.define_widgets().await;
     let last_stored = || {
-        let request = fixture.received("/convert").into_iter().rfind(|r| r["desiredAPIVersion"] == "example.com/v1");
+        let request = fixture
+            .received("/convert")
+            .into_iter()
+            .rfind(|r| r["desiredAPIVersion"] == "example.com/v1");
         request.unwrap()["objects"][0]["spec"].take()
     };
-    fixture.server.post(&widgets("v1beta1"), &widget("v1beta1", json!({"size": 1}))).await.is(201);
+    fixture
+        .server
+        .post(&widgets("v1beta1"), &widget("v1beta1", json!({"size": 1})))
+        .await
+        .is(201);
     assert_eq!(last_stored(), json!({"size": 1, "color": "red"}));
     fixture.patch("v1", "", json!({"color": null})).await.is(200);
     fixture.patch("v1beta1", "", json!({"size": 2})).await.is(200);
@@ -203,8 +238,15 @@ async fn admission_webhooks_of_a_version_that_is_no_longer_served_are_called() {
     fixture.stop_serving_beta().await;
     let mut rule = rule("CREATE", "widgets");
     rule["apiVersions"] = json!(["v1beta1"]);
-    fixture.add_mutating_webhook(rule, json!([{"op": "add", "path": "/spec/size", "value": 3}])).await;
-    let created = fixture.server.post(&widgets("v1"), &widget("v1", json!({}))).await.is(201).json();
+    fixture
+        .add_mutating_webhook(rule, json!([{"op": "add", "path": "/spec/size", "value": 3}]))
+        .await;
+    let created = fixture
+        .server
+        .post(&widgets("v1"), &widget("v1", json!({})))
+        .await
+        .is(201)
+        .json();
     assert_eq!(created["spec"]["replicas"], 3);
 }
 
@@ -215,11 +257,20 @@ async fn mutating_webhooks_receive_a_scale_with_its_managers_before_it_is_valida
     let template = json!({"metadata": {"labels": {"a": "b"}}, "spec": {"containers": containers}});
     let object = json!({"metadata": {"name": "a"}, "spec": {"replicas": 1, "template": template}});
     let path = "/api/v1/namespaces/default/replicationcontrollers";
-    fixture.server.post(&format!("{path}?fieldManager=first"), &object).await.is(201);
+    fixture
+        .server
+        .post(&format!("{path}?fieldManager=first"), &object)
+        .await
+        .is(201);
     let patch = json!([{"op": "replace", "path": "/spec/replicas", "value": 3}]);
     fixture.add_mutating_webhook(rule("UPDATE", "*/scale"), patch).await;
     let path = format!("{path}/a/scale?fieldManager=second");
-    let scaled = fixture.server.patch(&path, MERGE, &json!({"spec": {"replicas": -1}})).await.is(200).json();
+    let scaled = fixture
+        .server
+        .patch(&path, MERGE, &json!({"spec": {"replicas": -1}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(scaled["spec"]["replicas"], 3);
     let request = fixture.received("/mutate").pop().unwrap();
     assert_eq!(owners(&request["oldObject"]), ["first replicas"]);
@@ -256,7 +307,11 @@ async fn a_minimal_server_converts_and_mutates() {
     fixture.define_widgets().await;
     let patch = json!([{"op": "add", "path": "/spec/note", "value": "seen"}]);
     fixture.add_mutating_webhook(rule("CREATE", "widgets"), patch).await;
-    fixture.server.post(&widgets("v1beta1"), &widget("v1beta1", json!({"size": 1}))).await.is(201);
+    fixture
+        .server
+        .post(&widgets("v1beta1"), &widget("v1beta1", json!({"size": 1})))
+        .await
+        .is(201);
     let stored = fixture.server.get(&format!("{}/a", widgets("v1"))).await.is(200).json();
     assert_eq!(stored["spec"], json!({"replicas": 1, "color": "red", "note": "seen"}));
 }
@@ -274,9 +329,15 @@ async fn a_crd_is_established_once_its_ca_bundle_has_a_certificate() {
         let mut conditions = crd["status"]["conditions"].as_array().into_iter().flatten();
         conditions.any(|found| found["type"] == "Established" && found["status"] == status && found["reason"] == reason)
     };
-    fixture.server.wait_until(&path, |crd| is_established(crd, "False", "InvalidCABundle")).await;
+    fixture
+        .server
+        .wait_until(&path, |crd| is_established(crd, "False", "InvalidCABundle"))
+        .await;
     let injected = json!({"spec": {"conversion": {"webhook": {"clientConfig": fixture.client_config("/convert")}}}});
     fixture.server.patch(&path, MERGE, &injected).await.is(200);
-    fixture.server.wait_until(&path, |crd| is_established(crd, "True", "InitialNamesAccepted")).await;
+    fixture
+        .server
+        .wait_until(&path, |crd| is_established(crd, "True", "InitialNamesAccepted"))
+        .await;
     fixture.server.get(&widgets("v1")).await.is(200);
 }

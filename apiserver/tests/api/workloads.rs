@@ -32,10 +32,16 @@ async fn binding_copies_labels_and_clears_the_nomination_only_with_the_gates() {
     for enabled in [false, true] {
         let gates = ["PodTopologyLabelsAdmission", "ClearingNominatedNodeNameAfterBinding"];
         let server = start(Release::LATEST, &gates, enabled).await;
-        server.post("/api/v1/nodes", &json!({"metadata": {"name": "n", "labels": {(ZONE): "z"}}})).await.is(201);
+        server
+            .post("/api/v1/nodes", &json!({"metadata": {"name": "n", "labels": {(ZONE): "z"}}}))
+            .await
+            .is(201);
         let pod = json!({"metadata": {"name": "p"}, "spec": {"containers": [{"name": "c", "image": "i"}]}});
         server.post(PODS, &pod).await.is(201);
-        server.patch(&format!("{PODS}/p/status"), MERGE, &json!({"status": {"nominatedNodeName": "n"}})).await.is(200);
+        server
+            .patch(&format!("{PODS}/p/status"), MERGE, &json!({"status": {"nominatedNodeName": "n"}}))
+            .await
+            .is(200);
         let binding = json!({"metadata": {"name": "p", "labels": {"a": "b"}}, "target": {"kind": "Node", "name": "n"}});
         server.post(&format!("{PODS}/p/binding"), &binding).await.is(201);
         let pod = server.get(&format!("{PODS}/p")).await.json();
@@ -51,11 +57,18 @@ async fn declared_features_are_stored_and_required_only_with_the_gate() {
     for (enabled, code) in [(false, 422), (true, 403)] {
         let server = start(Release::BASELINE, &["NodeDeclaredFeatures"], enabled).await;
         let status = json!({"allocatable": {"cpu": "8"}, "declaredFeatures": ["Other"]});
-        let node = server.post("/api/v1/nodes", &json!({"metadata": {"name": "n"}, "status": status})).await.is(201);
+        let node = server
+            .post("/api/v1/nodes", &json!({"metadata": {"name": "n"}, "status": status}))
+            .await
+            .is(201);
         assert_eq!(node.json()["status"]["declaredFeatures"].is_array(), enabled);
         let cpu = |amount: &str| json!([{"name": "i", "image": "i", "resources": {"requests": {"cpu": amount}}}]);
         let spec = json!({"nodeName": "n", "initContainers": cpu("1"), "containers": [{"name": "c", "image": "i"}]});
-        let mut pod = server.post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec})).await.is(201).json();
+        let mut pod = server
+            .post(PODS, &json!({"metadata": {"name": "p"}, "spec": spec}))
+            .await
+            .is(201)
+            .json();
         pod["spec"]["initContainers"][0]["resources"]["requests"]["cpu"] = "2".into();
         server.put(&format!("{PODS}/p/resize"), &pod).await.is(code);
     }
@@ -65,7 +78,10 @@ async fn declared_features_are_stored_and_required_only_with_the_gate() {
 async fn status_writes_through_v1_own_the_cpu_utilization() {
     let server = Server::start().await;
     let status = json!({"currentReplicas": 1, "desiredReplicas": 1, "currentCPUUtilizationPercentage": 55});
-    for (created_at, verb) in [V1, V2].into_iter().flat_map(|path| ["put", "patch", "apply"].map(|verb| (path, verb))) {
+    for (created_at, verb) in [V1, V2]
+        .into_iter()
+        .flat_map(|path| ["put", "patch", "apply"].map(|verb| (path, verb)))
+    {
         server.post(created_at, &autoscaler(json!({}))).await.is(201);
         let path = format!("{V1}/a/status?fieldManager=controller");
         let mut body =
@@ -77,7 +93,11 @@ async fn status_writes_through_v1_own_the_cpu_utilization() {
         let written = match verb {
             "put" => server.put(&path, &body).await,
             "patch" => server.patch(&path, MERGE, &body).await,
-            _ => server.patch(&format!("{path}&force=true"), "application/apply-patch+yaml", &body).await,
+            _ => {
+                server
+                    .patch(&format!("{path}&force=true"), "application/apply-patch+yaml", &body)
+                    .await
+            }
         };
         for hpa in [written.is(200).json(), server.get(&format!("{V1}/a")).await.json()] {
             assert_eq!(hpa["status"], status, "{verb}");
@@ -94,7 +114,11 @@ async fn status_writes_through_v1_own_the_cpu_utilization() {
 async fn v1_annotations_count_as_spec_or_status_for_the_generation() {
     let server = Server::start().await;
     let conditions = json!([{"type": "AbleToScale", "status": "True", "observedGeneration": 1}]);
-    let created = server.post(V1, &autoscaler(json!({(CONDITIONS): conditions.to_string()}))).await.is(201).json();
+    let created = server
+        .post(V1, &autoscaler(json!({(CONDITIONS): conditions.to_string()})))
+        .await
+        .is(201)
+        .json();
     assert!(created["metadata"]["generation"] == 1 && created["metadata"]["annotations"].is_null(), "{created}");
     let behavior = json!({"ScaleDown": {"Policies": [{"Type": "Pods", "Value": 1, "PeriodSeconds": 60}]}});
     for (path, patch, generation) in [
@@ -113,9 +137,15 @@ async fn v1_annotations_count_as_spec_or_status_for_the_generation() {
 async fn v1_annotations_do_not_smuggle_disabled_fields() {
     let server = start(Release::BASELINE, &["HPAConfigurableTolerance"], false).await;
     let rules = json!({"Tolerance": "0.5", "Policies": [{"Type": "Pods", "Value": 1, "PeriodSeconds": 60}]});
-    server.post(V1, &autoscaler(json!({(BEHAVIOR): json!({"ScaleUp": rules}).to_string()}))).await.is(201);
+    server
+        .post(V1, &autoscaler(json!({(BEHAVIOR): json!({"ScaleUp": rules}).to_string()})))
+        .await
+        .is(201);
     let conditions = json!([{"type": "AbleToScale", "status": "True", "observedGeneration": 1}]);
-    server.patch(&format!("{V1}/a/status"), MERGE, &annotate(CONDITIONS, &conditions)).await.is(200);
+    server
+        .patch(&format!("{V1}/a/status"), MERGE, &annotate(CONDITIONS, &conditions))
+        .await
+        .is(200);
     let hpa = server.get(&format!("{V2}/a")).await.json();
     let rules = &hpa["spec"]["behavior"]["scaleUp"];
     let condition = &hpa["status"]["conditions"][0];

@@ -49,7 +49,9 @@ async fn patch_status(server: &Server, user: &str, claim: &str, status: &Value) 
     let node = ("impersonate-extra-authentication.kubernetes.io%2fnode-name", "here");
     let headers = [("impersonate-user", user), node, ("content-type", MERGE)];
     let path = format!("{CLAIMS}/{claim}/status?dryRun=All");
-    server.call_with("PATCH", &path, &headers, Some(json!({"status": status}).to_string())).await
+    server
+        .call_with("PATCH", &path, &headers, Some(json!({"status": status}).to_string()))
+        .await
 }
 
 #[tokio::test]
@@ -91,7 +93,10 @@ async fn allocation_and_device_status_need_their_own_permissions() {
     }
     // The binding permission only counts if it is granted cluster-wide.
     grant_in(&server, "default", "tenant", &[on("status", "patch"), on("binding", "patch")]).await;
-    let denied = patch_status(&server, "tenant", "there", &json!({"allocation": null})).await.is(422).message();
+    let denied = patch_status(&server, "tenant", "there", &json!({"allocation": null}))
+        .await
+        .is(422)
+        .message();
     let expected = r#"requires resource="resourceclaims/binding", verb="patch" permission: resourceclaims.resource.k8s.io is forbidden: User "tenant" cannot patch resource "resourceclaims/binding" in API group "resource.k8s.io" at the cluster scope"#;
     assert!(denied.ends_with(expected), "{denied}");
 }
@@ -117,9 +122,14 @@ async fn owner_references_require_delete_permission_only_on_update() {
         assert_eq!(as_user(&server, user, "POST", CONFIG_MAPS, Some(&object)).await.code, code, "{user} {object}");
     }
     let path = format!("{CONFIG_MAPS}/a");
-    let denied =
-        as_user_with_type(&server, "writer", "PATCH", &path, MERGE, Some(&owned("a", "Secret", false))).await.is(403);
-    assert!(denied.message().contains("cannot set an ownerRef on a resource you can't delete"));
+    let denied = as_user_with_type(&server, "writer", "PATCH", &path, MERGE, Some(&owned("a", "Secret", false)))
+        .await
+        .is(403);
+    assert!(
+        denied
+            .message()
+            .contains("cannot set an ownerRef on a resource you can't delete")
+    );
 }
 
 #[tokio::test]
@@ -130,7 +140,10 @@ async fn parameters_chosen_by_a_selector_need_permission_to_list() {
         "paramKind": {"apiVersion": "v1", "kind": "Secret"},
         "matchConstraints": {"resourceRules": rules}, "validations": [{"expression": "true"}],
     }});
-    server.post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy).await.is(201);
+    server
+        .post(&format!("{ADMISSION}/validatingadmissionpolicies"), &policy)
+        .await
+        .is(201);
     for verb in ["get", "list"] {
         grant(&server, verb, &[rule(&["create"], "admissionregistration.k8s.io", &["*"])]).await;
         grant_in(&server, "default", verb, &[rule(&[verb], "", &["secrets"])]).await;

@@ -26,7 +26,9 @@ async fn statusz_is_text_unless_its_kind_is_requested() {
     }
 
     let accept = "application/json;g=config.k8s.io;v=v1beta1;as=Statusz";
-    let response = get_as(&server, "/statusz", &format!("text/plain;q=0.5, {accept}")).await.is(200);
+    let response = get_as(&server, "/statusz", &format!("text/plain;q=0.5, {accept}"))
+        .await
+        .is(200);
     assert!(response.headers["content-type"] == accept && !response.headers.contains_key("warning"));
     let status = response.json();
     assert_eq!(status["apiVersion"], "config.k8s.io/v1beta1");
@@ -35,13 +37,23 @@ async fn statusz_is_text_unless_its_kind_is_requested() {
         server.get(path.as_str().unwrap()).await.is(200);
     }
 
-    let alpha = get_as(&server, "/statusz", "application/yaml;g=config.k8s.io;v=v1alpha1;as=Statusz").await.is(200);
-    assert!(alpha.headers["warning"].to_str().unwrap().contains("statusz endpoint is deprecated"));
+    let alpha = get_as(&server, "/statusz", "application/yaml;g=config.k8s.io;v=v1alpha1;as=Statusz")
+        .await
+        .is(200);
+    assert!(
+        alpha.headers["warning"]
+            .to_str()
+            .unwrap()
+            .contains("statusz endpoint is deprecated")
+    );
     assert!(text(alpha).contains("apiVersion: config.k8s.io/v1alpha1\n"));
 
     let others = [("v1beta1", "v1"), ("Statusz", "Flagz"), ("json", "cbor"), ("application/json", "text/plain")];
-    for accept in
-        others.map(|(from, to)| accept.replace(from, to)).iter().map(String::as_str).chain(["application/json"])
+    for accept in others
+        .map(|(from, to)| accept.replace(from, to))
+        .iter()
+        .map(String::as_str)
+        .chain(["application/json"])
     {
         let message = get_as(&server, "/statusz", accept).await.is(406).message();
         assert!(message.ends_with("accepted: application/json, application/yaml, text/plain"), "{accept}: {message}");
@@ -56,7 +68,10 @@ async fn flagz_shows_flags_without_credentials() {
     let server = Server::with_config(config).await;
     let page = text(server.get("/flagz").await.is(200));
     assert!(page.ends_with("\nsecure-port=6443\nstorage-servers=https://CLASSIFIED@store:2379\n"), "{page}");
-    let object = get_as(&server, "/flagz", "application/json;g=config.k8s.io;v=v1beta1;as=Flagz").await.is(200).json();
+    let object = get_as(&server, "/flagz", "application/json;g=config.k8s.io;v=v1beta1;as=Flagz")
+        .await
+        .is(200)
+        .json();
     let expected = json!({
         "kind": "Flagz", "apiVersion": "config.k8s.io/v1beta1", "metadata": {"name": "apiserver"},
         "flags": {"secure-port": "6443", "storage-servers": "https://CLASSIFIED@store:2379"},
@@ -67,7 +82,10 @@ async fn flagz_shows_flags_without_credentials() {
 #[tokio::test]
 async fn each_page_follows_its_gate() {
     for (gate, off, on) in [("ComponentFlagz", "/flagz", "/statusz"), ("ComponentStatusz", "/statusz", "/flagz")] {
-        let config = Config { feature_gates: vec![format!("{gate}=false")], ..Config::default() };
+        let config = Config {
+            feature_gates: vec![format!("{gate}=false")],
+            ..Config::default()
+        };
         let server = Server::with_config(config).await;
         server.get(off).await.is(404);
         assert!(!text(server.get(on).await.is(200)).contains(off));
@@ -83,7 +101,10 @@ async fn a_gate_that_is_not_built_shows_in_the_metrics_and_on_the_status_page() 
     let feature_gates = ["ShardedListAndWatch=true", "GenericWorkload=true"].map(str::to_owned).into();
     let server = Server::with_config(Config { feature_gates, ..Config::default() }).await;
     let metrics = text(server.get("/metrics").await.is(200));
-    let series: Vec<_> = metrics.lines().filter(|line| line.starts_with("kuorum_feature_gate_not_built")).collect();
+    let series: Vec<_> = metrics
+        .lines()
+        .filter(|line| line.starts_with("kuorum_feature_gate_not_built"))
+        .collect();
     assert_eq!(series, [r#"kuorum_feature_gate_not_built{name="ShardedListAndWatch"} 1"#]);
     assert!(text(server.get("/ui/state").await.is(200)).contains(r#""unbuiltGates":["ShardedListAndWatch"]"#));
 }
@@ -93,7 +114,10 @@ async fn slis_are_the_health_checks() {
     let server = Server::start().await;
     server.get("/readyz").await.is(200);
     let page = text(server.get("/metrics/slis").await.is(200));
-    let families: Vec<_> = page.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next()).collect();
+    let families: Vec<_> = page
+        .lines()
+        .filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next())
+        .collect();
     assert_eq!(families, ["kubernetes_healthcheck", "kubernetes_healthchecks_total", "process_start_time_seconds"]);
     assert!(page.contains("kubernetes_healthcheck{name=\"etcd\",type=\"readyz\"} 1\n"), "{page}");
 }

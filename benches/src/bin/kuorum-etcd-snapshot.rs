@@ -97,7 +97,10 @@ fn template(kind: &Kind) -> Result<Value> {
 /// Returns the `fieldsV1` of a manager that owns the whole value.
 fn field_set(value: &Value) -> Value {
     match value {
-        Value::Object(fields) => fields.iter().map(|(name, value)| (format!("f:{name}"), field_set(value))).collect(),
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| (format!("f:{name}"), field_set(value)))
+            .collect(),
         Value::Array(items) => {
             let keyed = items
                 .iter()

@@ -40,7 +40,9 @@ async fn main() -> Result<()> {
     ensure!(args.objects >= PUTS_PER_TXN, "--objects must be at least {PUTS_PER_TXN}");
     let read = |name: &str| std::fs::read(args.certificates.join(name));
     let identity = Identity::from_pem(read("front-end.crt")?, read("front-end.key")?);
-    let tls = ClientTlsConfig::new().ca_certificate(Certificate::from_pem(read("ca.crt")?)).identity(identity);
+    let tls = ClientTlsConfig::new()
+        .ca_certificate(Certificate::from_pem(read("ca.crt")?))
+        .identity(identity);
     let channel = Endpoint::from_shared(args.endpoint)?.tls_config(tls)?.connect().await?;
     let template = String::from_utf8(manifest(ObjectKind::Pod, "<name>", "").to_vec())?;
     let pod = |number: usize| {
@@ -60,7 +62,11 @@ async fn main() -> Result<()> {
     while txns.peek().is_some() {
         let client = Client::new(vec![channel.clone()]);
         let commits = stream::iter(txns.by_ref().take(TXNS_PER_CLIENT)).map(|ops| client.commit(Vec::new(), ops));
-        commits.buffer_unordered(TXNS_IN_FLIGHT).try_collect::<Vec<u64>>().await.map_err(Error::msg)?;
+        commits
+            .buffer_unordered(TXNS_IN_FLIGHT)
+            .try_collect::<Vec<u64>>()
+            .await
+            .map_err(Error::msg)?;
     }
     Ok(())
 }

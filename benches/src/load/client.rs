@@ -23,7 +23,9 @@ pub type Tls = tokio_rustls::client::TlsStream<BufReader<TcpStream>>;
 pub async fn tls_handshake(target: &Target, tcp: TcpStream) -> Result<Tls> {
     tcp.set_nodelay(true)?;
     let tcp = BufReader::with_capacity(READ_BYTES, tcp);
-    Ok(TlsConnector::from(target.tls.clone()).connect(target.server_name.clone(), tcp).await?)
+    Ok(TlsConnector::from(target.tls.clone())
+        .connect(target.server_name.clone(), tcp)
+        .await?)
 }
 
 /// One connection; clones share it.
@@ -39,9 +41,13 @@ pub struct Client {
 
 impl Client {
     pub async fn connect(target: &Target) -> Result<Client> {
-        let tcp = TcpStream::connect(&target.authority).await.with_context(|| target.authority.clone())?;
+        let tcp = TcpStream::connect(&target.authority)
+            .await
+            .with_context(|| target.authority.clone())?;
         let mut settings = http2::Builder::new(TokioExecutor::new());
-        settings.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(4 * WINDOW_BYTES);
+        settings
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(4 * WINDOW_BYTES);
         Client::over(target, tls_handshake(target, tcp).await?, settings).await
     }
 
@@ -49,7 +55,12 @@ impl Client {
     pub async fn over(target: &Target, tls: Tls, settings: http2::Builder<TokioExecutor>) -> Result<Client> {
         let (sender, connection) = settings.handshake(TokioIo::new(tls)).await?;
         tokio::spawn(connection);
-        Ok(Client { target: target.clone(), user: None, headers: HeaderMap::new(), sender })
+        Ok(Client {
+            target: target.clone(),
+            user: None,
+            headers: HeaderMap::new(),
+            sender,
+        })
     }
 
     /// Impersonates `name` on this connection, which the kubeconfig's user must be allowed to do.
@@ -138,7 +149,9 @@ impl Client {
 
     /// Creates an object unless it exists.
     pub async fn create_if_absent(&mut self, collection: &str, object: &serde_json::Value) -> Result<()> {
-        self.expect(Method::POST, collection, object.to_string().into(), &[201, 409]).await.map(drop)
+        self.expect(Method::POST, collection, object.to_string().into(), &[201, 409])
+            .await
+            .map(drop)
     }
 
     /// Sends one request and parses the response as JSON.

@@ -19,7 +19,14 @@ pub struct Counters {
 
 impl Default for Counters {
     fn default() -> Self {
-        Counters { done: 0, failed: 0, conflicts: 0, bytes: 0, latency_us: histogram(), first_failure: None }
+        Counters {
+            done: 0,
+            failed: 0,
+            conflicts: 0,
+            bytes: 0,
+            latency_us: histogram(),
+            first_failure: None,
+        }
     }
 }
 

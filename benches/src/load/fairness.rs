@@ -35,14 +35,21 @@ pub struct FairnessResult {
 /// Grants all users of the scenario access to the run's namespace.
 pub async fn prepare(run: &Run, client: &mut Client) -> Result<()> {
     let subject = |name: &str| json!({"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": name});
-    let subjects: Vec<_> = flood::users(&run.args).iter().map(String::as_str).chain([VICTIM]).map(subject).collect();
+    let subjects: Vec<_> = flood::users(&run.args)
+        .iter()
+        .map(String::as_str)
+        .chain([VICTIM])
+        .map(subject)
+        .collect();
     let binding = json!({
         "apiVersion": "rbac.authorization.k8s.io/v1", "kind": "RoleBinding", "metadata": {"generateName": "kuorum-load-"},
         "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
         "subjects": subjects,
     });
     let path = format!("/apis/rbac.authorization.k8s.io/v1/namespaces/{}/rolebindings", run.args.namespace);
-    client.expect(Method::POST, &path, Bytes::from(binding.to_string()), &[201]).await?;
+    client
+        .expect(Method::POST, &path, Bytes::from(binding.to_string()), &[201])
+        .await?;
     flood::prepare(&run.args, client).await
 }
 

@@ -26,8 +26,12 @@ type SendTimes = Arc<Mutex<HashMap<String, Instant>>>;
 /// Opens the watches, creates objects at the run's pace, and waits until every watch has received every object.
 pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mut Meter) -> Result<Counters> {
     let mut first = clients[0].clone();
-    let list = first.expect(Method::GET, &format!("{}?limit=1", run.objects.collection), Bytes::new(), &[200]).await?;
-    let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
+    let list = first
+        .expect(Method::GET, &format!("{}?limit=1", run.objects.collection), Bytes::new(), &[200])
+        .await?;
+    let version = list["metadata"]["resourceVersion"]
+        .as_str()
+        .context("a list without resourceVersion")?;
 
     let sent: SendTimes = Arc::default();
     let (total, expected) = tokio::sync::watch::channel(u64::MAX);
@@ -101,7 +105,9 @@ async fn follow(
         let Some(added) = added else {
             // kube-apiserver closes a watch that lags during a burst. Resume it, as an informer would.
             let Some(version) = watch.version() else { break };
-            let Ok(resumed) = open(&run, &mut client, version).await else { break };
+            let Ok(resumed) = open(&run, &mut client, version).await else {
+                break;
+            };
             watch = resumed;
             continue;
         };

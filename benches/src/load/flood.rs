@@ -19,7 +19,9 @@ const CEL_ITEMS: u32 = 300;
 
 /// Returns the users that send the flood. If the list is empty, the kubeconfig's own user sends it.
 pub fn users(args: &Args) -> Vec<String> {
-    (0..args.flood_users).map(|number| format!("kuorum-load-flood-{number}")).collect()
+    (0..args.flood_users)
+        .map(|number| format!("kuorum-load-flood-{number}"))
+        .collect()
 }
 
 /// Creates the CRD that a flood of `cel` needs.
@@ -27,7 +29,9 @@ pub async fn prepare(args: &Args, client: &mut Client) -> Result<()> {
     if args.flood != FloodKind::Cel {
         return Ok(());
     }
-    let rules: Vec<_> = (1..=12).map(|n| json!({"rule": format!("self.all(a, self.all(b, a + b != -{n}))")})).collect();
+    let rules: Vec<_> = (1..=12)
+        .map(|n| json!({"rule": format!("self.all(a, self.all(b, a + b != -{n}))")}))
+        .collect();
     let spec = json!({
         "type": "array", "maxItems": CEL_ITEMS, "items": {"type": "integer"}, "x-kubernetes-validations": rules,
     });
@@ -41,7 +45,10 @@ pub async fn prepare(args: &Args, client: &mut Client) -> Result<()> {
         },
     });
     let path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-    client.expect(Method::POST, path, Bytes::from(crd.to_string()), &[201, 409]).await.map(drop)
+    client
+        .expect(Method::POST, path, Bytes::from(crd.to_string()), &[201, 409])
+        .await
+        .map(drop)
 }
 
 #[derive(Default)]
@@ -65,7 +72,9 @@ impl Flood {
             let mut users = users(args).into_iter().cycle();
             let mut flows = Vec::new();
             for client in clients.iter().cycle().take(args.concurrency as usize) {
-                let client = users.next().map_or_else(|| Ok(client.clone()), |user| client.clone().as_user(&user))?;
+                let client = users
+                    .next()
+                    .map_or_else(|| Ok(client.clone()), |user| client.clone().as_user(&user))?;
                 flows.push(self.flow(run, client, flows.len() as u64));
             }
             try_join_all(flows).await.map(drop)

@@ -44,7 +44,9 @@ impl Target {
 /// Returns the target of the file's current context.
 pub fn read(path: &Path) -> Result<Target> {
     let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-    let config = kuorum_schema::yaml::to_json(&text).map_err(|e| anyhow!("{}: {e}", path.display()))?.value;
+    let config = kuorum_schema::yaml::to_json(&text)
+        .map_err(|e| anyhow!("{}: {e}", path.display()))?
+        .value;
     let base = path.parent().unwrap_or(Path::new("."));
     let context = named_entry(&config, "contexts", config["current-context"].as_str().unwrap_or_default(), "context")?;
     let cluster = named_entry(&config, "clusters", context["cluster"].as_str().unwrap_or_default(), "cluster")?;
@@ -55,7 +57,11 @@ pub fn read(path: &Path) -> Result<Target> {
     if uri.scheme_str() != Some("https") {
         bail!("server {server:?}: only https is supported");
     }
-    let host = uri.host().ok_or_else(|| anyhow!("server {server:?} has no host"))?.trim_matches(['[', ']']).to_owned();
+    let host = uri
+        .host()
+        .ok_or_else(|| anyhow!("server {server:?} has no host"))?
+        .trim_matches(['[', ']'])
+        .to_owned();
     let authority = match uri.port_u16() {
         Some(_) => uri.authority().map(ToString::to_string).unwrap_or_default(),
         None => format!("{host}:443"),
@@ -77,7 +83,13 @@ pub fn read(path: &Path) -> Result<Target> {
     let roots = Arc::new(roots);
     let tls = tls_config(roots.clone(), identity)?;
     let authorization = user["token"].as_str().map(bearer).transpose()?;
-    Ok(Target { authority, server_name: ServerName::try_from(host)?, tls: Arc::new(tls), roots, authorization })
+    Ok(Target {
+        authority,
+        server_name: ServerName::try_from(host)?,
+        tls: Arc::new(tls),
+        roots,
+        authorization,
+    })
 }
 
 fn bearer(token: &str) -> Result<HeaderValue> {
@@ -112,7 +124,9 @@ fn named_entry<'a>(config: &'a Value, list: &str, name: &str, inner: &str) -> Re
 fn read_pem(entry: &Value, key: &str, base: &Path) -> Result<Option<Vec<u8>>> {
     if let Some(data) = entry[format!("{key}-data")].as_str() {
         return Ok(Some(
-            base64::engine::general_purpose::STANDARD.decode(data).with_context(|| format!("{key}-data"))?,
+            base64::engine::general_purpose::STANDARD
+                .decode(data)
+                .with_context(|| format!("{key}-data"))?,
         ));
     }
     match entry[key].as_str() {

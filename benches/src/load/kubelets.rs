@@ -68,9 +68,18 @@ pub async fn run(
     let ca = ca.map(|(cert, key)| ClientCa::read(cert, key)).transpose()?;
     let cluster = Arc::new(Cluster::new(run)?);
     let statistics = Arc::new(Statistics::new(cluster.nodes, cluster.populate(run, clients).await?));
-    let users = Users { target: target.clone(), ca, one_address: run.args.one_address, statistics: statistics.clone() };
+    let users = Users {
+        target: target.clone(),
+        ca,
+        one_address: run.args.one_address,
+        statistics: statistics.clone(),
+    };
     users.grant_permissions(client, &cluster).await?;
-    let agent = if run.args.phases { Some(users.agent(client, &cluster).await?) } else { None };
+    let agent = if run.args.phases {
+        Some(users.agent(client, &cluster).await?)
+    } else {
+        None
+    };
     let pod_bytes = client.get(&cluster.pod(0)).await?;
     let populated = began.elapsed();
 
@@ -120,14 +129,26 @@ async fn start_kubelets(run: &Run, cluster: &Arc<Cluster>, users: &Users) -> Res
     let start = async |node| {
         let name = cluster.node_name(node);
         let rest = users.named(Role::Kubelet, &format!("system:node:{name}"), Some("system:nodes"))?;
-        let proxy = run.args.kube_proxy.then(|| users.named(Role::KubeProxy, "system:kube-proxy", None)).transpose()?;
-        let proxy = proxy.map(|proxy| Rest { transport: proxy.transport.new_process_on(rest.transport.machine) });
+        let proxy = run
+            .args
+            .kube_proxy
+            .then(|| users.named(Role::KubeProxy, "system:kube-proxy", None))
+            .transpose()?;
+        let proxy = proxy.map(|proxy| Rest {
+            transport: proxy.transport.new_process_on(rest.transport.machine),
+        });
         let start = Kubelet::start(cluster.clone(), node, rest, proxy);
-        let result = timeout(START_TIMEOUT, start).await.with_context(|| users.statistics.watch_failure());
+        let result = timeout(START_TIMEOUT, start)
+            .await
+            .with_context(|| users.statistics.watch_failure());
         run.progress.inc(1);
         result.flatten().with_context(|| format!("{name} did not start"))
     };
-    stream::iter(0..cluster.nodes).map(start).buffered(STARTS_MAX).try_collect().await
+    stream::iter(0..cluster.nodes)
+        .map(start)
+        .buffered(STARTS_MAX)
+        .try_collect()
+        .await
 }
 
 /// Runs the commands that the help of `--phases` describes.

@@ -28,7 +28,10 @@ impl Lease {
             "spec": {"holderIdentity": holder, "leaseDurationSeconds": 40, "renewTime": now().to_rfc3339_micro()},
         }))?;
         let latest = client.fetch(Method::POST, &collection, MEDIA_TYPE, lease).await?;
-        Ok(Lease { path: format!("{collection}/{holder}"), latest: latest.to_vec() })
+        Ok(Lease {
+            path: format!("{collection}/{holder}"),
+            latest: latest.to_vec(),
+        })
     }
 
     /// Returns the size of the response in bytes.
@@ -45,7 +48,9 @@ impl Lease {
 
     /// Returns the body of the next renewal.
     pub fn renewed(&self) -> Result<Bytes> {
-        let schema = catalog().kind("coordination.k8s.io", "v1", "Lease").context("Lease is not built in")?;
+        let schema = catalog()
+            .kind("coordination.k8s.io", "v1", "Lease")
+            .context("Lease is not built in")?;
         let mut lease = decode(decode_envelope(&self.latest)?.raw, &schema)?;
         lease["spec"]["renewTime"] = now().to_rfc3339_micro().into();
         let mut message = Vec::new();

@@ -19,7 +19,11 @@ pub struct Meter {
 impl Meter {
     /// Starts measuring, which excludes the preceding setup.
     pub fn start(pids: &[u32]) -> Result<Self> {
-        Ok(Meter { pids: pids.to_vec(), before: usage::read(pids)?, started: Instant::now() })
+        Ok(Meter {
+            pids: pids.to_vec(),
+            before: usage::read(pids)?,
+            started: Instant::now(),
+        })
     }
 
     /// Restarts the measurement, for scenarios that open connections first.

@@ -70,7 +70,9 @@ impl Pace {
 
     fn schedule(&self, number: u64) -> Instant {
         let Some(interval) = self.interval else { return Instant::now() };
-        let Some(arrival) = &self.arrival else { return self.start + interval.mul_f64(number as f64) };
+        let Some(arrival) = &self.arrival else {
+            return self.start + interval.mul_f64(number as f64);
+        };
         let mut arrival = arrival.lock();
         *arrival += interval.mul_f64(-f64::ln(rand::random_range(f64::EPSILON..1.0)));
         *arrival

@@ -37,6 +37,8 @@ pub fn draw(report: &Report, path: &Path) -> Result<()> {
         .y_desc("latency, ms")
         .draw()
         .map_err(|e| failed(e.to_string()))?;
-    chart.draw_series(LineSeries::new(points, BLUE.stroke_width(2))).map_err(|e| failed(e.to_string()))?;
+    chart
+        .draw_series(LineSeries::new(points, BLUE.stroke_width(2)))
+        .map_err(|e| failed(e.to_string()))?;
     root.present().map_err(|e| failed(e.to_string()))
 }

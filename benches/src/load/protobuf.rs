@@ -12,7 +12,9 @@ pub const MEDIA_TYPE: &str = "application/vnd.kubernetes.protobuf";
 pub fn encode(object: &serde_json::Value) -> Result<Bytes> {
     let (api_version, kind) = object["apiVersion"].as_str().zip(object["kind"].as_str()).context("no kind")?;
     let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-    let schema = catalog().kind(group, version, kind).with_context(|| format!("{kind} is not built in"))?;
+    let schema = catalog()
+        .kind(group, version, kind)
+        .with_context(|| format!("{kind} is not built in"))?;
     let mut message = Vec::new();
     let mut body = Vec::new();
     protobuf::encode(&codec::parse(object.to_string().as_bytes())?, &schema, &mut message);
@@ -61,7 +63,9 @@ pub fn list_metadata(head: &[u8], bytes: u64) -> Result<ListMetadata> {
 
 /// Returns the length of the length-delimited field that begins `message`, and the bytes from its value on.
 fn field(message: &[u8], number: u8) -> Result<(usize, &[u8])> {
-    let mut rest = message.strip_prefix(&[(number << 3) | 2]).context("a list has an unexpected field")?;
+    let mut rest = message
+        .strip_prefix(&[(number << 3) | 2])
+        .context("a list has an unexpected field")?;
     Ok((prost::decode_length_delimiter(&mut rest)?, rest))
 }
 
@@ -95,7 +99,9 @@ pub struct RawExtension {
 
 /// Removes the first event from the bytes of a watch, if all of it has arrived. Its length precedes it.
 pub fn take_event(received: &mut BytesMut) -> Result<Option<WatchEvent>> {
-    let Some((length, rest)) = received.split_first_chunk() else { return Ok(None) };
+    let Some((length, rest)) = received.split_first_chunk() else {
+        return Ok(None);
+    };
     let length = u32::from_be_bytes(*length) as usize;
     if rest.len() < length {
         return Ok(None);

@@ -45,7 +45,9 @@ impl Run {
             }
             anyhow::Ok(())
         };
-        try_join_all(clients.iter().cycle().take(POPULATE_CONCURRENCY).cloned().map(worker)).await.map(drop)
+        try_join_all(clients.iter().cycle().take(POPULATE_CONCURRENCY).cloned().map(worker))
+            .await
+            .map(drop)
     }
 }
 
@@ -58,9 +60,13 @@ pub trait Requests: Send + Sync + 'static {
 /// Creates a namespace and its default ServiceAccount, without which kube-apiserver admits no Pod. No controller may be
 /// running to create that.
 pub async fn create_namespace(client: &mut Client, name: &str) -> Result<()> {
-    client.create_if_absent("/api/v1/namespaces", &json!({"metadata": {"name": name}})).await?;
+    client
+        .create_if_absent("/api/v1/namespaces", &json!({"metadata": {"name": name}}))
+        .await?;
     let accounts = format!("/api/v1/namespaces/{name}/serviceaccounts");
-    client.create_if_absent(&accounts, &json!({"metadata": {"name": "default"}})).await
+    client
+        .create_if_absent(&accounts, &json!({"metadata": {"name": "default"}}))
+        .await
 }
 
 /// The name of the n-th prepared object.

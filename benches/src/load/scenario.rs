@@ -37,11 +37,19 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
         "--poisson needs traffic at a --rate"
     );
     let mut clients = Vec::new();
-    let concurrency = if args.scenario == Scenario::CreateOneAtATime { 1 } else { args.concurrency };
+    let concurrency = if args.scenario == Scenario::CreateOneAtATime {
+        1
+    } else {
+        args.concurrency
+    };
     for _ in 0..args.connections.min(concurrency) {
         clients.push(Client::connect(&target).await?);
     }
-    let progress = if args.quiet { ProgressBar::hidden() } else { ProgressBar::new_spinner() };
+    let progress = if args.quiet {
+        ProgressBar::hidden()
+    } else {
+        ProgressBar::new_spinner()
+    };
     progress.set_style(ProgressStyle::with_template("{spinner} {msg} {pos} ({per_sec}) {elapsed}")?);
     let tag = format!("{:08x}", rand::rng().random::<u32>());
     let run = Arc::new(Run { objects: Objects::new(&args), args, tag, progress });
@@ -69,8 +77,16 @@ pub async fn run(args: Args, target: Target) -> Result<Report> {
         "concurrency": concurrency, "connections": clients.len(), "rate": args.rate, "kind": format!("{:?}", args.kind),
         "size": args.size, "objects": args.objects, "limit": args.limit, "watchers": args.watchers,
     });
-    let unit = if args.scenario == Scenario::WatchFanOut { "events" } else { "requests" };
-    Ok(Report { unit, notes, ..measured.report(format!("{:?}", args.scenario), counters, settings) })
+    let unit = if args.scenario == Scenario::WatchFanOut {
+        "events"
+    } else {
+        "requests"
+    };
+    Ok(Report {
+        unit,
+        notes,
+        ..measured.report(format!("{:?}", args.scenario), counters, settings)
+    })
 }
 
 /// Creates the namespace and the objects that the scenario reads.
@@ -86,7 +102,10 @@ async fn prepare(run: &Arc<Run>, clients: &mut [Client]) -> Result<()> {
     }
     run.populate("objects", clients, needed, async |client, n| {
         let body = run.objects.manifest(&seed_name(n));
-        client.expect(Method::POST, &run.objects.collection, body, &[201, 409]).await.map(drop)
+        client
+            .expect(Method::POST, &run.objects.collection, body, &[201, 409])
+            .await
+            .map(drop)
     })
     .await
 }
@@ -123,7 +142,9 @@ async fn create(run: &Run, client: &mut Client, n: u64) -> Result<u64> {
 }
 
 async fn get(run: &Run, client: &mut Client) -> Result<u64> {
-    let path = run.objects.path(&seed_name(rand::rng().random_range(0..run.args.objects.max(1))));
+    let path = run
+        .objects
+        .path(&seed_name(rand::rng().random_range(0..run.args.objects.max(1))));
     client.get(&path).await
 }
 

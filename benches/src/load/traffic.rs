@@ -49,8 +49,11 @@ pub async fn run(run: &Arc<Run>, target: &Target, clients: &[Client], meter: &mu
         Row::RenewLease | Row::GetLease => create_leases(run, &senders, &clients[0]).await?,
         _ => VecDeque::new(),
     };
-    let token_requests =
-        if row == Row::RequestToken { fixtures.token_requests(administrator).await? } else { Vec::new() };
+    let token_requests = if row == Row::RequestToken {
+        fixtures.token_requests(administrator).await?
+    } else {
+        Vec::new()
+    };
     let salt = rand::random();
     let leases = Mutex::new(leases);
     let traffic = Arc::new(Traffic { row, count, fixtures, salt, nodes, token_requests, leases });
@@ -149,7 +152,11 @@ impl Traffic {
     async fn use_lease(&self, client: &mut Client) -> Result<u64> {
         let (mut lease, mut node) = self.leases.lock().pop_front().context("each worker has a Lease")?;
         let client = node.as_mut().unwrap_or(client);
-        let result = if self.row == Row::GetLease { client.get(&lease.path).await } else { lease.renew(client).await };
+        let result = if self.row == Row::GetLease {
+            client.get(&lease.path).await
+        } else {
+            lease.renew(client).await
+        };
         self.leases.lock().push_back((lease, node));
         result
     }
@@ -157,13 +164,18 @@ impl Traffic {
 
 /// Creates an object in protobuf.
 async fn post(client: &mut Client, path: &str, object: &Value) -> Result<u64> {
-    Ok(client.fetch(Method::POST, path, MEDIA_TYPE, protobuf::encode(object)?).await?.len() as u64)
+    Ok(client
+        .fetch(Method::POST, path, MEDIA_TYPE, protobuf::encode(object)?)
+        .await?
+        .len() as u64)
 }
 
 /// Reads a Pod and writes it back with another image tag. Tags have one length, so the protobuf stays valid.
 async fn update_image(client: &mut Client, pod: &str, tag: &str) -> Result<u64> {
     let mut body = client.fetch(Method::GET, pod, "", Bytes::new()).await?.to_vec();
     let start = memmem::find(&body, FIRST_IMAGE.as_bytes()).context("a Pod has another image")? + FIRST_IMAGE.len();
-    body.get_mut(start..start + tag.len()).context("a Pod has a short image tag")?.copy_from_slice(tag.as_bytes());
+    body.get_mut(start..start + tag.len())
+        .context("a Pod has a short image tag")?
+        .copy_from_slice(tag.as_bytes());
     Ok(client.fetch(Method::PUT, pod, MEDIA_TYPE, body.into()).await?.len() as u64)
 }

@@ -26,7 +26,11 @@ impl Usage {
     /// those of a process are complete but off by up to two ticks. The greater lower bound is the better one.
     pub fn cpu_since(&self, earlier: &Usage) -> Duration {
         let before = |thread: &PathBuf| earlier.threads.get(thread).copied().unwrap_or_default();
-        let threads: Duration = self.threads.iter().map(|(thread, cpu)| cpu.saturating_sub(before(thread))).sum();
+        let threads: Duration = self
+            .threads
+            .iter()
+            .map(|(thread, cpu)| cpu.saturating_sub(before(thread)))
+            .sum();
         threads.max(self.cpu.saturating_sub(earlier.cpu + TICK * 2 * self.peak_kib.len() as u32))
     }
 }
@@ -44,7 +48,9 @@ pub fn read(pids: &[u32]) -> Result<Usage> {
             std::fs::read_dir(format!("/proc/{pid}/task"))?.filter_map(|entry| thread_cpu(entry.ok()?.path()));
         usage.threads.extend(threads);
         let status = std::fs::read_to_string(format!("/proc/{pid}/status"))?;
-        let peak = status.lines().find_map(|l| l.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
+        let peak = status
+            .lines()
+            .find_map(|l| l.strip_prefix("VmHWM:")?.split_whitespace().next()?.parse().ok());
         usage.peak_kib.push(peak.unwrap_or(0));
     }
     Ok(usage)

@@ -26,7 +26,11 @@ impl Watch {
     pub async fn open(client: &mut Client, path: &str) -> Result<Self> {
         let response = client.send(Method::GET, path, "", Bytes::new()).await?;
         ensure!(response.status() == 200, "GET {path}: {}", response.status());
-        Ok(Watch { body: response.into_body(), rest: BytesMut::new(), last_added: BytesMut::new() })
+        Ok(Watch {
+            body: response.into_body(),
+            rest: BytesMut::new(),
+            last_added: BytesMut::new(),
+        })
     }
 
     /// Returns the resourceVersion of the last added object.

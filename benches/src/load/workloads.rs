@@ -55,8 +55,9 @@ impl PodSpec<'_> {
     }
 
     fn container(&self, name: &str, port: u16) -> Value {
-        let env: Vec<_> =
-            (0..8).map(|i| json!({"name": format!("OPTION_{i}"), "value": format!("choice-{i}")})).collect();
+        let env: Vec<_> = (0..8)
+            .map(|i| json!({"name": format!("OPTION_{i}"), "value": format!("choice-{i}")}))
+            .collect();
         json!({
             "name": name, "image": format!("registry.example/{name}:{}", self.image_tag), "env": env,
             "ports": [{"containerPort": port}],
@@ -118,7 +119,10 @@ pub fn pod_status(containers: usize, change: u64) -> Bytes {
 pub async fn patch_pod_status(client: &mut Client, pod: &str, containers: usize, change: u64) -> Result<u64> {
     let path = format!("{pod}/status");
     let patch = pod_status(containers, change);
-    Ok(client.fetch(Method::PATCH, &path, "application/strategic-merge-patch+json", patch).await?.len() as u64)
+    Ok(client
+        .fetch(Method::PATCH, &path, "application/strategic-merge-patch+json", patch)
+        .await?
+        .len() as u64)
 }
 
 /// A CRD in two versions, with a keyed list, a pattern, a default and a CEL rule.
@@ -159,5 +163,8 @@ pub fn custom_resource(name: &str, domain: &str) -> Value {
 
 pub fn now() -> Timestamp {
     let elapsed = UNIX_EPOCH.elapsed().unwrap_or_default();
-    Timestamp { seconds: elapsed.as_secs() as i64, nanos: elapsed.subsec_nanos() }
+    Timestamp {
+        seconds: elapsed.as_secs() as i64,
+        nanos: elapsed.subsec_nanos(),
+    }
 }

@@ -19,7 +19,10 @@ pub async fn start(args: &Args) -> Result<Handle> {
     let mut leader = None;
     for url in &args.endpoints {
         let channel = channel(args, url).await?;
-        let status = MaintenanceClient::new(channel.clone()).status(pb::StatusRequest {}).await?.into_inner();
+        let status = MaintenanceClient::new(channel.clone())
+            .status(pb::StatusRequest {})
+            .await?
+            .into_inner();
         if status.header.is_some_and(|h| h.member_id == status.leader) {
             leader = Some(channel);
         }
@@ -47,7 +50,11 @@ async fn execute(mut client: KvClient<Channel>, request: &Request) -> Result<()>
                 key: request.key.clone(),
                 target_union: Some(pb::compare::TargetUnion::ModRevision(0)),
             };
-            let put = pb::PutRequest { key: request.key.clone(), value: request.value.clone(), lease: 0 };
+            let put = pb::PutRequest {
+                key: request.key.clone(),
+                value: request.value.clone(),
+                lease: 0,
+            };
             let txn = pb::TxnRequest {
                 compare: vec![absent],
                 success: vec![pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }],

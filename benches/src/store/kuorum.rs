@@ -19,7 +19,11 @@ pub async fn start(args: &Args) -> Result<Handle> {
         bail!("kuorum's store needs --cacert, --cert and --key (a front-end's certificate)");
     };
     let store = Store::connect(Config::new(args.endpoints.clone(), TlsFiles::new(ca, cert, key)));
-    let resource = store.register(ResourceSpec { prefix: PREFIX.to_owned(), namespaced: true, fields: Vec::new() });
+    let resource = store.register(ResourceSpec {
+        prefix: PREFIX.to_owned(),
+        namespaced: true,
+        fields: Vec::new(),
+    });
     store.start();
     tokio::time::timeout(super::TIMEOUT, store.wait_ready())
         .await

@@ -72,8 +72,13 @@ impl ApiClient {
     }
 
     fn send_with_retries(&self, method: Method, path: &str, body: (HeaderMap, Bytes)) -> Result<Response> {
-        let url = format!("{}{path}", self.server).parse().map_err(|_| Error::Api(format!("{path} is not a URL")))?;
-        let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url, TIMEOUT) };
+        let url = format!("{}{path}", self.server)
+            .parse()
+            .map_err(|_| Error::Api(format!("{path} is not a URL")))?;
+        let endpoint = Endpoint {
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            ..Endpoint::new(url, TIMEOUT)
+        };
         let mut delays = RETRY_DELAYS_MS.into_iter().map(Duration::from_millis);
         loop {
             if let Some(failure) = self.failure.get() {
@@ -81,12 +86,14 @@ impl ApiClient {
             }
             let result = self.send(&method, &endpoint, body.clone());
             // Every request may be repeated: a second create is harmless, and an update has a precondition.
-            let is_transient =
-                result.as_ref().map_or(true, |response| matches!(response.code.as_u16(), 429 | 502..=504));
+            let is_transient = result
+                .as_ref()
+                .map_or(true, |response| matches!(response.code.as_u16(), 429 | 502..=504));
             match (result, delays.next().filter(|_| is_transient)) {
                 (_, Some(delay)) => std::thread::sleep(delay),
                 (Ok(response), None) if response.code == StatusCode::UNAUTHORIZED => {
-                    self.failure.get_or_init(|| format!("{} does not accept the credentials", self.server));
+                    self.failure
+                        .get_or_init(|| format!("{} does not accept the credentials", self.server));
                 }
                 (Ok(response), None) => return Ok(response),
                 (Err(failure), None) => drop(self.failure.set(failure)),
@@ -109,9 +116,16 @@ impl Api for ApiClient {
     fn call_webhook(&self, url: &str, ca_bundle: &str, review: &Value) -> anyhow::Result<Value> {
         let ca = BASE64_STANDARD.decode(ca_bundle).context("caBundle")?;
         let certificate_authority = (!ca.is_empty()).then_some(Pem::Text(ca));
-        let settings = Kubeconfig { server: url.to_owned(), certificate_authority, ..Kubeconfig::default() };
+        let settings = Kubeconfig {
+            server: url.to_owned(),
+            certificate_authority,
+            ..Kubeconfig::default()
+        };
         let url = url.parse().map_err(|_| anyhow!("{url:?} is not a URL"))?;
-        let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url, WEBHOOK_TIMEOUT) };
+        let endpoint = Endpoint {
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            ..Endpoint::new(url, WEBHOOK_TIMEOUT)
+        };
         self.runtime.block_on(async {
             let client = Client::from_kubeconfig(&settings)?;
             Ok(client.post(&endpoint, review.to_string().into()).await?)
@@ -151,6 +165,8 @@ fn default_kubeconfig() -> anyhow::Result<PathBuf> {
     match (paths.next(), paths.next()) {
         (Some(path), None) => Ok(path),
         (Some(_), Some(_)) => bail!("KUBECONFIG lists several files: choose one with --kubeconfig"),
-        (None, _) => Ok(env::home_dir().context("there is no home directory: give --kubeconfig")?.join(".kube/config")),
+        (None, _) => Ok(env::home_dir()
+            .context("there is no home directory: give --kubeconfig")?
+            .join(".kube/config")),
     }
 }

@@ -50,7 +50,13 @@ impl Client {
         let target = args.target()?;
         let timeout = args.command_timeout;
         let stream_timeout = StreamTimeout(args.stream_timeout);
-        Ok(Self { tls: target.load_tls()?, target, timeout, stream_timeout, failed: Mutex::default() })
+        Ok(Self {
+            tls: target.load_tls()?,
+            target,
+            timeout,
+            stream_timeout,
+            failed: Mutex::default(),
+        })
     }
 
     /// Connects to a member, applying the command timeout to each request.
@@ -111,8 +117,14 @@ impl Client {
 
     /// Returns whether another endpoint is worth trying after `error`, and then warns of it.
     pub fn can_fail_over(&self, error: &anyhow::Error) -> bool {
-        let Some(error) = error.downcast_ref::<MemberError>().filter(|error| error.is_retryable) else { return false };
-        let has_others = self.target.endpoints.iter().any(|other| *other != error.endpoint && !self.has_failed(other));
+        let Some(error) = error.downcast_ref::<MemberError>().filter(|error| error.is_retryable) else {
+            return false;
+        };
+        let has_others = self
+            .target
+            .endpoints
+            .iter()
+            .any(|other| *other != error.endpoint && !self.has_failed(other));
         let can_fail_over = has_others && self.failed().insert(error.endpoint.clone());
         if can_fail_over {
             eprintln!("Warning: {}. Trying the next endpoint.", crate::cli::terminal::printable(&error.to_string()));
@@ -131,12 +143,21 @@ impl Client {
     /// Returns the first endpoint that has a leader, or else the first that responds, with its status. A slow endpoint
     /// delays the next only by its head start.
     pub async fn connect_any(&self) -> Result<(String, Connection, StatusResponse)> {
-        let mut untried = self.target.endpoints.iter().filter(|endpoint| !self.has_failed(endpoint)).peekable();
+        let mut untried = self
+            .target
+            .endpoints
+            .iter()
+            .filter(|endpoint| !self.has_failed(endpoint))
+            .peekable();
         let mut asked = FuturesUnordered::new();
         let mut failures = Vec::new();
         let mut leaderless = None;
         loop {
-            asked.extend(untried.next().map(|endpoint| async move { (endpoint, self.status(endpoint).await) }));
+            asked.extend(
+                untried
+                    .next()
+                    .map(|endpoint| async move { (endpoint, self.status(endpoint).await) }),
+            );
             let (endpoint, response) = tokio::select! {
                 biased;
                 Some(response) = asked.next() => response,
@@ -156,7 +177,10 @@ impl Client {
     /// Connects to a member and fetches its status.
     pub async fn status(&self, endpoint: &str) -> Result<(Connection, StatusResponse)> {
         let mut connection = self.connect(endpoint).await?;
-        let status = connection.status(StatusRequest {}).await.map_err(|status| rpc_error(endpoint, status))?;
+        let status = connection
+            .status(StatusRequest {})
+            .await
+            .map_err(|status| rpc_error(endpoint, status))?;
         Ok((connection, status.into_inner()))
     }
 
@@ -173,7 +197,12 @@ impl Client {
     pub async fn targets(&self, whole_cluster: bool) -> Result<Vec<String>> {
         let mut urls: Vec<String> = Vec::new();
         if whole_cluster {
-            urls.extend(self.members().await?.into_iter().filter_map(|member| member.client_urls.into_iter().next()));
+            urls.extend(
+                self.members()
+                    .await?
+                    .into_iter()
+                    .filter_map(|member| member.client_urls.into_iter().next()),
+            );
         }
         // Right after a restore, the members have not published their client URLs yet.
         Ok(if urls.is_empty() { self.target.endpoints.clone() } else { urls })
@@ -212,8 +241,9 @@ impl Client {
             None => false,
         };
         let results = voters.iter().zip(join_all(voters.iter().map(is_silent)).await);
-        let mut silent: Vec<&str> =
-            results.filter_map(|(voter, is_silent)| is_silent.then_some(&*voter.name)).collect();
+        let mut silent: Vec<&str> = results
+            .filter_map(|(voter, is_silent)| is_silent.then_some(&*voter.name))
+            .collect();
         silent.sort_unstable();
         Ok((2 * silent.len() >= voters.len()).then(|| silent.join(", ")))
     }

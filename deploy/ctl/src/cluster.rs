@@ -107,9 +107,15 @@ pub async fn hashkv(client: &Client, whole_cluster: bool, revision: u64, out: Ou
 pub async fn move_leader(client: &Client, member: &str, out: Output) -> Result<()> {
     let id = client.find_member(member).await?.id;
     let (endpoint, mut leader) = client.leader().await?;
-    let before = leader.status(StatusRequest {}).await.map_err(|status| rpc_error(&endpoint, status))?;
+    let before = leader
+        .status(StatusRequest {})
+        .await
+        .map_err(|status| rpc_error(&endpoint, status))?;
     let before = before.into_inner().leader_id;
-    let moved = leader.move_leader(MemberIdRequest { id }).await.map_err(|status| rpc_error(&endpoint, status))?;
+    let moved = leader
+        .move_leader(MemberIdRequest { id })
+        .await
+        .map_err(|status| rpc_error(&endpoint, status))?;
     let elected = moved.into_inner().leader_id;
     ensure!(elected == id, "{member} did not take over: the transfer ended in an election, which {elected:x} has won");
     match out {
@@ -122,7 +128,10 @@ pub async fn move_leader(client: &Client, member: &str, out: Output) -> Result<(
 /// Runs `ctl compact`.
 pub async fn compact(client: &Client, revision: u64, out: Output) -> Result<()> {
     let (endpoint, mut leader) = client.leader().await?;
-    let response = leader.compact(CompactRequest { revision }).await.map_err(|status| rpc_error(&endpoint, status))?;
+    let response = leader
+        .compact(CompactRequest { revision })
+        .await
+        .map_err(|status| rpc_error(&endpoint, status))?;
     let compacted = response.into_inner().compact_revision;
     match out {
         Output::Table => println!("compacted revision {compacted}"),
@@ -136,7 +145,12 @@ pub async fn alarms(client: &Client, disarm: bool, out: Output) -> Result<()> {
     let (endpoint, mut leader) = client.leader().await?;
     // An empty kind and member ID select all alarms.
     let request = AlarmRequest { disarm, kind: String::new(), member_id: 0 };
-    let alarms = leader.alarm(request).await.map_err(|status| rpc_error(&endpoint, status))?.into_inner().alarms;
+    let alarms = leader
+        .alarm(request)
+        .await
+        .map_err(|status| rpc_error(&endpoint, status))?
+        .into_inner()
+        .alarms;
     match out {
         Output::Table => {
             for alarm in &alarms {
@@ -146,9 +160,12 @@ pub async fn alarms(client: &Client, disarm: bool, out: Output) -> Result<()> {
                 eprintln!("`kuorum ctl usage` shows what fills the store.");
             }
         }
-        Output::Json => {
-            print_json(&alarms.iter().map(|alarm| json!({"member_id": alarm.member_id, "alarm": alarm.kind})).collect())
-        }
+        Output::Json => print_json(
+            &alarms
+                .iter()
+                .map(|alarm| json!({"member_id": alarm.member_id, "alarm": alarm.kind}))
+                .collect(),
+        ),
     }
     Ok(())
 }

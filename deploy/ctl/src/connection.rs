@@ -54,7 +54,11 @@ impl ConnectionArgs {
         }
         let url = |endpoint: &String| {
             let endpoint = endpoint.trim_end_matches('/');
-            if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") }
+            if endpoint.contains("://") {
+                endpoint.to_owned()
+            } else {
+                format!("https://{endpoint}")
+            }
         };
         let endpoints = if self.endpoints.is_empty() {
             vec![DEFAULT_ENDPOINT.to_owned()]

@@ -33,7 +33,9 @@ impl Route {
             Some(path) => Either::Left(UnixStream::connect_addr(&kuorum_platform::unix_address(path)?.into()).await?),
             None => Either::Right(self.tcp().oneshot(url.clone()).await?.into_inner()),
         };
-        let Some(tls) = &self.tls else { return Ok(TokioIo::new(Either::Left(stream))) };
+        let Some(tls) = &self.tls else {
+            return Ok(TokioIo::new(Either::Left(stream)));
+        };
 
         let handshake = tokio::time::timeout(self.handshake_timeout, tls.handshake(&url, stream));
         let stream = handshake.await.map_err(|_| "TLS handshake timed out")??;

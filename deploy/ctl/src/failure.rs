@@ -26,7 +26,12 @@ impl std::error::Error for MemberError {}
 /// Converts a gRPC status from a member into a one-line error.
 pub fn rpc_error(endpoint: &str, status: Status) -> anyhow::Error {
     let reason = format!("{} ({})", failure_reason(&status), status.code());
-    MemberError { endpoint: endpoint.to_owned(), reason, is_retryable: is_retryable(&status) }.into()
+    MemberError {
+        endpoint: endpoint.to_owned(),
+        reason,
+        is_retryable: is_retryable(&status),
+    }
+    .into()
 }
 
 /// Whether a call has failed for another reason than its content. A status has a source if the connection has failed.

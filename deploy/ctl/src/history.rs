@@ -5,13 +5,18 @@ use kuorum_proto::v1::{HistoryIdentity, StatusResponse};
 
 /// Returns the member's history ID in hexadecimal, or nothing while it has none.
 pub(super) fn format_id(status: &StatusResponse) -> String {
-    status.history.filter(|history| history.id != 0).map_or_else(String::new, |history| format!("{:016x}", history.id))
+    status
+        .history
+        .filter(|history| history.id != 0)
+        .map_or_else(String::new, |history| format!("{:016x}", history.id))
 }
 
 /// Fails if two endpoints have different histories. Each of them may be healthy by itself.
 pub(super) fn check_same(responses: &[(String, StatusResponse)]) -> Result<()> {
-    let histories: Vec<_> =
-        responses.iter().filter_map(|(endpoint, status)| Some((endpoint.as_str(), status.known_history()?))).collect();
+    let histories: Vec<_> = responses
+        .iter()
+        .filter_map(|(endpoint, status)| Some((endpoint.as_str(), status.known_history()?)))
+        .collect();
     match HistoryIdentity::find_conflict(&histories) {
         Some(conflict) => bail!("the endpoints are not of one cluster: {conflict}"),
         None => Ok(()),

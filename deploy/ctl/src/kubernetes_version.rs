@@ -64,7 +64,12 @@ pub(super) async fn run(args: KubernetesVersionArgs, connection: &ConnectionArgs
     let attempt = async || {
         let (endpoint, _) = client.leader().await?;
         let leader = client.channel(&endpoint, Some(connection.command_timeout)).await?;
-        let cluster = Cluster { prefix: args.etcd_prefix.clone(), endpoint, leader, timeout: client.stream_timeout };
+        let cluster = Cluster {
+            prefix: args.etcd_prefix.clone(),
+            endpoint,
+            leader,
+            timeout: client.stream_timeout,
+        };
         match &mut command {
             Command::Show => show(&cluster, client, out).await,
             Command::Raise { version } => raise(&cluster, version, client, out).await,
@@ -77,7 +82,11 @@ async fn show(cluster: &Cluster, client: &Client, out: Output) -> Result<()> {
     let version = cluster.version().await?.0.release;
     let next = version.next();
     let latest = Release::LATEST;
-    let obstacles = if version < latest { cluster.obstacles(client, version, next).await? } else { Vec::new() };
+    let obstacles = if version < latest {
+        cluster.obstacles(client, version, next).await?
+    } else {
+        Vec::new()
+    };
     match out {
         Output::Json => print_json(&json!({
             "kubernetesVersion": version.to_string(), "latestKubernetesVersion": latest.to_string(), "obstacles": obstacles,
@@ -136,7 +145,9 @@ impl Cluster {
     async fn version(&self) -> Result<(ClusterVersion, u64)> {
         let namespace = self.get(NAMESPACE_KEY).await?;
         namespace.with_context(|| format!("no cluster has the prefix {} (see --etcd-prefix)", self.prefix))?;
-        let Some(key) = self.get(VERSION_KEY).await? else { return Ok((ClusterVersion::parse(None)?, 0)) };
+        let Some(key) = self.get(VERSION_KEY).await? else {
+            return Ok((ClusterVersion::parse(None)?, 0));
+        };
         let (_, json) = kuorum_cache::value::unpack(&key.value)?;
         Ok((ClusterVersion::parse(Some(&serde_json::from_slice(json)?))?, key.mod_revision))
     }
@@ -148,21 +159,38 @@ impl Cluster {
     }
 
     async fn get(&self, key: &str) -> Result<Option<KeyValue>> {
-        Ok(self.range(RangeRequest { start: self.prefix.key(key), ..RangeRequest::default() }).await?.pop())
+        Ok(self
+            .range(RangeRequest { start: self.prefix.key(key), ..RangeRequest::default() })
+            .await?
+            .pop())
     }
 
     /// Reads a range that fits into one message.
     async fn range(&self, request: RangeRequest) -> Result<Vec<KeyValue>> {
         let error = |status| rpc_error(&self.endpoint, status);
         let request = RangeRequest { linearizable: true, ..request };
-        let mut responses = StoreClient::new(self.leader.clone()).range(request).await.map_err(error)?.into_inner();
-        Ok(self.timeout.next(&mut responses).await.map_err(error)?.map(|response| response.kvs).unwrap_or_default())
+        let mut responses = StoreClient::new(self.leader.clone())
+            .range(request)
+            .await
+            .map_err(error)?
+            .into_inner();
+        Ok(self
+            .timeout
+            .next(&mut responses)
+            .await
+            .map_err(error)?
+            .map(|response| response.kvs)
+            .unwrap_or_default())
     }
 
     async fn obstacles(&self, client: &Client, current: Release, version: Release) -> Result<Vec<String>> {
         let state = async |member: Member| {
             let status = match member.client_urls.first() {
-                Some(url) => client.status(url).await.map(|(_, status)| status).map_err(|error| format!("{error:#}")),
+                Some(url) => client
+                    .status(url)
+                    .await
+                    .map(|(_, status)| status)
+                    .map_err(|error| format!("{error:#}")),
                 None => Err("it has not started".to_owned()),
             };
             MemberState { name: member.name, is_voter: !member.learner, status }

@@ -212,7 +212,9 @@ async fn dispatch(args: CtlArgs) -> Result<()> {
         CtlCommand::Member(MemberCommand::Replace { member }) => member::replace(&client, &member, out).await,
         CtlCommand::Member(MemberCommand::Promote { member }) => member::promote(&client, &member, out).await,
         CtlCommand::MoveLeader { member } => {
-            client.retrying(async || cluster::move_leader(&client, &member, out).await).await
+            client
+                .retrying(async || cluster::move_leader(&client, &member, out).await)
+                .await
         }
         CtlCommand::Compact { revision } => {
             client.retrying(async || cluster::compact(&client, revision, out).await).await

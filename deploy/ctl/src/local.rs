@@ -26,7 +26,9 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Returns the directory of the local cluster that the user means: that of the kubeconfig in use, or else the only one
 /// that is running. Returns `None` if there is no such directory.
 pub(super) fn find(kubeconfig: Option<&Path>) -> Result<Option<PathBuf>> {
-    let kubeconfig = kubeconfig.map(Path::to_path_buf).or_else(|| env::var_os("KUBECONFIG").map(PathBuf::from));
+    let kubeconfig = kubeconfig
+        .map(Path::to_path_buf)
+        .or_else(|| env::var_os("KUBECONFIG").map(PathBuf::from));
     // A relative path keeps the address of a Unix socket within its 107 bytes.
     let relative = |path: PathBuf| match env::current_dir().map(|current| path.strip_prefix(current)) {
         Ok(Ok(relative)) => relative.to_path_buf(),
@@ -101,9 +103,14 @@ fn describe(directory: &Path) -> Option<Target> {
         });
     }
     let store = directory.join("pki/store");
-    let listed = fs::read_to_string(directory.join(ENDPOINTS_FILE)).ok().filter(|_| store.is_dir())?;
+    let listed = fs::read_to_string(directory.join(ENDPOINTS_FILE))
+        .ok()
+        .filter(|_| store.is_dir())?;
     let endpoints = listed.lines().map(str::to_owned).collect();
-    Some(Target { endpoints, transport: Transport::Tcp(Credentials::in_directory(&store)) })
+    Some(Target {
+        endpoints,
+        transport: Transport::Tcp(Credentials::in_directory(&store)),
+    })
 }
 
 fn is_running(target: &Target) -> bool {
@@ -151,7 +158,12 @@ mod tests {
         let endpoint = format!("https://{}", member.local_addr().unwrap());
         write(&processes.join("pki/store/ca.crt"), "");
         write(&processes.join(ENDPOINTS_FILE), &endpoint);
-        assert!(choose(None, &defaults).unwrap_err().to_string().contains("choose one with --cluster-dir"));
+        assert!(
+            choose(None, &defaults)
+                .unwrap_err()
+                .to_string()
+                .contains("choose one with --cluster-dir")
+        );
         assert_eq!(open(processes).unwrap().endpoints, [endpoint]);
         assert!(open(root.path()).is_err());
         fs::set_permissions(processes, fs::Permissions::from_mode(0o1777)).unwrap();

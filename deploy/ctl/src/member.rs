@@ -23,7 +23,11 @@ async fn change(
         if is_done(&members) {
             return Ok(members);
         }
-        Ok(send(&mut leader).await.map_err(|status| rpc_error(&endpoint, status))?.into_inner().members)
+        Ok(send(&mut leader)
+            .await
+            .map_err(|status| rpc_error(&endpoint, status))?
+            .into_inner()
+            .members)
     };
     client.retrying(attempt).await
 }
@@ -64,7 +68,11 @@ pub async fn add(client: &Client, request: MemberAddRequest, out: Output) -> Res
 /// Runs `ctl member update`.
 pub async fn update(client: &Client, member: &str, peer_urls: Vec<String>, out: Output) -> Result<()> {
     // Directory id 0 keeps the recorded one.
-    let moved = Member { peer_urls, directory_id: 0, ..client.find_member(member).await? };
+    let moved = Member {
+        peer_urls,
+        directory_id: 0,
+        ..client.find_member(member).await?
+    };
     let members = change(client, |_| false, async |leader| leader.member_update(moved.clone()).await).await?;
     if out == Output::Table {
         println!("Member {:16x} updated", moved.id);
@@ -101,7 +109,11 @@ pub async fn replace(client: &Client, member: &str, out: Output) -> Result<()> {
     let is_done = |members: &[Member]| members.iter().any(|member| member.name == old.name && is_replacement(member));
     let request = MemberIdRequest { id: old.id };
     let members = change(client, is_done, async |leader| leader.member_replace(request).await).await?;
-    let new = members.iter().find(|member| member.name == old.name).cloned().unwrap_or_default();
+    let new = members
+        .iter()
+        .find(|member| member.name == old.name)
+        .cloned()
+        .unwrap_or_default();
     let flags = join_flags(&new.name, &members);
     match out {
         Output::Table => {
@@ -173,7 +185,12 @@ fn print_flags(flags: &[String]) {
 
 fn initial_cluster(members: &[Member]) -> String {
     let urls = |member: &Member| {
-        member.peer_urls.iter().map(|url| format!("{}={url}", member.name)).collect::<Vec<_>>().join(",")
+        member
+            .peer_urls
+            .iter()
+            .map(|url| format!("{}={url}", member.name))
+            .collect::<Vec<_>>()
+            .join(",")
     };
     members.iter().map(urls).collect::<Vec<_>>().join(",")
 }

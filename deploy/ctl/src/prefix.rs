@@ -49,7 +49,11 @@ fn describe(cluster: &PrefixUsage) -> String {
 /// Continues the description of a cluster with the nested ones that are deleted with it.
 fn describe_nested(nested: &[&PrefixUsage]) -> String {
     let names = name_some(nested.iter().map(|cluster| &cluster.prefix), nested.len() as u64);
-    if nested.is_empty() { String::new() } else { format!(", with the nested clusters {names}") }
+    if nested.is_empty() {
+        String::new()
+    } else {
+        format!(", with the nested clusters {names}")
+    }
 }
 
 /// Lists the first of `prefixes`, which a tenant may have chosen.
@@ -85,7 +89,10 @@ impl Overview {
 
     fn nested(&self, prefix: &Prefix) -> Vec<&PrefixUsage> {
         let own = self.find(prefix);
-        self.clusters.iter().filter(|other| Some(*other) != own && prefix.contains(other.prefix.as_bytes())).collect()
+        self.clusters
+            .iter()
+            .filter(|other| Some(*other) != own && prefix.contains(other.prefix.as_bytes()))
+            .collect()
     }
 
     /// Returns whether the clusters that are nested in `prefix` are deleted with it.
@@ -178,7 +185,12 @@ fn check_no_front_ends(statuses: &[StatusResponse], prefix: &Prefix) -> Result<(
 }
 
 fn check_no_nested_front_ends(statuses: &[StatusResponse], prefix: &Prefix) -> Result<()> {
-    let connected = statuses.iter().flat_map(|status| &status.front_ends).map(|front_end| &front_end.prefix);
-    let mut nested = connected.filter(|other| prefix.contains(other.as_bytes())).filter_map(|other| other.parse().ok());
+    let connected = statuses
+        .iter()
+        .flat_map(|status| &status.front_ends)
+        .map(|front_end| &front_end.prefix);
+    let mut nested = connected
+        .filter(|other| prefix.contains(other.as_bytes()))
+        .filter_map(|other| other.parse().ok());
     nested.try_for_each(|inner| check_no_front_ends(statuses, &inner))
 }

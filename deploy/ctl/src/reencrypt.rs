@@ -81,7 +81,10 @@ pub(super) async fn run(args: ReencryptArgs, connection: &ConnectionArgs, out: O
 fn select(resources: Vec<StoredResource>, keys: &Reencryptor, names: &[String]) -> Result<Vec<Target>> {
     let covered = |resource: StoredResource| Some(Target { provider: keys.provider(&resource.prefix())?, resource });
     let mut targets: Vec<Target> = resources.into_iter().filter_map(covered).collect();
-    if let Some(name) = names.iter().find(|name| targets.iter().all(|target| target.resource.name() != **name)) {
+    if let Some(name) = names
+        .iter()
+        .find(|name| targets.iter().all(|target| target.resource.name() != **name))
+    {
         bail!("{name} is not a stored resource that the encryption configuration covers");
     }
     targets.retain(|target| names.is_empty() || names.contains(&target.resource.name()));

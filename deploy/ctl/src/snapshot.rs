@@ -83,7 +83,11 @@ fn status(file: &Path, out: Output) -> Result<()> {
     let revision = reader.revision();
     let keys = reader.key_count();
     let size = file.metadata()?.len();
-    let format = if reader.is_hash_verified() { "etcd snapshot" } else { "etcd database" };
+    let format = if reader.is_hash_verified() {
+        "etcd snapshot"
+    } else {
+        "etcd database"
+    };
     if !reader.is_hash_verified() {
         eprintln!("Warning: {} {}", file.display(), etcd::NO_HASH);
     }

@@ -16,7 +16,12 @@ pub async fn status(client: &Client, whole_cluster: bool, out: Output) -> Result
     match out {
         Output::Table if responses.is_empty() => {}
         Output::Table => print_table(&responses),
-        Output::Json => print_json(&responses.iter().map(|(endpoint, status)| status_json(endpoint, status)).collect()),
+        Output::Json => print_json(
+            &responses
+                .iter()
+                .map(|(endpoint, status)| status_json(endpoint, status))
+                .collect(),
+        ),
     }
     super::history::check_same(&responses)?;
     check_failures(failures)
@@ -61,7 +66,13 @@ fn print_table(responses: &[(String, StatusResponse)]) {
             format!("{} of {}", reported(status.feature_level), reported(status.supported_feature_level)),
             super::history::format_id(status),
             format_lag(status),
-            status.alarms.iter().chain(&status.errors).cloned().collect::<Vec<_>>().join(", "),
+            status
+                .alarms
+                .iter()
+                .chain(&status.errors)
+                .cloned()
+                .collect::<Vec<_>>()
+                .join(", "),
         ]);
     }
     print!("{table}");
@@ -80,13 +91,25 @@ fn print_table(responses: &[(String, StatusResponse)]) {
 fn format_lag(status: &StatusResponse) -> String {
     let entries = (status.behind_entries > 0).then(|| format!("{} entries", status.behind_entries));
     let transfer = |transfer: &SnapshotTransfer| {
-        let (verb, preposition) = if transfer.sending { ("sending", "to") } else { ("receiving", "from") };
+        let (verb, preposition) = if transfer.sending {
+            ("sending", "to")
+        } else {
+            ("receiving", "from")
+        };
         let done = format_bytes(transfer.bytes_done);
         let total = format_bytes(transfer.bytes_total);
-        let error = if transfer.error.is_empty() { String::new() } else { format!(" ({})", transfer.error) };
+        let error = if transfer.error.is_empty() {
+            String::new()
+        } else {
+            format!(" ({})", transfer.error)
+        };
         format!("{verb} {done} of {total} {preposition} {}{error}", transfer.name)
     };
-    entries.into_iter().chain(status.transfers.iter().map(transfer)).collect::<Vec<_>>().join(", ")
+    entries
+        .into_iter()
+        .chain(status.transfers.iter().map(transfer))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 fn status_json(endpoint: &str, status: &StatusResponse) -> Value {
@@ -145,7 +168,11 @@ pub fn format_bytes(size: u64) -> String {
         value /= 1000.0;
         unit += 1;
     }
-    if unit > 0 && value < 10.0 { format!("{value:.1} {}", UNITS[unit]) } else { format!("{value:.0} {}", UNITS[unit]) }
+    if unit > 0 && value < 10.0 {
+        format!("{value:.1} {}", UNITS[unit])
+    } else {
+        format!("{value:.0} {}", UNITS[unit])
+    }
 }
 
 #[cfg(test)]
@@ -161,7 +188,11 @@ mod tests {
             bytes_total: 1_000_000_000,
             ..Default::default()
         };
-        let status = StatusResponse { behind_entries: 25_409, transfers: vec![transfer], ..Default::default() };
+        let status = StatusResponse {
+            behind_entries: 25_409,
+            transfers: vec![transfer],
+            ..Default::default()
+        };
         assert_eq!(format_lag(&status), "25409 entries, receiving 120 MB of 1.0 GB from a");
     }
 

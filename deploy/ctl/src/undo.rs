@@ -93,7 +93,11 @@ struct OpenSource {
 impl SourceArgs {
     /// Looks for a local cluster, unless a backup makes the store unnecessary.
     fn connection(&self, connection: &ConnectionArgs, kubeconfig: Option<&Path>) -> Result<ConnectionArgs> {
-        if self.backup.is_some() { Ok(connection.clone()) } else { connection.resolve(kubeconfig) }
+        if self.backup.is_some() {
+            Ok(connection.clone())
+        } else {
+            connection.resolve(kubeconfig)
+        }
     }
 
     async fn open(self, connection: &ConnectionArgs, moment: MomentArgs) -> Result<OpenSource> {
@@ -102,7 +106,9 @@ impl SourceArgs {
             None => Reencryptor::without_keys(),
         };
         let style = ProgressStyle::with_template("{spinner} reading the history: {human_pos} versions, {elapsed}")?;
-        let spinner = ProgressBar::new_spinner().with_style(style).with_finish(ProgressFinish::AndClear);
+        let spinner = ProgressBar::new_spinner()
+            .with_style(style)
+            .with_finish(ProgressFinish::AndClear);
         spinner.enable_steady_tick(SPINNER_INTERVAL);
         ensure!(self.chain.chain.is_none() || self.backup.is_some(), "--chain needs --backup");
         let positioned = match &self.backup {
@@ -115,7 +121,13 @@ impl SourceArgs {
                 None => Positioned::in_backup(location, self.chain, moment, &spinner).await?,
             },
         };
-        Ok(OpenSource { positioned, prefix: self.etcd_prefix, encryption, spinner, is_backup: self.backup.is_some() })
+        Ok(OpenSource {
+            positioned,
+            prefix: self.etcd_prefix,
+            encryption,
+            spinner,
+            is_backup: self.backup.is_some(),
+        })
     }
 }
 
@@ -130,12 +142,20 @@ impl Positioned {
     }
 
     fn in_snapshot(snapshot: SnapshotSource, moment: MomentArgs) -> Result<Self> {
-        let revision = moment.at.map(|time_ms| snapshot.revision_at(time_ms)).transpose()?.or(moment.revision);
+        let revision = moment
+            .at
+            .map(|time_ms| snapshot.revision_at(time_ms))
+            .transpose()?
+            .or(moment.revision);
         Ok(Self { source: Box::new(snapshot), revision, is_cut_short: false })
     }
 
     async fn in_backup(location: &str, chain: ChainArgs, moment: MomentArgs, spinner: &ProgressBar) -> Result<Self> {
-        let when = moment.at.map(When::Time).or(moment.revision.map(When::Revision)).unwrap_or(When::Latest);
+        let when = moment
+            .at
+            .map(When::Time)
+            .or(moment.revision.map(When::Revision))
+            .unwrap_or(When::Latest);
         let (backup, point) = open_at(location, chain, when).await?;
         Ok(Self {
             revision: moment.at.map(|_| point.moment.revision).or(moment.revision),
@@ -152,13 +172,24 @@ impl OpenSource {
         self,
         work: impl FnOnce(&Reader, Option<u64>, &ProgressBar) -> Result<T> + Send + 'static,
     ) -> Result<T> {
-        let Self { positioned: Positioned { source, revision, .. }, prefix, encryption, spinner, is_backup } = self;
+        let Self {
+            positioned: Positioned { source, revision, .. },
+            prefix,
+            encryption,
+            spinner,
+            is_backup,
+        } = self;
         let work = move || work(&Reader { source: &*source, prefix, encryption }, revision, &spinner);
-        let advice =
-            if is_backup { "The backup may not reach back far enough" } else { "For an earlier time, use --backup" };
-        tokio::task::spawn_blocking(work).await?.map_err(|error| match error.downcast_ref::<kuorum_recovery::Error>() {
-            Some(cause) if cause.is_beyond_history() => anyhow::anyhow!("{cause}. {advice}"),
-            _ => error,
-        })
+        let advice = if is_backup {
+            "The backup may not reach back far enough"
+        } else {
+            "For an earlier time, use --backup"
+        };
+        tokio::task::spawn_blocking(work)
+            .await?
+            .map_err(|error| match error.downcast_ref::<kuorum_recovery::Error>() {
+                Some(cause) if cause.is_beyond_history() => anyhow::anyhow!("{cause}. {advice}"),
+                _ => error,
+            })
     }
 }

@@ -36,7 +36,11 @@ pub(super) async fn run(args: &UsageArgs, client: &Client, out: Output) -> Resul
     let channel = client.stream_channel(&endpoint).await?;
     let mut inspect = InspectClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
     let bar = progress_bar(status.live_keys)?;
-    let request = UsageRequest { prefix: args.etcd_prefix.to_string(), limit: args.top, recursive: args.recursive };
+    let request = UsageRequest {
+        prefix: args.etcd_prefix.to_string(),
+        limit: args.top,
+        recursive: args.recursive,
+    };
     let scanning = async {
         let mut responses = inspect.usage(request).await?.into_inner();
         loop {
@@ -62,7 +66,11 @@ pub(super) async fn run(args: &UsageArgs, client: &Client, out: Output) -> Resul
 }
 
 fn print_tables(report: &UsageReport, prefix: &Prefix, quota_bytes: u64) {
-    let rate = |row: &UsageRow| report.writes_per_minute(row).map_or_else(|| "-".to_owned(), |rate| rate.to_string());
+    let rate = |row: &UsageRow| {
+        report
+            .writes_per_minute(row)
+            .map_or_else(|| "-".to_owned(), |rate| rate.to_string())
+    };
     let total = report.total.clone().unwrap_or_default();
     let [used, quota, bytes, history] =
         [report.store_bytes, quota_bytes, total.bytes, total.history_bytes].map(format_bytes);
@@ -96,7 +104,11 @@ fn print_tables(report: &UsageReport, prefix: &Prefix, quota_bytes: u64) {
     for (title, rows) in [("LARGEST OBJECT", &report.largest), ("MOST WRITTEN OBJECT", &report.most_written)] {
         let mut table = Table::new([title, "NAMESPACE", "SIZE", "HISTORY", "WRITES/MIN"]);
         for row in rows {
-            let size = if row.objects == 0 { "deleted".to_owned() } else { format_bytes(row.bytes) };
+            let size = if row.objects == 0 {
+                "deleted".to_owned()
+            } else {
+                format_bytes(row.bytes)
+            };
             let name = format!("{}/{}", row.resource, row.name);
             table.row([name, row.namespace.clone(), size, format_bytes(row.history_bytes), rate(row)]);
         }

@@ -83,7 +83,10 @@ async fn check(args: &CheckArgs, parse: flags::Parser) -> Result<Report> {
 
     let mut front_ends: Vec<(&Server, Config)> = Vec::new();
     for server in &servers {
-        report.servers.push(CheckedServer { program: server.program.name(), origin: server.origin.clone() });
+        report.servers.push(CheckedServer {
+            program: server.program.name(),
+            origin: server.origin.clone(),
+        });
         attributed(server, &servers, &mut report, |report| {
             front_ends.extend(flags::check(server, parse, report).map(|config| (server, config)));
             defaults::check(server, report);
@@ -150,7 +153,11 @@ async fn check_snapshot(
         report.add_file(keys);
     }
 
-    let inferred: Option<Release> = survey.report.kubernetes_version.as_ref().and_then(|version| version.parse().ok());
+    let inferred: Option<Release> = survey
+        .report
+        .kubernetes_version
+        .as_ref()
+        .and_then(|version| version.parse().ok());
     data::check(&survey, config, config.emulated_version.or(inferred).unwrap_or(Release::BASELINE), report)?;
     Ok(inferred)
 }

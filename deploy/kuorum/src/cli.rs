@@ -108,7 +108,9 @@ pub fn parse(mut arguments: Vec<OsString>, env: &Environment) -> Result<Invocati
         }
         None => settings::merge_sources(command.clone(), arguments, |name| env.get(name).cloned()),
     };
-    let matches = command.try_get_matches_from_mut(merged.map_err(ParseError::Settings)?).map_err(ParseError::Usage)?;
+    let matches = command
+        .try_get_matches_from_mut(merged.map_err(ParseError::Settings)?)
+        .map_err(ParseError::Usage)?;
     for (name, table) in SERVERS {
         if let Some(server) = matches.subcommand_matches(name) {
             warnings.extend(unsupported::warnings(table, server).map_err(ParseError::Settings)?);
@@ -152,8 +154,12 @@ fn refusal(error: ParseError) -> check::Refusal {
         ParseError::Usage(error) => {
             // Hints and the usage follow the first paragraph.
             let text = error.to_string();
-            let message =
-                text.split("\n\n").next().unwrap_or_default().trim_start_matches("error: ").replace('\n', " ");
+            let message = text
+                .split("\n\n")
+                .next()
+                .unwrap_or_default()
+                .trim_start_matches("error: ")
+                .replace('\n', " ");
             match error.kind() {
                 clap::error::ErrorKind::MissingRequiredArgument => check::Refusal::Incomplete(message),
                 _ => check::Refusal::Invalid(message),
@@ -169,19 +175,27 @@ fn input_files(values: &BTreeMap<String, String>) -> Vec<PathBuf> {
     let flags = kuorum_apiserver_options::Config::augment_args(clap::Command::new("apiserver"));
     let takes_file = |flag: &&clap::Arg| flag.get_value_names().is_some_and(|names| names[0] == "FILE");
     let names = flags.get_arguments().filter(takes_file).filter_map(clap::Arg::get_long);
-    let paths = names.filter(|name| *name != "audit-log-path").filter_map(|name| values.get(name));
-    paths.flat_map(|paths| paths.split(',')).filter(|path| !path.is_empty()).map(PathBuf::from).collect()
+    let paths = names
+        .filter(|name| *name != "audit-log-path")
+        .filter_map(|name| values.get(name));
+    paths
+        .flat_map(|paths| paths.split(','))
+        .filter(|path| !path.is_empty())
+        .map(PathBuf::from)
+        .collect()
 }
 
 /// Returns the value of each flag of the subcommand, for `/flagz`. The hidden flags are left out: they have no effect.
 fn flag_values(command: &clap::Command, matches: &ArgMatches) -> Option<BTreeMap<String, String>> {
     let (name, matches) = matches.subcommand()?;
     let flags = command.find_subcommand(name)?.get_arguments();
-    let values = flags.filter(|flag| !flag.is_hide_set() && flag.get_action().takes_values()).filter_map(|flag| {
-        let values = matches.try_get_raw(flag.get_id().as_str()).ok()?.into_iter().flatten();
-        let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
-        Some((flag.get_long()?.to_owned(), values.join(",")))
-    });
+    let values = flags
+        .filter(|flag| !flag.is_hide_set() && flag.get_action().takes_values())
+        .filter_map(|flag| {
+            let values = matches.try_get_raw(flag.get_id().as_str()).ok()?.into_iter().flatten();
+            let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
+            Some((flag.get_long()?.to_owned(), values.join(",")))
+        });
     Some(values.collect())
 }
 
@@ -190,7 +204,10 @@ fn given_flags(command: &clap::Command, matches: &ArgMatches) -> Option<BTreeSet
     let (name, matches) = matches.subcommand()?;
     let is_given = |id: &&clap::Id| matches.value_source(id.as_str()) == Some(ValueSource::CommandLine);
     let ids: Vec<_> = matches.ids().filter(is_given).collect();
-    let flags = command.find_subcommand(name)?.get_arguments().filter(|flag| ids.contains(&flag.get_id()));
+    let flags = command
+        .find_subcommand(name)?
+        .get_arguments()
+        .filter(|flag| ids.contains(&flag.get_id()));
     Some(flags.filter_map(|flag| flag.get_long().map(str::to_owned)).collect())
 }
 
@@ -201,7 +218,9 @@ fn find_server<'a>(command: &'a clap::Command, arguments: &[OsString]) -> Option
         first if first.starts_with(b"--config=") => 2,
         _ => 1,
     };
-    let name = arguments.get(position).filter(|name| SERVERS.iter().any(|(server, _)| *name == *server))?;
+    let name = arguments
+        .get(position)
+        .filter(|name| SERVERS.iter().any(|(server, _)| *name == *server))?;
     Some((command.find_subcommand(name)?, position))
 }
 
@@ -239,7 +258,9 @@ pub fn run(Invocation { command, warnings }: Invocation) -> Result<()> {
 
 /// Builds the clap command.
 pub fn command() -> clap::Command {
-    Cli::command().mut_subcommand("dev", dev::adapt_flags).mut_subcommand("standalone", standalone::adapt_flags)
+    Cli::command()
+        .mut_subcommand("dev", dev::adapt_flags)
+        .mut_subcommand("standalone", standalone::adapt_flags)
 }
 
 fn print_version(args: &VersionArgs) {
@@ -288,7 +309,9 @@ mod tests {
 
     #[test]
     fn every_server_flag_has_a_heading() {
-        for server in command().get_subcommands().filter(|server| ["apiserver", "storage"].contains(&server.get_name()))
+        for server in command()
+            .get_subcommands()
+            .filter(|server| ["apiserver", "storage"].contains(&server.get_name()))
         {
             for arg in server.get_arguments() {
                 assert!(arg.get_help_heading().is_some(), "{} {} has no heading", server.get_name(), arg.get_id());

@@ -4,7 +4,10 @@
 kuorum_platform::run_before_constructors!(check);
 
 extern "C" fn check() {
-    if !raw_cpuid::CpuId::new().get_feature_info().is_some_and(|cpu| cpu.has_sse42() && cpu.has_popcnt()) {
+    if !raw_cpuid::CpuId::new()
+        .get_feature_info()
+        .is_some_and(|cpu| cpu.has_sse42() && cpu.has_popcnt())
+    {
         eprintln!(
             "kuorum: this CPU lacks SSE4.2 (x86-64-v2). Choose a newer CPU model, or build with `cargo install --git`"
         );

@@ -68,7 +68,10 @@ pub fn adapt_flags(command: clap::Command) -> clap::Command {
         .mut_arg("bind_address", |arg| arg.default_value("127.0.0.1"))
         .mut_arg("controllers", |arg| arg.default_value("*"))
         .mut_arg("leader_elect", |arg| arg.default_value("false"))
-        .mut_arg("log_level", |arg| arg.default_value("warn").default_value_if(FROM, ArgPredicate::IsPresent, COPY_LOG))
+        .mut_arg("log_level", |arg| {
+            arg.default_value("warn")
+                .default_value_if(FROM, ArgPredicate::IsPresent, COPY_LOG)
+        })
 }
 
 /// Runs until a signal arrives or the store fails.
@@ -81,12 +84,19 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
     }
 
     files::create_private_dir(&args.data_dir).with_context(|| format!("create {}", args.data_dir.display()))?;
-    let dir = args.data_dir.canonicalize().with_context(|| format!("open {}", args.data_dir.display()))?;
+    let dir = args
+        .data_dir
+        .canonicalize()
+        .with_context(|| format!("open {}", args.data_dir.display()))?;
     // The process has one metrics recorder. It is the front-end's, because only its `/metrics` is reachable.
     kuorum_apiserver_core::monitoring::start();
     let data_dir = dir.join("store");
     let copy = restore_copy(&args, &dir, &data_dir).await?;
-    let member = MemberConfig { data_dir, keeps_expired_keys: copy.is_some(), ..MemberConfig::defaults() };
+    let member = MemberConfig {
+        data_dir,
+        keeps_expired_keys: copy.is_some(),
+        ..MemberConfig::defaults()
+    };
     // Start the store first: it locks the directory, so two processes cannot both generate certificates.
     let store = Embedded::with_config(member).await?;
     // The path as given is the shorter one, and a socket's must have at most 107 bytes.
@@ -100,7 +110,9 @@ pub async fn run(mut args: DevArgs, warnings: &[String]) -> Result<()> {
 }
 
 async fn restore_copy(args: &DevArgs, dir: &Path, store: &Path) -> Result<Option<StoreCopy>> {
-    let Some(source) = args.from.clone() else { return StoreCopy::check_absent(dir).map(|()| None) };
+    let Some(source) = args.from.clone() else {
+        return StoreCopy::check_absent(dir).map(|()| None);
+    };
     let data = ClusterData {
         source,
         etcd_prefix: args.config.etcd_prefix.clone(),
@@ -208,7 +220,9 @@ fn renew(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
 /// Writes the kubeconfig and, once the server is ready, prints how to connect.
 async fn announce(dir: &Path, layout: &Layout, address: oneshot::Receiver<SocketAddr>, start: Instant) -> Result<()> {
     // If no address arrives, the server has failed and reports the error itself.
-    let Ok(address) = address.await else { return std::future::pending().await };
+    let Ok(address) = address.await else {
+        return std::future::pending().await;
+    };
     let endpoint = format!("https://{}", reachable(address));
     let path = dir.join("kubeconfig");
     let ca = std::fs::read_to_string(layout.ca().cert).context("read the CA certificate")?;
@@ -235,5 +249,9 @@ async fn is_ready(endpoint: &str) -> bool {
 
 /// Replaces an unspecified bind address with the loopback address that every host has.
 fn reachable(address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, address.port()).into() } else { address }
+    if address.ip().is_unspecified() {
+        (Ipv4Addr::LOCALHOST, address.port()).into()
+    } else {
+        address
+    }
 }

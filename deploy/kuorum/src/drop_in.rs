@@ -59,11 +59,13 @@ impl Program {
 
     /// Applies the program's defaults to `command`, and its `--version` output, which tools use to choose their flags.
     pub fn adapt(self, command: Command, env: &Environment) -> Command {
-        let release = env.get(RELEASE_VARIABLE).and_then(|text| kubernetes_version::parse_flag(text.to_str()?).ok());
+        let release = env
+            .get(RELEASE_VARIABLE)
+            .and_then(|text| kubernetes_version::parse_flag(text.to_str()?).ok());
         command.mut_subcommand(self.subcommand(), |server| match self {
-            Program::KubeApiserver => {
-                server.display_name("Kubernetes").version(&*git_version(release.unwrap_or(Release::LATEST)).leak())
-            }
+            Program::KubeApiserver => server
+                .display_name("Kubernetes")
+                .version(&*git_version(release.unwrap_or(Release::LATEST)).leak()),
             Program::Etcd => server
                 .display_name("etcd Version:")
                 .version(kuorum_storage::ETCD_VERSION)
@@ -94,20 +96,31 @@ pub fn server_arguments(
     if is_etcd {
         variables = etcd::variables(server, env, warnings)?;
     }
-    let file = env.get(&settings::env_variable(etcd::CONFIG_FILE)).map(|path| path.to_string_lossy().into_owned());
-    variables.extend(command_line::find(server, etcd::CONFIG_FILE).zip(file).map(|(arg, value)| Flag { arg, value }));
+    let file = env
+        .get(&settings::env_variable(etcd::CONFIG_FILE))
+        .map(|path| path.to_string_lossy().into_owned());
+    variables.extend(
+        command_line::find(server, etcd::CONFIG_FILE)
+            .zip(file)
+            .map(|(arg, value)| Flag { arg, value }),
+    );
     apply_config_file(server, &mut line, &mut variables, warnings)?;
     let variable = |name: &str| {
         let of_etcd = || variables.iter().find(|flag| settings::env_variable(flag.name()) == name);
         let own = env.get(name).filter(|value| !value.is_empty());
         let settings_file = || env.get(etcd::SETTINGS_VARIABLE).filter(|_| is_etcd && name == "KUORUM_CONFIG");
-        own.or_else(settings_file).cloned().or_else(|| Some(of_etcd()?.value.clone().into()))
+        own.or_else(settings_file)
+            .cloned()
+            .or_else(|| Some(of_etcd()?.value.clone().into()))
     };
     warnings.extend(tolerated::warnings(&line));
     let merged = settings::merge_sources(command.clone(), [prefix, &line.into_arguments()].concat(), variable)?;
     // The added settings may use Go's spellings too.
     let mut line = CommandLine::parse(server, &merged[prefix.len()..]);
-    let added: Vec<_> = tolerated::warnings(&line).into_iter().filter(|text| !warnings.contains(text)).collect();
+    let added: Vec<_> = tolerated::warnings(&line)
+        .into_iter()
+        .filter(|text| !warnings.contains(text))
+        .collect();
     warnings.extend(added);
     if program.is_some() {
         adjust::apply(server, &mut line, warnings);
@@ -127,7 +140,9 @@ fn drop_overridden_values(line: &mut CommandLine<'_>, program: Option<Program>) 
 
 fn repeats_an_ip_family(line: &CommandLine<'_>) -> bool {
     let flags = line.flags.iter().filter(|flag| flag.name() == SERVICE_RANGE);
-    let ranges = flags.flat_map(|flag| flag.value.split(',')).filter(|range| !range.trim().is_empty());
+    let ranges = flags
+        .flat_map(|flag| flag.value.split(','))
+        .filter(|range| !range.trim().is_empty());
     let (ipv6, ipv4): (Vec<&str>, Vec<&str>) = ranges.partition(|range| range.contains(':'));
     ipv4.len() > 1 || ipv6.len() > 1
 }

@@ -12,10 +12,14 @@ use kuorum_platform::files::{AtomicFile, MODE_SECRET, write_atomic};
 /// can reload a file that root has renewed. A secret stays unreadable to other users.
 pub fn write_keeping_access(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     const GROUP_READ: u32 = 0o040;
-    let Ok(old) = fs::metadata(path) else { return write_atomic(path, content, mode) };
+    let Ok(old) = fs::metadata(path) else {
+        return write_atomic(path, content, mode);
+    };
     let mut file = AtomicFile::create(path, mode)?;
     match fchown(file.as_file(), Some(old.uid()), Some(old.gid())) {
-        Ok(()) => file.as_file().set_permissions(fs::Permissions::from_mode(mode | (old.mode() & GROUP_READ)))?,
+        Ok(()) => file
+            .as_file()
+            .set_permissions(fs::Permissions::from_mode(mode | (old.mode() & GROUP_READ)))?,
         // Only root can change a file's owner.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
         Err(error) => return Err(error),

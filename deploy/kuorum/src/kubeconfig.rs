@@ -109,13 +109,21 @@ pub fn issue(layout: &Layout, user: &str, group: &str, days: u32) -> Result<Clie
     if let Err(error) = lock(layout).and_then(|_lock| record(layout.dir(), &[&issued.cert_pem])) {
         eprintln!("Warning: the certificate is not recorded, so keep a copy to revoke it with: {error:#}");
     }
-    Ok(ClientCredentials { name: user.to_owned(), cert_pem: issued.cert_pem, key_pem: issued.key_pem })
+    Ok(ClientCredentials {
+        name: user.to_owned(),
+        cert_pem: issued.cert_pem,
+        key_pem: issued.key_pem,
+    })
 }
 
 /// Reads the administrator's credentials from a PKI directory.
 pub fn admin(layout: &Layout, cluster: &str) -> Result<ClientCredentials> {
     let pair = layout.admin();
-    Ok(ClientCredentials { name: format!("{cluster}-admin"), cert_pem: read(&pair.cert)?, key_pem: read(&pair.key)? })
+    Ok(ClientCredentials {
+        name: format!("{cluster}-admin"),
+        cert_pem: read(&pair.cert)?,
+        key_pem: read(&pair.key)?,
+    })
 }
 
 /// Builds a kubeconfig with one cluster, user and context.
@@ -139,7 +147,10 @@ pub fn build(name: &str, server: &str, ca_pem: &str, client: &ClientCredentials)
 /// Writes `config` at `path`, readable by its owner only. The previous file is kept if it has a key that would be lost,
 /// and that the CAs in `ca_pem` have not certified.
 pub fn write(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
-    let previous = fs::read(path).ok().and_then(|text| crate::settings::parse_yaml(&text).ok()).unwrap_or_default();
+    let previous = fs::read(path)
+        .ok()
+        .and_then(|text| crate::settings::parse_yaml(&text).ok())
+        .unwrap_or_default();
     let cas = Bundle::parse(ca_pem);
     let remaining = users(config);
     let is_lost = |User { credentials: old, .. }: &User| {
@@ -174,7 +185,9 @@ fn merge_into(path: &Path, config: &Value, ca_pem: &str) -> Result<()> {
 
 /// Merges the entries and the current context of `added` into `existing`.
 fn merge(existing: Value, added: &Value) -> Result<Value> {
-    let Value::Object(mut existing) = existing else { bail!("it is not a map") };
+    let Value::Object(mut existing) = existing else {
+        bail!("it is not a map")
+    };
     for list in ["clusters", "users", "contexts"] {
         let entries = entries(&mut existing, list)?;
         for entry in added[list].as_array().into_iter().flatten() {
@@ -214,8 +227,11 @@ mod tests {
     use crate::pki::ca::{CertificateAuthority, IssuedCertificate};
 
     fn config(name: &str, server: &str) -> Value {
-        let client =
-            ClientCredentials { name: format!("{name}-admin"), cert_pem: "cert".into(), key_pem: "key".into() };
+        let client = ClientCredentials {
+            name: format!("{name}-admin"),
+            cert_pem: "cert".into(),
+            key_pem: "key".into(),
+        };
         build(name, server, "ca", &client)
     }
 
@@ -239,7 +255,9 @@ mod tests {
         let path = dir.path().join("config");
         let [first, second] = [(); 2].map(|()| CertificateAuthority::create("ca", 1).unwrap());
         let add = |ca: &IssuedCertificate, name: &str| {
-            let issued = CertificateAuthority::load(&ca.cert_pem, &ca.key_pem).unwrap().issue(&client_leaf("a", ""), 1);
+            let issued = CertificateAuthority::load(&ca.cert_pem, &ca.key_pem)
+                .unwrap()
+                .issue(&client_leaf("a", ""), 1);
             let IssuedCertificate { cert_pem, key_pem } = issued.unwrap();
             let client = ClientCredentials { name: name.to_owned(), cert_pem, key_pem };
             merge_into(&path, &build(name, "https://a:1", &ca.cert_pem, &client), &ca.cert_pem).unwrap();

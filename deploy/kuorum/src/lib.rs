@@ -29,7 +29,9 @@ use kuorum_schema::messages::with_causes;
 
 /// Runs the command that the arguments and the environment of the process name.
 pub fn run() -> ExitCode {
-    let env = std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, value))).collect();
+    let env = std::env::vars_os()
+        .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
+        .collect();
     let invocation = match cli::parse(std::env::args_os().collect(), &env) {
         Ok(invocation) => invocation,
         Err(cli::ParseError::Usage(error)) => {

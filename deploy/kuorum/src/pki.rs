@@ -307,7 +307,11 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
         (&store, layout.operator(), client_leaf("operator", ROLE_OPERATOR)),
     ];
     // A member may have had that name before there were backups.
-    if spec.members.iter().all(|member| layout.member(&member.name).cert != layout.backup().cert) {
+    if spec
+        .members
+        .iter()
+        .all(|member| layout.member(&member.name).cert != layout.backup().cert)
+    {
         leaves.push((&store, layout.backup(), client_leaf("backup", ROLE_BACKUP)));
     }
     for member in &spec.members {
@@ -335,7 +339,11 @@ pub fn init(layout: &Layout, spec: &PkiSpec, overwrite: bool) -> Result<Vec<Path
 
 /// Issues a confined front-end certificate, unless the same one exists, and returns the paths written.
 fn issue_confined(args: &FrontEndArgs) -> Result<Vec<PathBuf>> {
-    let prefix = args.etcd_prefix.clone().map_or_else(|| args.name.parse(), Ok).map_err(anyhow::Error::msg)?;
+    let prefix = args
+        .etcd_prefix
+        .clone()
+        .map_or_else(|| args.name.parse(), Ok)
+        .map_err(anyhow::Error::msg)?;
     ensure!(prefix.as_str() != "/", "the prefix / contains all others, and confines nothing");
     let layout = Layout::new(&args.dir);
     let _lock = lock(&layout)?;
@@ -362,7 +370,13 @@ pub fn ensure_serving_names(layout: &Layout, spec: &PkiSpec) -> Result<bool> {
     if leaf.hosts.iter().all(|host| existing.contains(host)) {
         return Ok(false);
     }
-    let added = info.leaf.hosts.iter().filter(|host| !leaf.hosts.contains(*host)).cloned().collect::<Vec<_>>();
+    let added = info
+        .leaf
+        .hosts
+        .iter()
+        .filter(|host| !leaf.hosts.contains(*host))
+        .cloned()
+        .collect::<Vec<_>>();
     leaf.hosts.extend(added);
     let ca = load_ca(&layout.ca())?;
     write_leaf(&pair, &ca.issue(&leaf, spec.days)?, &ca, &mut Vec::new())?;
@@ -378,7 +392,12 @@ fn serving_leaf(spec: &PkiSpec) -> Result<Leaf> {
             hosts.push(first);
         }
     }
-    Ok(Leaf { common_name: "kube-apiserver".to_owned(), organization: None, hosts, usage: Usage::Server })
+    Ok(Leaf {
+        common_name: "kube-apiserver".to_owned(),
+        organization: None,
+        hosts,
+        usage: Usage::Server,
+    })
 }
 
 /// Returns the loopback names followed by `hosts`, without duplicates.
@@ -386,7 +405,9 @@ fn with_loopback<'a>(hosts: impl Iterator<Item = &'a str>) -> Vec<String> {
     let mut all: Vec<String> = Vec::new();
     for host in LOOPBACK.into_iter().chain(hosts) {
         // Canonicalize IP addresses so that duplicates are detected.
-        let host = host.parse::<IpAddr>().map_or_else(|_| host.to_owned(), |address| address.to_string());
+        let host = host
+            .parse::<IpAddr>()
+            .map_or_else(|_| host.to_owned(), |address| address.to_string());
         if !all.contains(&host) {
             all.push(host);
         }

@@ -54,7 +54,10 @@ pub fn run(args: &ProbeArgs) -> Result<()> {
         None if args.insecure_skip_tls_verify => Trust::SkipVerify,
         None => Trust::PlainHttp,
     };
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().context("start the runtime")?;
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .context("start the runtime")?;
     let response = runtime.block_on(get(&args.url, &trust, Duration::from_secs(args.timeout)));
     // A name lookup that has timed out must not keep the process alive.
     runtime.shutdown_background();
@@ -72,7 +75,9 @@ pub fn run(args: &ProbeArgs) -> Result<()> {
 pub async fn get(url: &str, trust: &Trust<'_>, timeout: Duration) -> Result<Response<String>> {
     let target = Target::parse(url)?;
     let response = tokio::time::timeout(timeout, target.get(trust)).await;
-    response.unwrap_or_else(|_| Err(anyhow!("timed out"))).with_context(|| url.to_owned())
+    response
+        .unwrap_or_else(|_| Err(anyhow!("timed out")))
+        .with_context(|| url.to_owned())
 }
 
 struct Target {
@@ -109,7 +114,8 @@ impl Target {
             return self.exchange(stream).await;
         }
         let name = ServerName::try_from(self.host.clone()).context("not a host name")?;
-        self.exchange(TlsConnector::from(Arc::new(tls(trust)?)).connect(name, stream).await?).await
+        self.exchange(TlsConnector::from(Arc::new(tls(trust)?)).connect(name, stream).await?)
+            .await
     }
 
     async fn exchange(&self, stream: impl AsyncRead + AsyncWrite + Send + Unpin + 'static) -> Result<Response<String>> {

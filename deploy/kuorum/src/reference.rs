@@ -33,8 +33,14 @@ fn flags_page(root: &Command) -> String {
 
 /// The section of a command that takes the flags of `servers`. It lists only the differences.
 fn derived_section(root: &Command, command: &Command, servers: &[&str]) -> String {
-    let links: Vec<_> = servers.iter().map(|name| format!("[`kuorum {name}`](#kuorum-{name})")).collect();
-    let theirs: Vec<_> = servers.iter().flat_map(|name| root.find_subcommand(name).unwrap().get_arguments()).collect();
+    let links: Vec<_> = servers
+        .iter()
+        .map(|name| format!("[`kuorum {name}`](#kuorum-{name})"))
+        .collect();
+    let theirs: Vec<_> = servers
+        .iter()
+        .flat_map(|name| root.find_subcommand(name).unwrap().get_arguments())
+        .collect();
     let is_missing = |long: &&str| command.get_arguments().all(|arg| arg.get_long() != Some(*long));
     let missing = theirs.iter().filter_map(|arg| arg.get_long()).filter(is_missing);
     let is_inherited = |arg: &Arg| theirs.iter().any(|other| table_row(other) == table_row(arg));
@@ -59,7 +65,10 @@ fn ctl_page(root: &Command) -> String {
 fn command_sections(parent: &str, command: &Command) -> String {
     let path = format!("{parent} {}", command.get_name());
     if command.has_subcommands() {
-        return command.get_subcommands().map(|subcommand| command_sections(&path, subcommand)).collect();
+        return command
+            .get_subcommands()
+            .map(|subcommand| command_sections(&path, subcommand))
+            .collect();
     }
     introduction(&path, command) + argument_tables(command.get_arguments()).as_str()
 }
@@ -70,7 +79,11 @@ fn introduction(path: &str, command: &Command) -> String {
 }
 
 fn about(command: &Command) -> String {
-    let text = command.get_long_about().or(command.get_about()).map(ToString::to_string).unwrap_or_default();
+    let text = command
+        .get_long_about()
+        .or(command.get_about())
+        .map(ToString::to_string)
+        .unwrap_or_default();
     text.split("\n\n").map(sentence).collect::<Vec<_>>().join("\n\n")
 }
 
@@ -110,10 +123,19 @@ fn table_row(arg: &Arg) -> String {
     };
     let mut description = sentence(&arg.get_help().map(ToString::to_string).unwrap_or_default());
     // clap derives a value name from the field's name; only one that gives the syntax adds information.
-    for syntax in arg.get_value_names().unwrap_or_default().iter().filter(|name| name.contains('=')) {
+    for syntax in arg
+        .get_value_names()
+        .unwrap_or_default()
+        .iter()
+        .filter(|name| name.contains('='))
+    {
         description += &format!(" Format: `{syntax}`.");
     }
-    let values: Vec<_> = arg.get_possible_values().iter().map(|value| format!("`{}`", value.get_name())).collect();
+    let values: Vec<_> = arg
+        .get_possible_values()
+        .iter()
+        .map(|value| format!("`{}`", value.get_name()))
+        .collect();
     if !values.is_empty() && arg.get_action().takes_values() {
         description += &format!(" Values: {}.", values.join(", "));
     }
@@ -130,7 +152,11 @@ fn escape(text: &str) -> String {
     let word = |word: &str| {
         let flag = word.trim_end_matches(['.', ',', ')']);
         let flag = flag.trim_start_matches('(');
-        if flag.starts_with("--") { word.replacen(flag, &format!("`{flag}`"), 1) } else { word.to_owned() }
+        if flag.starts_with("--") {
+            word.replacen(flag, &format!("`{flag}`"), 1)
+        } else {
+            word.to_owned()
+        }
     };
     text.split(' ').map(word).collect::<Vec<_>>().join(" ").replace('|', "\\|")
 }
@@ -138,7 +164,10 @@ fn escape(text: &str) -> String {
 /// Name, type, labels and description of each metric in a table.
 fn metrics(table: &str) -> impl Iterator<Item = [&str; 4]> {
     table.lines().map(|line| {
-        line.split('\t').collect::<Vec<_>>().try_into().unwrap_or_else(|_| panic!("expected four columns: {line}"))
+        line.split('\t')
+            .collect::<Vec<_>>()
+            .try_into()
+            .unwrap_or_else(|_| panic!("expected four columns: {line}"))
     })
 }
 
@@ -212,7 +241,10 @@ fn sources(path: &Path) -> Vec<String> {
     if path.file_stem().is_some_and(|name| name == "tests" || name == "target") {
         Vec::new()
     } else if path.is_dir() {
-        fs::read_dir(path).unwrap().flat_map(|entry| sources(&entry.unwrap().path())).collect()
+        fs::read_dir(path)
+            .unwrap()
+            .flat_map(|entry| sources(&entry.unwrap().path()))
+            .collect()
     } else if path.extension().is_some_and(|extension| extension == "rs") {
         let source = fs::read_to_string(path).unwrap();
         source.split("#[cfg(test)]\nmod tests {").take(1).map(str::to_owned).collect()

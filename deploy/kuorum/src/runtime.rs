@@ -22,12 +22,18 @@ const TEST_SERVER_CORES_MAX: usize = 4;
 /// Decides how many cores the process uses. envtest's servers inherit the variable that locates their binaries.
 pub fn configure_cores(is_dev: bool) -> Result<()> {
     let is_test_server = is_dev || std::env::var_os("KUBEBUILDER_ASSETS").is_some();
-    Ok(cores::configure(if is_test_server { TEST_SERVER_CORES_MAX } else { cores::DEFAULT_MAX })?)
+    Ok(cores::configure(if is_test_server {
+        TEST_SERVER_CORES_MAX
+    } else {
+        cores::DEFAULT_MAX
+    })?)
 }
 
 pub fn front_end() -> tokio::runtime::Builder {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.worker_threads(cores::count().max(WORKERS_MIN)).event_interval(EVENT_INTERVAL);
+    builder
+        .worker_threads(cores::count().max(WORKERS_MIN))
+        .event_interval(EVENT_INTERVAL);
     builder
 }
 

@@ -34,14 +34,19 @@ pub fn merge_sources(
     let mut command = command.ignore_errors(true);
     // Propagate global flags to the subcommands, so that the leaf command lists every flag that it accepts.
     command.build();
-    let Ok(matches) = command.try_get_matches_from_mut(&arguments) else { return Ok(arguments) };
+    let Ok(matches) = command.try_get_matches_from_mut(&arguments) else {
+        return Ok(arguments);
+    };
     let (leaf, matches) = leaf(&command, &matches);
 
     let mut added = Vec::new();
     let file = settings_file(matches, &env)?;
     let mut known = Vec::new();
     // Skip `--version`: install scripts set KUORUM_VERSION or ETCD_VERSION for other purposes.
-    for arg in leaf.get_arguments().filter(|arg| !matches!(arg.get_action(), ArgAction::Version)) {
+    for arg in leaf
+        .get_arguments()
+        .filter(|arg| !matches!(arg.get_action(), ArgAction::Version))
+    {
         let Some(long) = arg.get_long() else { continue };
         if arg.get_id().as_str().starts_with(COMMAND_LINE_ONLY) || arg.get_help_heading() == Some(CONVERSION_HEADING) {
             continue;
@@ -62,7 +67,10 @@ pub fn merge_sources(
         bail!("unknown key {unknown:?} in the settings file: not a flag of `kuorum {}`", leaf.get_name());
     }
     // Insert before `--`, after which a flag would be parsed as a positional value.
-    let end = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
+    let end = arguments
+        .iter()
+        .position(|argument| argument == "--")
+        .unwrap_or(arguments.len());
     let mut all = arguments;
     all.splice(end..end, added);
     Ok(all)
@@ -93,7 +101,9 @@ fn leaf<'a>(mut command: &'a Command, mut matches: &'a ArgMatches) -> (&'a Comma
 
 fn settings_file(matches: &ArgMatches, env: &impl Fn(&str) -> Option<OsString>) -> Result<kuorum_schema::Map> {
     let named = matches.try_get_one::<std::path::PathBuf>("config").ok().flatten().cloned();
-    let Some(path) = named.or_else(|| env("KUORUM_CONFIG").map(Into::into)) else { return Ok(Default::default()) };
+    let Some(path) = named.or_else(|| env("KUORUM_CONFIG").map(Into::into)) else {
+        return Ok(Default::default());
+    };
     read_map(&path)
 }
 
@@ -107,7 +117,9 @@ pub fn read_map(path: &Path) -> Result<kuorum_schema::Map> {
 }
 
 pub fn read_bounded(path: &Path) -> Result<Vec<u8>> {
-    let size = std::fs::metadata(path).with_context(|| format!("read {}", path.display()))?.len();
+    let size = std::fs::metadata(path)
+        .with_context(|| format!("read {}", path.display()))?
+        .len();
     if size > FILE_BYTES_MAX {
         bail!("{} has {size} bytes, more than {FILE_BYTES_MAX}", path.display());
     }
@@ -139,7 +151,11 @@ fn flag_value(long: &str, value: &Value) -> Result<String> {
     Ok(match value {
         Value::String(text) => text.to_string(),
         Value::Number(_) | Value::Bool(_) => value.to_string(),
-        Value::Array(items) => items.iter().map(|item| flag_value(long, item)).collect::<Result<Vec<_>>>()?.join(","),
+        Value::Array(items) => items
+            .iter()
+            .map(|item| flag_value(long, item))
+            .collect::<Result<Vec<_>>>()?
+            .join(","),
         Value::Object(map) => map
             .iter()
             .map(|(key, value)| Ok(format!("{key}={}", flag_value(long, value)?)))
@@ -155,7 +171,12 @@ mod tests {
 
     fn command() -> Command {
         Command::new("kuorum")
-            .arg(Arg::new("config").long("config").global(true).value_parser(clap::value_parser!(std::path::PathBuf)))
+            .arg(
+                Arg::new("config")
+                    .long("config")
+                    .global(true)
+                    .value_parser(clap::value_parser!(std::path::PathBuf)),
+            )
             .subcommand(
                 Command::new("serve")
                     .arg(Arg::new("port").long("secure-port").required(true))
@@ -168,7 +189,10 @@ mod tests {
     fn merged(line: &str, env: &[(&str, &str)]) -> Result<Vec<String>> {
         let arguments = line.split(' ').map(OsString::from).collect();
         let env = |name: &str| env.iter().find(|(key, _)| *key == name).map(|(_, value)| OsString::from(value));
-        Ok(merge_sources(command(), arguments, env)?.into_iter().map(|arg| arg.into_string().unwrap()).collect())
+        Ok(merge_sources(command(), arguments, env)?
+            .into_iter()
+            .map(|arg| arg.into_string().unwrap())
+            .collect())
     }
 
     #[test]

@@ -104,7 +104,10 @@ fn configure(args: StandaloneArgs) -> Result<(MemberConfig, FrontEndConfig)> {
 /// Advertised URLs default to those that the member listens on, which may stand for all interfaces.
 fn ensure_reachable(flag: &'static str, urls: &[String]) -> Result<()> {
     for url in urls {
-        let is_unspecified = Address::parse(flag, url)?.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+        let is_unspecified = Address::parse(flag, url)?
+            .host
+            .parse::<IpAddr>()
+            .is_ok_and(|ip| ip.is_unspecified());
         ensure!(!is_unspecified, "--{flag}: {url} cannot be advertised; name a host of the member's certificate");
     }
     Ok(())

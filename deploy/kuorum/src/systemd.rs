@@ -44,8 +44,12 @@ impl StartupNotifier {
 
 /// Returns whether a service manager has received the message.
 fn notify(message: &str) -> bool {
-    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else { return false };
-    send(&socket, message).inspect_err(|error| tracing::warn!(%error, ?socket, "failed to notify systemd")).is_ok()
+    let Some(socket) = std::env::var_os("NOTIFY_SOCKET").filter(|socket| !socket.is_empty()) else {
+        return false;
+    };
+    send(&socket, message)
+        .inspect_err(|error| tracing::warn!(%error, ?socket, "failed to notify systemd"))
+        .is_ok()
 }
 
 /// Sends a message to `socket`, which is a path or an abstract name prefixed with `@`.

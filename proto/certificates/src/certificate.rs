@@ -113,7 +113,14 @@ pub fn summarize(der: &[u8]) -> Result<Summary, VerificationError> {
         }
     }
     let is_ca = matches!(extensions.basic_constraints, Some((true, _)));
-    Ok(Summary { is_ca, key: key.map(SubjectKey), not_before, not_after, dns_names, email_addresses })
+    Ok(Summary {
+        is_ca,
+        key: key.map(SubjectKey),
+        not_before,
+        not_after,
+        dns_names,
+        email_addresses,
+    })
 }
 
 impl Certificate {
@@ -189,10 +196,17 @@ impl Certificate {
         {
             return Err(VerificationError::PathTooLong);
         }
-        let Some(constraints) = &self.extensions.constraints else { return Ok(()) };
-        for name in path.iter().filter_map(|certificate| certificate.extensions.names.as_ref()).flatten() {
-            *comparisons_left =
-                comparisons_left.checked_sub(constraints.comparisons()).ok_or(VerificationError::TooManySignatures)?;
+        let Some(constraints) = &self.extensions.constraints else {
+            return Ok(());
+        };
+        for name in path
+            .iter()
+            .filter_map(|certificate| certificate.extensions.names.as_ref())
+            .flatten()
+        {
+            *comparisons_left = comparisons_left
+                .checked_sub(constraints.comparisons())
+                .ok_or(VerificationError::TooManySignatures)?;
             if let Some(reason) = constraints.violation(name) {
                 return Err(VerificationError::NameConstraint(reason));
             }
@@ -201,7 +215,10 @@ impl Certificate {
     }
 
     pub fn has_ignored_constraints(&self) -> bool {
-        self.extensions.constraints.as_ref().is_some_and(|constraints| !constraints.are_supported())
+        self.extensions
+            .constraints
+            .as_ref()
+            .is_some_and(|constraints| !constraints.are_supported())
     }
 
     /// Whether the extended key usage allows `purpose`. A certificate without that extension allows any.
@@ -213,7 +230,10 @@ impl Certificate {
     }
 
     pub fn policy_link(&self) -> Link<'_> {
-        Link { policies: &self.extensions.policies, is_self_issued: self.subject == self.issuer }
+        Link {
+            policies: &self.extensions.policies,
+            is_self_issued: self.subject == self.issuer,
+        }
     }
 
     /// Whether both certificates have the same subject, key and SANs, in which case a chain needs only one of them.
@@ -256,7 +276,11 @@ impl Extensions {
             }
             Some([17]) => {
                 let names = parse_extension::<SubjectAlternativeName<'_>>(extension, "subject alternative name")?;
-                let names = names.general_names.iter().map(Name::from_general_name).collect::<Result<Vec<_>, _>>()?;
+                let names = names
+                    .general_names
+                    .iter()
+                    .map(Name::from_general_name)
+                    .collect::<Result<Vec<_>, _>>()?;
                 let is_known = names.iter().any(Name::is_supported);
                 self.names = Some(names);
                 self.encoded_names = extension.value.to_vec();
@@ -272,17 +296,22 @@ impl Extensions {
             }
             // CRL distribution points may be critical, although Go does not check revocation either.
             Some([31]) => {}
-            Some([32]) => self.policies.read_asserted(extension.value).ok_or("invalid certificate policies")?,
-            Some([33]) => {
-                self.policies.set_mappings(&parse_extension::<PolicyMappings<'_>>(extension, "policy mappings")?)
-            }
-            Some([36]) => {
-                self.policies.set_constraints(&parse_extension::<PolicyConstraints>(extension, "policy constraints")?)
-            }
+            Some([32]) => self
+                .policies
+                .read_asserted(extension.value)
+                .ok_or("invalid certificate policies")?,
+            Some([33]) => self
+                .policies
+                .set_mappings(&parse_extension::<PolicyMappings<'_>>(extension, "policy mappings")?),
+            Some([36]) => self
+                .policies
+                .set_constraints(&parse_extension::<PolicyConstraints>(extension, "policy constraints")?),
             Some([37]) => {
                 let usage = parse_extension::<ExtendedKeyUsage<'_>>(extension, "extended key usage")?;
-                self.usage =
-                    Some(Usage { client: usage.any || usage.client_auth, server: usage.any || usage.server_auth });
+                self.usage = Some(Usage {
+                    client: usage.any || usage.client_auth,
+                    server: usage.any || usage.server_auth,
+                });
             }
             Some([54]) => {
                 let inhibit = parse_extension::<InhibitAnyPolicy>(extension, "inhibit any policy")?;

@@ -60,7 +60,11 @@ impl Roots {
             expires: chain.iter().map(|certificate| certificate.not_after).fold(i64::MAX, i64::min),
             is_pinned: chain.len() == 1,
             has_ignored_constraints: chain.iter().any(|certificate| certificate.has_ignored_constraints()),
-            certificates: builder.with_issuers(chain)?.iter().map(|certificate| certificate.der.clone()).collect(),
+            certificates: builder
+                .with_issuers(chain)?
+                .iter()
+                .map(|certificate| certificate.der.clone())
+                .collect(),
         })
     }
 }
@@ -89,12 +93,18 @@ impl<'a> ChainBuilder<'a> {
         let mut chain = vec![leaf];
         // A certificate in the bundle is trusted directly, whether or not it is a CA.
         if self.roots.contains(leaf) {
-            return leaf.allows_usage(self.purpose).then_some(chain).ok_or(VerificationError::IncompatibleUsage);
+            return leaf
+                .allows_usage(self.purpose)
+                .then_some(chain)
+                .ok_or(VerificationError::IncompatibleUsage);
         }
         if self.extend(&mut chain)? {
             return Ok(chain);
         }
-        Err(self.rejection.take().unwrap_or(VerificationError::UnknownAuthority { hint: self.hint.take() }))
+        Err(self
+            .rejection
+            .take()
+            .unwrap_or(VerificationError::UnknownAuthority { hint: self.hint.take() }))
     }
 
     /// Extends `path` to a root, or returns false and leaves it as it was. The depth is bounded by [`SIGNATURES_MAX`],
@@ -141,12 +151,19 @@ impl<'a> ChainBuilder<'a> {
     fn candidates(&self, child: &Certificate, path: &[&Certificate]) -> Vec<Candidate<'a>> {
         let roots = self.roots.iter().map(|parent| Candidate { parent, is_root: true });
         let intermediates = self.intermediates.iter().map(|parent| Candidate { parent, is_root: false });
-        let named = roots.chain(intermediates).filter(|candidate| candidate.parent.subject == child.issuer);
-        named.filter(|candidate| !path.iter().any(|known| known.is_same_entity(candidate.parent))).collect()
+        let named = roots
+            .chain(intermediates)
+            .filter(|candidate| candidate.parent.subject == child.issuer);
+        named
+            .filter(|candidate| !path.iter().any(|known| known.is_same_entity(candidate.parent)))
+            .collect()
     }
 
     fn count_signature(&mut self) -> Result<(), VerificationError> {
-        self.signatures_left = self.signatures_left.checked_sub(1).ok_or(VerificationError::TooManySignatures)?;
+        self.signatures_left = self
+            .signatures_left
+            .checked_sub(1)
+            .ok_or(VerificationError::TooManySignatures)?;
         Ok(())
     }
 

@@ -62,7 +62,10 @@ pub struct Protocols {
 
 impl Default for Protocols {
     fn default() -> Self {
-        Protocols { provider: Arc::new(provider()), versions: rustls::DEFAULT_VERSIONS.to_vec() }
+        Protocols {
+            provider: Arc::new(provider()),
+            versions: rustls::DEFAULT_VERSIONS.to_vec(),
+        }
     }
 }
 

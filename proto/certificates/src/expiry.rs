@@ -23,7 +23,10 @@ impl Expiry {
             let (_, certificate) = x509_parser::parse_x509_certificate(der.as_ref()).ok()?;
             Some(certificate.validity().not_after.to_datetime())
         };
-        Some(Self { path: path.to_owned(), not_after: certificates.into_iter().filter_map(not_after).min()? })
+        Some(Self {
+            path: path.to_owned(),
+            not_after: certificates.into_iter().filter_map(not_after).min()?,
+        })
     }
 
     pub fn not_after(&self) -> i64 {

@@ -37,8 +37,9 @@ fn matches(pattern: &str, host: &str) -> bool {
 }
 
 fn parse_address(bytes: &[u8]) -> Option<IpAddr> {
-    let address =
-        <[u8; 4]>::try_from(bytes).map(IpAddr::from).or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+    let address = <[u8; 4]>::try_from(bytes)
+        .map(IpAddr::from)
+        .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
     address.ok().map(|address| address.to_canonical())
 }
 
@@ -50,8 +51,9 @@ mod tests {
 
     #[test]
     fn hosts_match_as_in_go() {
-        let mut names =
-            ["Hook.ns.svc", "*.local", "*", "x*.org", "10.0.0.2"].map(|name| Name::Dns(name.into())).to_vec();
+        let mut names = ["Hook.ns.svc", "*.local", "*", "x*.org", "10.0.0.2"]
+            .map(|name| Name::Dns(name.into()))
+            .to_vec();
         names.push(Name::Address(Ipv4Addr::new(10, 0, 0, 1).to_ipv6_mapped().octets().to_vec()));
         for host in ["hook.NS.svc", "hook.ns.svc.", "a.local", "10.0.0.1"] {
             assert!(verify(&names, host).is_ok(), "{host}");

@@ -41,8 +41,14 @@ pub fn identity(chain: &[u8], key: &[u8]) -> Result<Identity, IdentityError> {
     }
     let key = pem::private_key(key).ok_or(IdentityError::NoKey)?;
     let leaf = Certificate::parse(chain.first().ok_or(IdentityError::Empty)?)?;
-    let key = provider().key_provider.load_private_key(key).map_err(IdentityError::InvalidKey)?;
-    if key.public_key().is_some_and(|public| public.as_ref() != leaf.key_info.as_slice()) {
+    let key = provider()
+        .key_provider
+        .load_private_key(key)
+        .map_err(IdentityError::InvalidKey)?;
+    if key
+        .public_key()
+        .is_some_and(|public| public.as_ref() != leaf.key_info.as_slice())
+    {
         return Err(IdentityError::KeyMismatch);
     }
     Ok(Arc::new(CertifiedKey::new(chain, key)))

@@ -53,7 +53,9 @@ impl Constraints {
     /// Returns `None` if the extension is malformed. x509-parser's own parser drops a list that it cannot read, and
     /// what follows it, which would leave the CA unconstrained.
     pub fn parse(extension: &[u8]) -> Option<Self> {
-        let Ok(([], lists)) = Sequence::from_der(extension) else { return None };
+        let Ok(([], lists)) = Sequence::from_der(extension) else {
+            return None;
+        };
 
         let mut constraints = Constraints::default();
         let mut rest: &[u8] = &lists.content;
@@ -179,11 +181,17 @@ fn is_in_domain(name: &str, base: &str) -> Option<bool> {
     if base.split('.').any(str::is_empty) {
         return None;
     }
-    let Some(offset) = name.len().checked_sub(base.len()) else { return Some(false) };
+    let Some(offset) = name.len().checked_sub(base.len()) else {
+        return Some(false);
+    };
     if !name.get(offset..).is_some_and(|end| end.eq_ignore_ascii_case(base)) {
         return Some(false);
     }
-    Some(if offset == 0 { !strict } else { name.as_bytes()[offset - 1] == b'.' })
+    Some(if offset == 0 {
+        !strict
+    } else {
+        name.as_bytes()[offset - 1] == b'.'
+    })
 }
 
 #[cfg(test)]
@@ -254,7 +262,10 @@ mod tests {
             let excluding = Constraints { permitted: Vec::new(), excluded: vec![base.clone()] };
             assert_eq!(excluding.violation(&name).is_none(), excluded, "{base:?} excluded, {name:?}");
         }
-        let both = Constraints { permitted: vec![dns("a.org"), dns("b.org")], excluded: vec![dns("x.a.org")] };
+        let both = Constraints {
+            permitted: vec![dns("a.org"), dns("b.org")],
+            excluded: vec![dns("x.a.org")],
+        };
         for (name, allowed) in [("a.org", true), ("y.b.org", true), ("x.a.org", false), ("c.org", false)] {
             assert_eq!(both.violation(&dns(name)).is_none(), allowed, "{name}");
         }

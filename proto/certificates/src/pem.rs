@@ -17,14 +17,18 @@ const LINE_BYTES: usize = 48;
 /// Unlike Go, it accepts any line ending, and the result of `cat a.pem b.pem` where the first file lacks its last
 /// newline. Those blocks would otherwise be skipped silently.
 pub fn sections(pem: &[u8]) -> impl Iterator<Item = (SectionKind, Vec<u8>)> + use<> {
-    let text = String::from_utf8_lossy(pem).replace('\r', "\n").replace("----------BEGIN ", "-----\n-----BEGIN ");
+    let text = String::from_utf8_lossy(pem)
+        .replace('\r', "\n")
+        .replace("----------BEGIN ", "-----\n-----BEGIN ");
     let plain = blocks(&text).into_iter().filter(|block| !block.headers);
     plain.filter_map(|block| Some((SectionKind::try_from(block.label.as_bytes()).ok()?, block.bytes)))
 }
 
 /// Returns the certificates of a file, without parsing them.
 pub fn certificates(pem: &[u8]) -> Vec<CertificateDer<'static>> {
-    sections(pem).filter_map(|(kind, der)| CertificateDer::from_pem(kind, der)).collect()
+    sections(pem)
+        .filter_map(|(kind, der)| CertificateDer::from_pem(kind, der))
+        .collect()
 }
 
 /// Encodes certificates as a bundle.
@@ -61,7 +65,10 @@ pub struct Block {
 
 /// Decodes a base64 `[]byte` field as text.
 pub fn decoded(base64: &str) -> String {
-    BASE64.decode(base64).map(|bytes| String::from_utf8_lossy(&bytes).into_owned()).unwrap_or_default()
+    BASE64
+        .decode(base64)
+        .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
+        .unwrap_or_default()
 }
 
 /// Returns the PEM blocks in order, ignoring other text. An END line pairs with the nearest BEGIN line before it, so
@@ -95,7 +102,11 @@ fn last_block(text: &str, trailer: &str) -> Option<Block> {
         return None;
     }
     let encoded: String = lines.flat_map(|line| line.split([' ', '\t', '\r'])).collect();
-    Some(Block { label: label.to_owned(), headers, bytes: BASE64.decode(encoded).ok()? })
+    Some(Block {
+        label: label.to_owned(),
+        headers,
+        bytes: BASE64.decode(encoded).ok()?,
+    })
 }
 
 #[cfg(test)]

@@ -40,8 +40,13 @@ impl Policies {
     }
 
     pub fn set_mappings(&mut self, extension: &PolicyMappings<'_>) {
-        let pairs = extension.mappings.iter().map(|pair| (&pair.issuer_domain_policy, &pair.subject_domain_policy));
-        self.mappings = pairs.map(|(from, to)| (from.as_bytes().to_vec(), to.as_bytes().to_vec())).collect();
+        let pairs = extension
+            .mappings
+            .iter()
+            .map(|pair| (&pair.issuer_domain_policy, &pair.subject_domain_policy));
+        self.mappings = pairs
+            .map(|(from, to)| (from.as_bytes().to_vec(), to.as_bytes().to_vec()))
+            .collect();
     }
 
     pub fn set_constraints(&mut self, extension: &PolicyConstraints) {
@@ -52,8 +57,11 @@ impl Policies {
     /// Returns the `expected` policies that remain valid at this certificate.
     fn narrow<'a>(&'a self, expected: &HashSet<&'a [u8]>, allow_any: bool) -> HashSet<&'a [u8]> {
         let mut valid = HashSet::new();
-        let (any, named): (Vec<&[u8]>, Vec<&[u8]>) =
-            self.asserted.iter().map(Vec::as_slice).partition(|policy| *policy == ANY_POLICY);
+        let (any, named): (Vec<&[u8]>, Vec<&[u8]>) = self
+            .asserted
+            .iter()
+            .map(Vec::as_slice)
+            .partition(|policy| *policy == ANY_POLICY);
         valid.extend(named.into_iter().filter(|policy| covers(expected, policy)));
         if allow_any && !any.is_empty() {
             valid.extend(expected);
@@ -90,7 +98,11 @@ pub fn are_valid(chain: &[Link<'_>]) -> bool {
     let mut policy_mapping = u32::MAX;
     let mut any_policy = u32::MAX;
     for &Link { policies, is_self_issued } in intermediates.iter().rev() {
-        if policies.mappings.iter().any(|(from, to)| from == ANY_POLICY || to == ANY_POLICY) {
+        if policies
+            .mappings
+            .iter()
+            .any(|(from, to)| from == ANY_POLICY || to == ANY_POLICY)
+        {
             return false;
         }
         let valid = policies.narrow(&expected, any_policy > 0 || is_self_issued);

@@ -32,12 +32,15 @@ pub fn verify_request(der: &[u8]) -> Result<(), RequestError> {
     let request = SignedRequest::parse(der).ok_or(RequestError::Malformed)?;
     let algorithm = request.algorithm?;
     let key = request.key.ok_or(VerificationError::UnknownAlgorithm)?;
-    key.verify_request(algorithm, &request.signed, &request.signature).map_err(|error| match (error, algorithm) {
-        (VerificationError::BadSignature, SigningAlgorithm::Pkcs1(_) | SigningAlgorithm::Pss(_)) => RequestError::Rsa,
-        (VerificationError::BadSignature, SigningAlgorithm::Ecdsa(_)) => RequestError::Ecdsa,
-        (VerificationError::BadSignature, SigningAlgorithm::Ed25519) => RequestError::Ed25519,
-        (error, _) => error.into(),
-    })
+    key.verify_request(algorithm, &request.signed, &request.signature)
+        .map_err(|error| match (error, algorithm) {
+            (VerificationError::BadSignature, SigningAlgorithm::Pkcs1(_) | SigningAlgorithm::Pss(_)) => {
+                RequestError::Rsa
+            }
+            (VerificationError::BadSignature, SigningAlgorithm::Ecdsa(_)) => RequestError::Ecdsa,
+            (VerificationError::BadSignature, SigningAlgorithm::Ed25519) => RequestError::Ed25519,
+            (error, _) => error.into(),
+        })
 }
 
 /// Returns the key of a DER request, without verifying the signature.
@@ -66,7 +69,9 @@ impl SignedRequest {
         let (rest, information) = Sequence::from_der(&outer.content).ok()?;
         let signed = outer.content.strip_suffix(rest)?;
         let (rest, identifier) = AlgorithmIdentifier::from_der(rest).ok()?;
-        let ([], signature) = BitString::from_der(rest).ok()? else { return None };
+        let ([], signature) = BitString::from_der(rest).ok()? else {
+            return None;
+        };
         if signature.unused_bits != 0 {
             return None;
         }

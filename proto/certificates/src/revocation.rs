@@ -42,14 +42,21 @@ impl RevocationList {
         if self.is_empty() {
             return false;
         }
-        let Ok((_, certificate)) = parse_x509_certificate(certificate_der) else { return true };
+        let Ok((_, certificate)) = parse_x509_certificate(certificate_der) else {
+            return true;
+        };
 
         let serial = Serial::new(certificate.raw_serial());
-        self.lists.iter().any(|list| list.entries().contains_key(&serial) && list.applies_to(certificate.issuer()))
+        self.lists
+            .iter()
+            .any(|list| list.entries().contains_key(&serial) && list.applies_to(certificate.issuer()))
     }
 
     /// Encodes the lists, each as its issuer has signed it.
     pub fn to_pem(&self) -> String {
-        self.lists.iter().map(|list| crate::pem::encode(file::PEM_LABEL, list.der())).collect()
+        self.lists
+            .iter()
+            .map(|list| crate::pem::encode(file::PEM_LABEL, list.der()))
+            .collect()
     }
 }

@@ -63,13 +63,19 @@ impl Roots {
             Certificate::parse(der).map_err(|reason| BundleError::Certificate { number: index + 1, reason })
         };
         let roots = all.iter().enumerate().map(read).collect::<Result<Vec<_>, _>>()?;
-        if roots.is_empty() { Err(BundleError::Empty) } else { Ok(Roots(roots)) }
+        if roots.is_empty() {
+            Err(BundleError::Empty)
+        } else {
+            Ok(Roots(roots))
+        }
     }
 
     /// Returns the system roots, loaded once. Certificates that cannot be parsed are skipped.
     pub fn system() -> Arc<Self> {
         static SYSTEM: OnceLock<Arc<Roots>> = OnceLock::new();
-        SYSTEM.get_or_init(|| Arc::new(Self::from_system_store(&rustls_native_certs::load_native_certs()))).clone()
+        SYSTEM
+            .get_or_init(|| Arc::new(Self::from_system_store(&rustls_native_certs::load_native_certs())))
+            .clone()
     }
 
     /// Logs what is wrong with the trust store, because a failed handshake only reports an unknown authority.
@@ -87,7 +93,8 @@ impl Roots {
     /// Whether one of these CAs has signed a certificate. That alone does not make it valid.
     pub fn has_signed(&self, certificate: &CertificateDer<'_>) -> bool {
         Certificate::parse(certificate).is_ok_and(|child| {
-            self.iter().any(|root| root.subject == child.issuer && root.check_signature_of(&child).is_ok())
+            self.iter()
+                .any(|root| root.subject == child.issuer && root.check_signature_of(&child).is_ok())
         })
     }
 
@@ -111,7 +118,10 @@ impl Roots {
             let is_same = root.subject == ca.subject && root.key_info == ca.key_info;
             is_same || (root.subject == ca.issuer && root.check_signature_of(ca).is_ok())
         };
-        other.iter().find(|ca| self.iter().any(|root| trusts(root, ca))).map(|ca| ca.subject_text.as_str())
+        other
+            .iter()
+            .find(|ca| self.iter().any(|root| trusts(root, ca)))
+            .map(|ca| ca.subject_text.as_str())
     }
 
     /// Returns the distinct subjects in `bundles`, which a server sends so that clients can choose a certificate.
@@ -127,6 +137,9 @@ impl Roots {
         if subjects.iter().map(|subject| subject.len() + 2).sum::<usize>() > SUBJECTS_BYTES_MAX {
             return Vec::new();
         }
-        subjects.into_iter().map(|subject| DistinguishedName::from(subject.to_vec())).collect()
+        subjects
+            .into_iter()
+            .map(|subject| DistinguishedName::from(subject.to_vec()))
+            .collect()
     }
 }

@@ -10,10 +10,14 @@ use crate::pem;
 
 /// Returns a `PRIVATE KEY` block as an `EC PRIVATE KEY` block, or `None` if it is not an ECDSA key in PKCS #8.
 pub fn to_sec1(key_pem: &str) -> Option<String> {
-    let PrivateKeyDer::Pkcs8(pkcs8) = pem::private_key(key_pem.as_bytes())? else { return None };
+    let PrivateKeyDer::Pkcs8(pkcs8) = pem::private_key(key_pem.as_bytes())? else {
+        return None;
+    };
 
     let curves = [&ECDSA_P256_SHA256_ASN1_SIGNING, &ECDSA_P384_SHA384_ASN1_SIGNING, &ECDSA_P521_SHA512_ASN1_SIGNING];
-    let pair = curves.into_iter().find_map(|curve| EcdsaKeyPair::from_pkcs8(curve, pkcs8.secret_pkcs8_der()).ok())?;
+    let pair = curves
+        .into_iter()
+        .find_map(|curve| EcdsaKeyPair::from_pkcs8(curve, pkcs8.secret_pkcs8_der()).ok())?;
 
     let sec1: EcPrivateKeyRfc5915Der<'_> = pair.private_key().as_der().ok()?;
     Some(pem::encode("EC PRIVATE KEY", sec1.as_ref()))

@@ -46,7 +46,11 @@ impl SubjectKey {
             KeyType::P256 | KeyType::P384 | KeyType::P521 => key.bytes.first() == Some(&UNCOMPRESSED),
             KeyType::Ed25519 => key.bytes.len() == 32,
         };
-        if is_well_formed { Ok(SubjectKey(key)) } else { Err(KeyError::Malformed) }
+        if is_well_formed {
+            Ok(SubjectKey(key))
+        } else {
+            Err(KeyError::Malformed)
+        }
     }
 
     /// Returns the size of the modulus, rounded up to whole bytes, if this is an RSA key.
@@ -63,7 +67,9 @@ impl SubjectKey {
             KeyType::Rsa => {
                 let salts = [RsaPssSaltLength::Max, RsaPssSaltLength::Digest];
                 let algorithms = salts.map(|salt| RSA_PSS_2048_8192_SHA256.copy_with_pss_salt_length(salt));
-                return algorithms.iter().any(|pss| pss.verify_sig(&self.0.bytes, message, proof).is_ok());
+                return algorithms
+                    .iter()
+                    .any(|pss| pss.verify_sig(&self.0.bytes, message, proof).is_ok());
             }
         };
         self.0.verify(algorithm, message, proof).is_ok()

@@ -83,7 +83,9 @@ fn check_handshake(
     signed: &DigitallySignedStruct,
     tls13: bool,
 ) -> Result<HandshakeSignatureValid, rustls::Error> {
-    let key = Certificate::parse(certificate)?.key.ok_or(VerificationError::UnknownAlgorithm)?;
+    let key = Certificate::parse(certificate)?
+        .key
+        .ok_or(VerificationError::UnknownAlgorithm)?;
     key.verify_handshake(signed.scheme, tls13, message, signed.signature())?;
     Ok(HandshakeSignatureValid::assertion())
 }

@@ -38,7 +38,10 @@ fn leaf() -> Template {
 /// Verifies a chain for client authentication.
 fn verify(roots: &[CertificateDer<'static>], chain: &[CertificateDer<'static>]) -> Result<(), String> {
     let roots = Roots::from_der(roots).map_err(|error| error.to_string())?;
-    roots.verify(&chain[0], &chain[1..], Purpose::Client, NOW).map(drop).map_err(|error| error.to_string())
+    roots
+        .verify(&chain[0], &chain[1..], Purpose::Client, NOW)
+        .map(drop)
+        .map_err(|error| error.to_string())
 }
 
 #[test]
@@ -91,22 +94,34 @@ fn chains_to_a_root_are_built() {
     let intermediate_key = Key::p256(4, Hash::Sha256);
     let other_key = Key::p256(5, Hash::Sha256);
     let ca = root().sign(&root_key);
-    let intermediate = template("middle", "root", &intermediate_key).with(&[ca_constraints(Some(0))]).sign(&root_key);
+    let intermediate = template("middle", "root", &intermediate_key)
+        .with(&[ca_constraints(Some(0))])
+        .sign(&root_key);
     let leaf_certificate = template("leaf", "middle", &key()).sign(&intermediate_key);
     assert_eq!(verify(from_ref(&ca), &[leaf_certificate.clone(), intermediate.clone()]), Ok(()));
-    assert!(verify(from_ref(&ca), from_ref(&leaf_certificate)).unwrap_err().contains("unknown authority"));
+    assert!(
+        verify(from_ref(&ca), from_ref(&leaf_certificate))
+            .unwrap_err()
+            .contains("unknown authority")
+    );
     assert_eq!(
         verify(from_ref(&intermediate), from_ref(&leaf_certificate)),
         Ok(()),
         "any certificate in the bundle is a root"
     );
     // A renewed CA: one name with two keys, in either order.
-    let renewed = template("root", "root", &other_key).with(&[ca_constraints(None)]).sign(&other_key);
+    let renewed = template("root", "root", &other_key)
+        .with(&[ca_constraints(None)])
+        .sign(&other_key);
     assert_eq!(verify(&[renewed.clone(), ca.clone()], &[leaf().sign(&root_key)]), Ok(()));
     assert_eq!(verify(&[ca.clone(), renewed.clone()], &[leaf().sign(&root_key)]), Ok(()));
     // A cross-signed CA among irrelevant certificates.
-    let crossed = template("root", "old", &root_key).with(&[ca_constraints(None)]).sign(&other_key);
-    let old = template("old", "old", &other_key).with(&[ca_constraints(None)]).sign(&other_key);
+    let crossed = template("root", "old", &root_key)
+        .with(&[ca_constraints(None)])
+        .sign(&other_key);
+    let old = template("old", "old", &other_key)
+        .with(&[ca_constraints(None)])
+        .sign(&other_key);
     let garbage = CertificateDer::from(vec![0x30, 0x03, 1, 2, 3]);
     let chain = [leaf().sign(&root_key), garbage, leaf_certificate, renewed, crossed];
     assert_eq!(verify(&[old], &chain), Ok(()));
@@ -135,7 +150,14 @@ fn invalid_certificates_are_rejected() {
         ("insecure algorithm SHA1-RSA", Template { inner_algorithm: sha1(5), outer_algorithm: sha1(5), ..leaf() }),
         ("insecure algorithm MD5-RSA", Template { inner_algorithm: sha1(4), outer_algorithm: sha1(4), ..leaf() }),
         ("identifiers don't match", Template { outer_algorithm: sha1(11), ..leaf() }),
-        ("algorithm unimplemented", Template { inner_algorithm: sha1(11), outer_algorithm: sha1(11), ..leaf() }),
+        (
+            "algorithm unimplemented",
+            Template {
+                inner_algorithm: sha1(11),
+                outer_algorithm: sha1(11),
+                ..leaf()
+            },
+        ),
     ] {
         let error = verify(from_ref(&ca), &[case.sign(&root_key)]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
@@ -175,7 +197,11 @@ fn invalid_issuers_are_rejected() {
         ("not authorized to sign for this name", root().with(&[only_domain("a.org")])),
     ] {
         let named = Template { extensions: vec![names(&[(2, b"b.org")])], ..leaf() }.sign(&root_key);
-        let chain = if expected.contains("this name") { named } else { leaf_certificate.clone() };
+        let chain = if expected.contains("this name") {
+            named
+        } else {
+            leaf_certificate.clone()
+        };
         let error = verify(&[case.sign(&root_key)], &[chain]).unwrap_err();
         assert!(error.contains(expected), "{expected}: {error}");
     }
@@ -185,7 +211,14 @@ fn invalid_issuers_are_rejected() {
     for (expected, case) in [
         ("cannot sign this kind", intermediate()),
         ("cannot sign this kind", Template { version: 0, ..intermediate() }),
-        ("is after", Template { not_before: -3, not_after: -1, ..intermediate().with(&[ca_constraints(None)]) }),
+        (
+            "is after",
+            Template {
+                not_before: -3,
+                not_after: -1,
+                ..intermediate().with(&[ca_constraints(None)])
+            },
+        ),
         ("incompatible key usage", intermediate().with(&[ca_constraints(None), usage(&[1])])),
     ] {
         let error = verify(from_ref(&ca), &[leaf_certificate.clone(), case.sign(&root_key)]).unwrap_err();
@@ -193,10 +226,16 @@ fn invalid_issuers_are_rejected() {
     }
     // A root with a path length of 0 can sign only leaves.
     let unlimited = root().with(&[]).sign(&root_key);
-    let short = template("root", "root", &root_key).with(&[ca_constraints(Some(0))]).sign(&root_key);
+    let short = template("root", "root", &root_key)
+        .with(&[ca_constraints(Some(0))])
+        .sign(&root_key);
     let intermediate = intermediate().with(&[ca_constraints(None)]).sign(&root_key);
     assert_eq!(verify(&[unlimited], &[leaf_certificate.clone(), intermediate.clone()]), Ok(()));
-    assert!(verify(&[short], &[leaf_certificate, intermediate]).unwrap_err().contains("too many intermediates"));
+    assert!(
+        verify(&[short], &[leaf_certificate, intermediate])
+            .unwrap_err()
+            .contains("too many intermediates")
+    );
 }
 
 #[test]
@@ -212,7 +251,11 @@ fn constraints_on_directory_names_are_ignored_unless_critical() {
         verify(&[root().sign(&root_key)], &[leaf_certificate.sign(&intermediate_key), intermediate.sign(&root_key)])
     };
     assert_eq!(check(false, b"a.org"), Ok(()));
-    assert!(check(false, b"b.org").unwrap_err().contains("not authorized to sign for this name"));
+    assert!(
+        check(false, b"b.org")
+            .unwrap_err()
+            .contains("not authorized to sign for this name")
+    );
     assert!(check(true, b"a.org").unwrap_err().contains("unhandled critical extension"));
 }
 
@@ -227,7 +270,9 @@ fn a_chain_expires_with_its_earliest_expiring_certificate() {
             ..template("middle", "root", &intermediate_key).with(&[ca_constraints(None)])
         };
         let leaf = Template { not_after: leaf_expiry, ..template("leaf", "middle", &key()) }.sign(&intermediate_key);
-        let path = roots.verify(&leaf, &[intermediate.sign(&root_key)], Purpose::Client, NOW).unwrap();
+        let path = roots
+            .verify(&leaf, &[intermediate.sign(&root_key)], Purpose::Client, NOW)
+            .unwrap();
         assert_eq!(path.expires, NOW + 2 * DAY);
     }
 }
@@ -255,7 +300,10 @@ fn server_names_are_verified() {
     let check = |server: &CertificateDer<'static>, name: &str| {
         let now = UnixTime::since_unix_epoch(std::time::Duration::from_secs(NOW as u64));
         let name = ServerName::try_from(name.to_owned()).unwrap();
-        trusted.verify_server_cert(server, &[], &name, &[], now).map(drop).map_err(|error| error.to_string())
+        trusted
+            .verify_server_cert(server, &[], &name, &[], now)
+            .map(drop)
+            .map_err(|error| error.to_string())
     };
     let signed = |extensions: &[Vec<u8>]| leaf().with(extensions).sign(&root_key);
     let wildcard = signed(&[names(&[(2, b"*.a.org")]), usage(&[1])]);

@@ -14,7 +14,12 @@ pub struct ProxyVariables {
 impl ProxyVariables {
     /// Reads the variables through `env`. A lower-case name counts if the upper-case one is unset or empty.
     pub fn read(env: impl Fn(&str) -> Option<String>) -> Self {
-        let get = |name: &str| [name, &name.to_lowercase()].into_iter().filter_map(&env).find(|text| !text.is_empty());
+        let get = |name: &str| {
+            [name, &name.to_lowercase()]
+                .into_iter()
+                .filter_map(&env)
+                .find(|text| !text.is_empty())
+        };
         let url = |name: &str| get(name).map(|url| if url.contains("://") { url } else { format!("http://{url}") });
         let no_proxy = NoProxy::parse(&get("NO_PROXY").unwrap_or_default());
         ProxyVariables { http: url("HTTP_PROXY"), https: url("HTTPS_PROXY"), no_proxy }
@@ -42,7 +47,12 @@ enum Hosts {
 impl NoProxy {
     /// Parses a comma-separated list. A malformed entry matches nothing.
     fn parse(list: &str) -> Self {
-        NoProxy(list.to_lowercase().split(',').filter_map(|entry| Rule::parse(entry.trim())).collect())
+        NoProxy(
+            list.to_lowercase()
+                .split(',')
+                .filter_map(|entry| Rule::parse(entry.trim()))
+                .collect(),
+        )
     }
 
     /// Whether a destination is dialed directly. An IPv6 address may be in brackets.
@@ -120,7 +130,9 @@ fn parse_sloppy_address(text: &str) -> Option<IpAddr> {
 /// Splits `host:port` and `[host]:port`. Anything else is a host without a port.
 fn split_port(entry: &str) -> (&str, &str) {
     let bracketed = entry.strip_prefix('[').and_then(|rest| rest.split_once("]:"));
-    bracketed.or(entry.split_once(':').filter(|(_, port)| !port.contains(':'))).unwrap_or((entry, ""))
+    bracketed
+        .or(entry.split_once(':').filter(|(_, port)| !port.contains(':')))
+        .unwrap_or((entry, ""))
 }
 
 #[cfg(test)]

@@ -37,9 +37,13 @@ fn available() -> usize {
 
 fn choose(configured: Option<&OsStr>, default: usize) -> Result<usize, InvalidCount> {
     // Compose files pass unset variables as empty.
-    let Some(text) = configured.filter(|text| !text.is_empty()) else { return Ok(default) };
+    let Some(text) = configured.filter(|text| !text.is_empty()) else {
+        return Ok(default);
+    };
     let count = text.to_str().and_then(|text| text.parse::<usize>().ok());
-    count.filter(|count| (1..=CONFIGURED_MAX).contains(count)).ok_or_else(|| InvalidCount(text.to_owned()))
+    count
+        .filter(|count| (1..=CONFIGURED_MAX).contains(count))
+        .ok_or_else(|| InvalidCount(text.to_owned()))
 }
 
 #[cfg(test)]

@@ -21,7 +21,10 @@ struct KnownHosts(VecDeque<(String, Vec<IpAddr>)>);
 
 impl KnownHosts {
     fn get(&self, host: &str) -> Option<Vec<IpAddr>> {
-        self.0.iter().find(|(known, _)| known == host).map(|(_, addresses)| addresses.clone())
+        self.0
+            .iter()
+            .find(|(known, _)| known == host)
+            .map(|(_, addresses)| addresses.clone())
     }
 
     fn insert(&mut self, host: &str, addresses: &[IpAddr]) {
@@ -53,7 +56,11 @@ pub async fn resolve_member(host: &str, port: u16) -> io::Result<Vec<SocketAddr>
 
 async fn fresh_or<T>(last: Option<T>, lookup: impl Future<Output = io::Result<T>>) -> io::Result<T> {
     let Some(last) = last else { return lookup.await };
-    Ok(tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await.ok().and_then(Result::ok).unwrap_or(last))
+    Ok(tokio::time::timeout(LOOKUP_TIMEOUT, lookup)
+        .await
+        .ok()
+        .and_then(Result::ok)
+        .unwrap_or(last))
 }
 
 fn look_up_member(host: &str) -> io::Result<Vec<IpAddr>> {
@@ -70,8 +77,9 @@ fn look_up_member(host: &str) -> io::Result<Vec<IpAddr>> {
 }
 
 fn look_up(host: &str) -> io::Result<Vec<IpAddr>> {
-    let found =
-        (host, 0).to_socket_addrs().map_err(|error| io::Error::other(format!("DNS lookup of {host}: {error}")))?;
+    let found = (host, 0)
+        .to_socket_addrs()
+        .map_err(|error| io::Error::other(format!("DNS lookup of {host}: {error}")))?;
     Ok(found.map(|address| address.ip()).collect())
 }
 

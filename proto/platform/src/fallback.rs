@@ -42,7 +42,11 @@ pub fn process_metrics() -> Vec<(&'static str, f64)> {
     ];
 
     let cpu_time = process.cpu_seconds_total.map(|seconds| ("process_cpu_seconds_total", seconds));
-    integers.into_iter().filter_map(|(name, value)| Some((name, value? as f64))).chain(cpu_time).collect()
+    integers
+        .into_iter()
+        .filter_map(|(name, value)| Some((name, value? as f64)))
+        .chain(cpu_time)
+        .collect()
 }
 
 /// Fails as on a file system that cannot preallocate.

@@ -99,7 +99,9 @@ pub fn write_atomic(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
 
 /// Removes the temporary files that killed writers of `path` have left, as far as that is permitted.
 pub fn remove_abandoned(path: &Path) {
-    let (Ok(prefix), Ok(entries)) = (temporary_prefix(path), fs::read_dir(parent_of(path))) else { return };
+    let (Ok(prefix), Ok(entries)) = (temporary_prefix(path), fs::read_dir(parent_of(path))) else {
+        return;
+    };
     for entry in entries.flatten() {
         let name = entry.file_name();
         let rest = name.as_encoded_bytes().strip_prefix(prefix.as_encoded_bytes());
@@ -115,11 +117,16 @@ pub fn remove_abandoned(path: &Path) {
 
 /// Returns the parent directory of `path`, or `.` for a bare file name.
 pub fn parent_of(path: &Path) -> PathBuf {
-    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")).to_path_buf()
+    path.parent()
+        .filter(|parent| !parent.as_os_str().is_empty())
+        .unwrap_or(Path::new("."))
+        .to_path_buf()
 }
 
 fn temporary_prefix(path: &Path) -> io::Result<OsString> {
-    let name = path.file_name().ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "not a file name"))?;
+    let name = path
+        .file_name()
+        .ok_or_else(|| io::Error::new(ErrorKind::InvalidInput, "not a file name"))?;
     Ok([".".as_ref(), name, ".".as_ref()].into_iter().collect())
 }
 

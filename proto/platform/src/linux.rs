@@ -29,7 +29,9 @@ pub fn read_process_file(pid: u32, name: &str) -> io::Result<Vec<u8>> {
 /// Whether this process may run under `nohup`, whose effect a handler of SIGHUP would undo.
 pub fn may_ignore_hangup() -> bool {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
+    let mask = status
+        .lines()
+        .find_map(|line| u64::from_str_radix(line.strip_prefix("SigIgn:")?.trim(), 16).ok());
     // SIGHUP is signal 1, and has the lowest bit.
     mask.is_none_or(|mask| mask & 1 != 0)
 }

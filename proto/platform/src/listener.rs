@@ -60,9 +60,15 @@ impl Port {
 
     /// Returns the port that systemd has passed to this process by socket activation, if there is one.
     pub fn activated() -> io::Result<Option<Self>> {
-        let Some(socket) = activation::passed_socket()? else { return Ok(None) };
+        let Some(socket) = activation::passed_socket()? else {
+            return Ok(None);
+        };
         let socket = TcpSocket::from_std_stream(socket.into());
-        Ok(Some(Port { address: canonical(socket.local_addr()?), socket, is_shared: false }))
+        Ok(Some(Port {
+            address: canonical(socket.local_addr()?),
+            socket,
+            is_shared: false,
+        }))
     }
 
     /// See [`Listener::address`].
@@ -188,7 +194,10 @@ mod tests {
 
     #[tokio::test]
     async fn a_port_that_is_in_use_in_one_family_is_an_error() {
-        for taken in ["127.0.0.1", "::1"].into_iter().filter_map(|ip| Listener::bind(any_port(ip)).ok()) {
+        for taken in ["127.0.0.1", "::1"]
+            .into_iter()
+            .filter_map(|ip| Listener::bind(any_port(ip)).ok())
+        {
             let error = Listener::bind((Ipv4Addr::UNSPECIFIED, taken.address().port()).into()).unwrap_err();
             assert_eq!(error.kind(), io::ErrorKind::AddrInUse, "{taken:?}");
         }
@@ -215,7 +224,11 @@ mod tests {
 
     #[tokio::test]
     async fn hundreds_of_connections_can_wait_to_be_accepted() {
-        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn").unwrap().trim().parse().unwrap();
+        let allowed = std::fs::read_to_string("/proc/sys/net/core/somaxconn")
+            .unwrap()
+            .trim()
+            .parse()
+            .unwrap();
         let listener = Listener::bind(any_port("127.0.0.1")).unwrap();
         for connection in 0..usize::min(allowed, 300) {
             // A connection stays in the backlog after the client has closed it.

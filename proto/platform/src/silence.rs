@@ -30,7 +30,15 @@ impl<S> SilenceTimeout<S> {
     pub fn new(stream: S, ping_interval: Duration, timeout: Duration) -> Self {
         let heard_at = Instant::now();
         let timer = Box::pin(sleep(ping_interval));
-        Self { stream, ping_interval, timeout, heard_at, is_pinged: false, is_write_blocked: false, timer }
+        Self {
+            stream,
+            ping_interval,
+            timeout,
+            heard_at,
+            is_pinged: false,
+            is_write_blocked: false,
+            timer,
+        }
     }
 
     fn record_heard(&mut self) {
@@ -50,7 +58,9 @@ impl<S> SilenceTimeout<S> {
             let now = Instant::now();
             let ping_at = self.heard_at + self.ping_interval;
             self.is_pinged = ping_at <= now;
-            self.timer.as_mut().reset(if self.is_pinged { now + self.timeout } else { ping_at });
+            self.timer
+                .as_mut()
+                .reset(if self.is_pinged { now + self.timeout } else { ping_at });
         }
     }
 

@@ -22,7 +22,9 @@ impl<K: Ord + Clone + Send, T: Clone + Send + Sync> SingleFlight<K, T> {
     pub async fn run(&'static self, key: K, call: fn(&K) -> io::Result<T>) -> io::Result<T> {
         let mut outcome = self.join(key, call);
         let outcome = outcome.wait_for(Option::is_some).await.ok().and_then(|outcome| outcome.clone());
-        outcome.ok_or(io::ErrorKind::Interrupted)?.map_err(|error| io::Error::new(error.kind(), error.to_string()))
+        outcome
+            .ok_or(io::ErrorKind::Interrupted)?
+            .map_err(|error| io::Error::new(error.kind(), error.to_string()))
     }
 
     fn join(&'static self, key: K, call: fn(&K) -> io::Result<T>) -> watch::Receiver<Outcome<T>> {

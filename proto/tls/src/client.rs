@@ -55,7 +55,11 @@ pub struct GrpcClient {
 impl GrpcClient {
     pub fn load(ca: &Path, pair: &KeyPair) -> Result<Self, LoadError> {
         let roots = load_server_ca(&Pem::File(ca.to_owned()))?;
-        Ok(GrpcClient { protocols: Protocols::default(), roots, identity: pair.load()? })
+        Ok(GrpcClient {
+            protocols: Protocols::default(),
+            roots,
+            identity: pair.load()?,
+        })
     }
 
     /// Runs the handshake on a connection to the host of `url`.

@@ -31,7 +31,10 @@ pub struct KeyPair {
 
 impl KeyPair {
     pub fn from_files(certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
-        KeyPair { certificate: Pem::File(certificate.into()), key: Pem::File(key.into()) }
+        KeyPair {
+            certificate: Pem::File(certificate.into()),
+            key: Pem::File(key.into()),
+        }
     }
 
     /// Loads the pair, and follows its files.
@@ -59,8 +62,10 @@ impl KeyPair {
         let now = OffsetDateTime::now_utc().unix_timestamp();
         let not_before = *validity(&identity).start();
         if now < not_before {
-            let error =
-                LoadError::NotYetValid { certificate: self.certificate.clone(), not_before: format_time(not_before) };
+            let error = LoadError::NotYetValid {
+                certificate: self.certificate.clone(),
+                not_before: format_time(not_before),
+            };
             if current.is_some_and(|current| validity(current).contains(&now)) {
                 return Err(error);
             }

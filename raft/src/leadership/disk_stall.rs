@@ -40,7 +40,11 @@ struct Wait {
 
 impl Wait {
     fn observe(&mut self, pending: Option<u64>) -> u32 {
-        self.checks = if pending.is_some() && pending == self.pending { self.checks.saturating_add(1) } else { 0 };
+        self.checks = if pending.is_some() && pending == self.pending {
+            self.checks.saturating_add(1)
+        } else {
+            0
+        };
         self.pending = pending;
         self.checks
     }
@@ -59,7 +63,11 @@ impl DiskWatchdog {
         loop {
             checks.tick().await;
             // A write that waits for free space is reported as a full disk.
-            let oldest = self.peers.log_writes.oldest_pending().filter(|_| self.peers.disk.get() != DiskSpace::Full);
+            let oldest = self
+                .peers
+                .log_writes
+                .oldest_pending()
+                .filter(|_| self.peers.disk.get() != DiskSpace::Full);
             self.report(write.observe(oldest) >= STALL_CHECKS);
 
             // Only the time counts in which the other voters have kept up.
@@ -108,7 +116,10 @@ impl DiskWatchdog {
         let status = self.status.borrow();
         let membership = &status.membership.membership;
         let keeps_up = |id: NodeId| {
-            let responded_at = self.peers.last_response_at(id).filter(|_| id != status.id && membership.is_voter(id));
+            let responded_at = self
+                .peers
+                .last_response_at(id)
+                .filter(|_| id != status.id && membership.is_voter(id));
             let synced = status.replication.get(&id).copied().flatten().map(|entry| entry.index);
             synced >= due && responded_at.is_some_and(|responded_at| responded_at.elapsed() < self.election_timeout)
         };

@@ -54,10 +54,14 @@ impl Failover {
     }
 
     async fn react(&self, link: LinkState) {
-        let Some(leader) = link.leader.filter(|_| !matches!(link.streams, Streams::Open(_))) else { return };
+        let Some(leader) = link.leader.filter(|_| !matches!(link.streams, Streams::Open(_))) else {
+            return;
+        };
         let mut pause = RETRY_MIN;
         while let Some((last, membership)) = self.state_under(leader).await {
-            let Some(member) = membership.members.get(&leader.node_id) else { return };
+            let Some(member) = membership.members.get(&leader.node_id) else {
+                return;
+            };
             if link.streams == Streams::Closed {
                 if self.refuses_connections(leader, member).await {
                     return self.transport.peers.leader.mark_lost(leader, last);
@@ -87,18 +91,34 @@ impl Failover {
     }
 
     async fn refuses_connections(&self, leader: Vote, member: &Member) -> bool {
-        let Ok(client) = self.transport.dedicated(leader.node_id, member) else { return false };
-        self.ask(client, (leader.node_id, member), leader).await.is_err_and(|status| is_refusal(&status))
+        let Ok(client) = self.transport.dedicated(leader.node_id, member) else {
+            return false;
+        };
+        self.ask(client, (leader.node_id, member), leader)
+            .await
+            .is_err_and(|status| is_refusal(&status))
     }
 
     /// Asks the other voters whether they have lost `leader`, as this member has.
     async fn pre_vote(&self, leader: Vote, last: Option<LogId>, membership: &Membership) -> Witnesses {
         let is_asked = |id: NodeId| membership.is_voter(id) && id != leader.node_id && id != self.transport.id;
-        let asked = membership.members.iter().filter(|(id, _)| is_asked(**id)).map(|(id, member)| async move {
-            let response = self.ask(self.transport.control(*id, member).ok()?, (*id, member), leader).await.ok()?;
-            response.lost.then(|| (*id, response.last.map(LogId::from)))
-        });
-        join_all(asked).await.into_iter().flatten().chain([(self.transport.id, last)]).collect()
+        let asked = membership
+            .members
+            .iter()
+            .filter(|(id, _)| is_asked(**id))
+            .map(|(id, member)| async move {
+                let response = self
+                    .ask(self.transport.control(*id, member).ok()?, (*id, member), leader)
+                    .await
+                    .ok()?;
+                response.lost.then(|| (*id, response.last.map(LogId::from)))
+            });
+        join_all(asked)
+            .await
+            .into_iter()
+            .flatten()
+            .chain([(self.transport.id, last)])
+            .collect()
     }
 
     async fn ask(
@@ -107,7 +127,9 @@ impl Failover {
         (id, member): (NodeId, &Member),
         leader: Vote,
     ) -> Result<v1::LeaderLostResponse, Status> {
-        let request = self.transport.request(id, member, v1::LeaderLostRequest { leader: Some(leader.into()) });
+        let request = self
+            .transport
+            .request(id, member, v1::LeaderLostRequest { leader: Some(leader.into()) });
         // A voter that does not respond must not delay the others for long.
         with_timeout(self.election_timeout / 5, client.leader_lost(request)).await
     }
@@ -134,9 +156,15 @@ mod tests {
     fn winners(voters: &[&[NodeId]], logs: &[(NodeId, u64)]) -> Vec<NodeId> {
         let voters = voters.iter().map(|set| set.iter().copied().collect()).collect();
         let membership = Membership { voters, ..Membership::default() };
-        let witnesses: Witnesses =
-            logs.iter().map(|&(id, index)| (id, Some(LogId { term: 1, node_id: 1, index }))).collect();
-        witnesses.keys().copied().filter(|id| wins(*id, &witnesses, &membership)).collect()
+        let witnesses: Witnesses = logs
+            .iter()
+            .map(|&(id, index)| (id, Some(LogId { term: 1, node_id: 1, index })))
+            .collect();
+        witnesses
+            .keys()
+            .copied()
+            .filter(|id| wins(*id, &witnesses, &membership))
+            .collect()
     }
 
     #[test]

@@ -89,7 +89,8 @@ impl LogIo {
     pub(crate) async fn write(&self, op: LogOp) -> io::Result<()> {
         let (tx, rx) = tokio::sync::oneshot::channel();
         self.submit(op, Some(Box::new(move |result| drop(tx.send(result))))).await?;
-        rx.await.unwrap_or_else(|_| Err(io::Error::other("the log IO thread has exited")))
+        rx.await
+            .unwrap_or_else(|_| Err(io::Error::other("the log IO thread has exited")))
     }
 }
 

@@ -23,7 +23,12 @@ pub(crate) struct Tail {
 impl Tail {
     /// An empty tail that keeps about `bytes_max` bytes of durable entries.
     pub(crate) fn new(bytes_max: usize) -> Self {
-        Self { entries: VecDeque::new(), bytes: 0, bytes_max, durable_below: 0 }
+        Self {
+            entries: VecDeque::new(),
+            bytes: 0,
+            bytes_max,
+            durable_below: 0,
+        }
     }
 
     /// The index of the first entry here, if there is any.
@@ -34,7 +39,11 @@ impl Tail {
     /// Appends an entry. If it is not contiguous, the cached entries are dropped first; they are on disk or were purged
     /// by a snapshot install.
     pub(crate) fn push(&mut self, entry: Entry) {
-        if self.entries.back().is_some_and(|last| last.log_id.index + 1 != entry.log_id.index) {
+        if self
+            .entries
+            .back()
+            .is_some_and(|last| last.log_id.index + 1 != entry.log_id.index)
+        {
             self.clear();
         }
         self.durable_below = self.durable_below.min(entry.log_id.index);

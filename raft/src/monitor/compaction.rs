@@ -34,7 +34,11 @@ pub(crate) struct SnapshotPolicy {
 
 impl SnapshotPolicy {
     pub(crate) fn of(config: &NodeConfig) -> Self {
-        Self { entries: config.snapshot_entries, bytes: config.snapshot_bytes, keep: config.keep_entries }
+        Self {
+            entries: config.snapshot_entries,
+            bytes: config.snapshot_bytes,
+            keep: config.keep_entries,
+        }
     }
 }
 
@@ -70,12 +74,18 @@ impl SnapshotTrigger {
         }
         let entries = next_index(status.applied).saturating_sub(next_index(status.snapshot));
         // An old snapshot pins files that were compacted since, so a new snapshot frees space on a full disk.
-        let old = self.built_at.is_none_or(|built_at| now.duration_since(built_at) >= SNAPSHOT_RETRY);
+        let old = self
+            .built_at
+            .is_none_or(|built_at| now.duration_since(built_at) >= SNAPSHOT_RETRY);
         self.low_disk_since = (disk_space != DiskSpace::Sufficient).then(|| self.low_disk_since.unwrap_or(now));
-        let is_disk_low = self.low_disk_since.is_some_and(|since| now.duration_since(since) >= LOW_DISK_DELAY);
+        let is_disk_low = self
+            .low_disk_since
+            .is_some_and(|since| now.duration_since(since) >= LOW_DISK_DELAY);
         let enough = appended_bytes - self.bytes_at_last >= policy.bytes || (is_disk_low && old);
         let needed = entries >= policy.entries || (entries > 0 && enough);
-        let waiting = self.requested.is_some_and(|requested| now.duration_since(requested) < SNAPSHOT_RETRY);
+        let waiting = self
+            .requested
+            .is_some_and(|requested| now.duration_since(requested) < SNAPSHOT_RETRY);
         let due = needed && !waiting;
         if due {
             self.requested = Some(now);
@@ -107,7 +117,10 @@ impl PurgeTrigger {
         while self.snapshots.get(1).is_some_and(is_past) {
             self.snapshots.pop_front();
         }
-        self.snapshots.front().filter(|first| is_past(first)).map_or(by_count, |(end, _)| by_count.max(*end))
+        self.snapshots
+            .front()
+            .filter(|first| is_past(first))
+            .map_or(by_count, |(end, _)| by_count.max(*end))
     }
 
     /// Returns the index to purge up to, if it has advanced.
@@ -143,7 +156,11 @@ mod tests {
         let policy = SnapshotPolicy { entries: 100, bytes: 1000, keep: 0 };
         let at = |applied: u64, snapshot: Option<u64>| {
             let id = |index| ports::LogId { term: 1, node_id: 1, index };
-            Status { applied: Some(id(applied)), snapshot: snapshot.map(id), ..Status::default() }
+            Status {
+                applied: Some(id(applied)),
+                snapshot: snapshot.map(id),
+                ..Status::default()
+            }
         };
         let start = Instant::now();
         let mut snapshots = SnapshotTrigger::default();

@@ -95,7 +95,9 @@ impl LagTracker {
         let entries = committed.saturating_sub(applied);
 
         let receiving = transfers.iter().find(|transfer| transfer.direction == Direction::Receiving);
-        let idle = self.local.idle_time((applied, receiving.map_or(0, |transfer| transfer.bytes_done)), entries, now);
+        let idle = self
+            .local
+            .idle_time((applied, receiving.map_or(0, |transfer| transfer.bytes_done)), entries, now);
         // No member can catch up without a leader, which is reported separately.
         let stalled = entries > 0 && status.leader.is_some() && is_stalled(idle, receiving);
         let error = stalled.then(|| local_stall_reason(status, receiving, peers));
@@ -106,7 +108,12 @@ impl LagTracker {
         }
         self.local.stall_logged = error.is_some();
 
-        let others = status.membership.membership.members.iter().filter(|(id, _)| is_leader && **id != status.id);
+        let others = status
+            .membership
+            .membership
+            .members
+            .iter()
+            .filter(|(id, _)| is_leader && **id != status.id);
         let followers: Vec<Follower> = others
             .map(|(id, member)| {
                 let matched = next_index(status.replication.get(id).copied().flatten().map(|id| id.index));
@@ -118,7 +125,8 @@ impl LagTracker {
                 Follower { id: *id, name: member.name.clone(), entries, error }
             })
             .collect();
-        self.followers.retain(|id, _| followers.iter().any(|follower| follower.id == *id));
+        self.followers
+            .retain(|id, _| followers.iter().any(|follower| follower.id == *id));
         Lag { entries, error, followers }
     }
 }
@@ -136,7 +144,9 @@ impl MemberProgress {
         let idle = self.idle_time((matched, sending.map_or(0, |transfer| transfer.bytes_done)), entries, now);
         // Ignore responses from an earlier term of leadership.
         let first_seen = *self.first_seen.get_or_insert(now);
-        let last_contact = peers.last_response_at(id).map_or(first_seen, |responded_at| responded_at.max(first_seen));
+        let last_contact = peers
+            .last_response_at(id)
+            .map_or(first_seen, |responded_at| responded_at.max(first_seen));
         let with_cause = |message: &str, reason: Option<String>| {
             Some(reason.map_or(message.to_owned(), |reason| format!("{message}: {reason}")))
         };
@@ -146,8 +156,9 @@ impl MemberProgress {
         if entries > 0 && sending.is_none() && peers.has_reverted(id) {
             return with_cause("peer is not accepting entries", Some(REVERTED.to_owned()));
         }
-        let is_receiving =
-            peers.last_receiving_at(id).is_some_and(|at| now.saturating_duration_since(at) < STALL_TIMEOUT);
+        let is_receiving = peers
+            .last_receiving_at(id)
+            .is_some_and(|at| now.saturating_duration_since(at) < STALL_TIMEOUT);
         if entries > 0 && is_stalled(idle, sending) && !is_receiving {
             let reason = sending.and_then(|transfer| transfer.error.clone()).or_else(|| peers.error(id));
             return with_cause("peer is not accepting entries", reason);
@@ -260,7 +271,13 @@ mod tests {
             attempt.start();
             attempt.fail("the disk is full");
         }
-        assert!(tracker.update(&status(2, 9, 9, 0), &peers, now).error.unwrap().ends_with("the disk is full"));
+        assert!(
+            tracker
+                .update(&status(2, 9, 9, 0), &peers, now)
+                .error
+                .unwrap()
+                .ends_with("the disk is full")
+        );
     }
 
     #[test]

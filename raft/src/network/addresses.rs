@@ -25,14 +25,27 @@ impl Addresses {
         // A follower only calls its leader, whose URLs are recorded as soon as it leads.
         let is_follower = status.leader.is_some_and(|leader| leader != status.id);
         let fallback = self.fallback.get(name).filter(|_| !is_follower).into_iter().flatten();
-        let peer_urls = recorded.iter().chain(fallback.filter(|url| !recorded.contains(url))).cloned().collect();
+        let peer_urls = recorded
+            .iter()
+            .chain(fallback.filter(|url| !recorded.contains(url)))
+            .cloned()
+            .collect();
         Member { name: name.clone(), peer_urls, ..member.clone() }
     }
 
     /// Returns the directory to address `member` with, which may have been bound after a replication task started.
     pub(super) fn directory_id(&self, id: NodeId, member: &Member) -> u64 {
         match member.directory_id {
-            NO_DIRECTORY => self.status.borrow().membership.membership.members.get(&id).unwrap_or(member).directory_id,
+            NO_DIRECTORY => {
+                self.status
+                    .borrow()
+                    .membership
+                    .membership
+                    .members
+                    .get(&id)
+                    .unwrap_or(member)
+                    .directory_id
+            }
             bound => bound,
         }
     }

@@ -120,7 +120,9 @@ impl Transport {
 }
 
 fn bulk_client(channel: Channel) -> RaftClient<Channel> {
-    RaftClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX).max_encoding_message_size(MESSAGE_BYTES_MAX)
+    RaftClient::new(channel)
+        .max_decoding_message_size(MESSAGE_BYTES_MAX)
+        .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
 
 /// Creates peer clients for the Raft core.
@@ -165,7 +167,14 @@ pub(super) fn unreachable(error: impl std::fmt::Display) -> RPCError<TypeConfig>
 
 impl Peer {
     fn new(transport: Arc<Transport>, id: NodeId, member: Member, traffic: Traffic) -> Self {
-        Self { transport, id, member, traffic, stream: None, reopen_at: None }
+        Self {
+            transport,
+            id,
+            member,
+            traffic,
+            stream: None,
+            reopen_at: None,
+        }
     }
 
     /// Returns a client for [`Self::confirms`].
@@ -185,7 +194,10 @@ impl Peer {
         let opened = self.take_or_open_stream().await;
         self.reopen_at = opened.is_err().then(|| Instant::now() + REOPEN_PAUSE);
         let Ok(mut stream) = opened else { return false };
-        let request = v1::AppendRequest { vote: Some(vote_to_wire(vote)), ..v1::AppendRequest::default() };
+        let request = v1::AppendRequest {
+            vote: Some(vote_to_wire(vote)),
+            ..v1::AppendRequest::default()
+        };
         let response = stream.call(request).await.map(|response| response.result);
         let confirms = matches!(response, Ok(Some(v1::append_response::Result::Matched(_))));
         self.stream = confirms.then_some(stream);
@@ -198,7 +210,11 @@ impl Peer {
 
     fn reporter(&self) -> PeerReporter {
         let carries_entries = self.traffic == Traffic::Entries;
-        PeerReporter { peers: self.transport.peers.clone(), id: self.id, carries_entries }
+        PeerReporter {
+            peers: self.transport.peers.clone(),
+            id: self.id,
+            carries_entries,
+        }
     }
 
     async fn take_or_open_stream(&mut self) -> Result<AppendStream, StreamError> {
@@ -225,8 +241,12 @@ impl Peer {
             };
             request
         });
-        let opened = tokio::time::timeout(APPEND_TIMEOUT, open).await.map_err(|_| StreamError::OpenTimeout)?;
-        opened.inspect_err(|status| self.transport.peers.removals.inspect(status)).map_err(StreamError::Status)
+        let opened = tokio::time::timeout(APPEND_TIMEOUT, open)
+            .await
+            .map_err(|_| StreamError::OpenTimeout)?;
+        opened
+            .inspect_err(|status| self.transport.peers.removals.inspect(status))
+            .map_err(StreamError::Status)
     }
 
     /// Resolves when the peer has been silent for as long as a ping would allow. Heartbeats do not wait behind a snapshot.
@@ -253,7 +273,9 @@ impl Peer {
         let response = client.vote(self.transport.request(self.id, &self.member, message));
         let response = with_timeout(RPC_TIMEOUT, response).await;
         let peers = &self.transport.peers;
-        let response = response.inspect_err(|status| peers.removals.inspect(status)).map_err(unreachable)?;
+        let response = response
+            .inspect_err(|status| peers.removals.inspect(status))
+            .map_err(unreachable)?;
         let vote = vote_from_wire(response.vote).map_err(unreachable)?;
         let last = response.last.map(id_from_wire);
         // Neither member knows which log the majority has. The leader that it elects will stop the other one.
@@ -342,8 +364,12 @@ impl NetSnapshot<TypeConfig> for Peer {
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         self.transport.peers.announcements.admit_by_id(self.id).map_err(unreachable)?;
         let member = self.transport.addresses.locate(self.id, &self.member);
-        let client =
-            self.transport.connector.snapshot_channel(self.id, &member).map(bulk_client).map_err(unreachable)?;
+        let client = self
+            .transport
+            .connector
+            .snapshot_channel(self.id, &member)
+            .map(bulk_client)
+            .map_err(unreachable)?;
         let envelope = self.transport.request(self.id, &self.member, ());
         let files = snapshot.snapshot.files().map_err(unreachable)?;
         let to = (Direction::Sending, self.id, member.name.as_str());
@@ -394,7 +420,11 @@ impl NetTransferLeader<TypeConfig> for Peer {
         let mut client = self.control()?;
         let response = client.transfer_leader(self.transport.request(self.id, &self.member, message));
         let response = with_timeout(RPC_TIMEOUT, response).await.map_err(unreachable)?;
-        if response.accepted { Ok(Ok(())) } else { Err(unreachable(response.reason)) }
+        if response.accepted {
+            Ok(Ok(()))
+        } else {
+            Err(unreachable(response.reason))
+        }
     }
 }
 

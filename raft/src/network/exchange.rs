@@ -277,14 +277,17 @@ impl<'p, S> AppendSession<'p, S> {
     }
 
     fn transmit(&mut self, request: Option<v1::AppendRequest>, now: Instant) {
-        let (Some(request), Some(stream)) = (request, &mut self.stream) else { return };
+        let (Some(request), Some(stream)) = (request, &mut self.stream) else {
+            return;
+        };
         // The follower may apply up to this index before the leader does, so the leader's reads must cover it.
         request.commit.iter().for_each(|id| self.reporter.peers.record_commit(id.index));
         if self.inflight.is_empty() {
             stream.deadline.as_mut().reset(now + APPEND_TIMEOUT);
         }
         let last_entry = request.entries.last().and_then(|entry| Some(entry.id?.index));
-        self.inflight.push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
+        self.inflight
+            .push_back(InflightRequest { bytes: request.encoded_len(), last_entry });
         let request = stream.complete(request, &self.reporter);
         // If this fails, the request gets no response, which ends the session.
         let _ = stream.requests.try_send(request);
@@ -302,7 +305,11 @@ where
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<AppendOutcome>> {
         let this = self.get_mut();
         // Checked before every send, because the cluster's level can rise while the stream is open.
-        if let Some(Err(reason)) = this.stream.as_ref().map(|s| this.reporter.peers.announcements.admit(&s.release)) {
+        if let Some(Err(reason)) = this
+            .stream
+            .as_ref()
+            .map(|s| this.reporter.peers.announcements.admit(&s.release))
+        {
             this.reporter.record_failure(&reason);
             this.stream = None;
             return Poll::Ready(Some(Err(unreachable(reason))));

@@ -70,7 +70,10 @@ impl Pacer {
         self.has_sent_entries = true;
         // No commit update follows entries that are committed already.
         let last = request.entries.last().and_then(|entry| entry.id);
-        let is_committed = request.commit.zip(last).is_some_and(|(commit, last)| commit.index >= last.index);
+        let is_committed = request
+            .commit
+            .zip(last)
+            .is_some_and(|(commit, last)| commit.index >= last.index);
         let may_defer = !self.is_urgent && !is_committed;
         match &mut self.announced {
             Some((at, bytes)) if may_defer && now < *at + BATCH_INTERVAL && *bytes < APPLY_BATCH_BYTES => {
@@ -88,7 +91,9 @@ impl Pacer {
 
     /// Takes the deferred commit update if it is due, or if no other request will follow it, as after a heartbeat.
     pub(super) fn take_commit_update(&mut self, now: Instant, is_last: bool) -> Option<AppendRequest> {
-        let (request, _) = self.commit_update.take_if(|(_, due)| is_last || self.is_urgent || *due <= now)?;
+        let (request, _) = self
+            .commit_update
+            .take_if(|(_, due)| is_last || self.is_urgent || *due <= now)?;
         self.announced = Some((now, 0));
         self.is_urgent = false;
         Some(request)
@@ -102,16 +107,26 @@ mod tests {
     use super::*;
 
     fn commit_update(index: u64) -> AppendRequest {
-        AppendRequest { commit: Some(LogId { index, ..LogId::default() }), ..AppendRequest::default() }
+        AppendRequest {
+            commit: Some(LogId { index, ..LogId::default() }),
+            ..AppendRequest::default()
+        }
     }
 
     fn append(commit: u64, bytes: usize) -> AppendRequest {
-        let entry = LogEntry { id: None, payload: Some(Payload::Command(vec![0; bytes].into())) };
+        let entry = LogEntry {
+            id: None,
+            payload: Some(Payload::Command(vec![0; bytes].into())),
+        };
         AppendRequest { entries: vec![entry], ..commit_update(commit) }
     }
 
     fn announces(pacer: &mut Pacer, bytes: usize, now: Instant) -> bool {
-        pacer.offer(append(1, bytes), now).expect("entries are not deferred").commit.is_some()
+        pacer
+            .offer(append(1, bytes), now)
+            .expect("entries are not deferred")
+            .commit
+            .is_some()
     }
 
     #[test]

@@ -139,7 +139,12 @@ async fn read_files(snapshot: &OutgoingSnapshot, chunks: &mpsc::Sender<RaftSnaps
             let mut data = vec![0; size];
             reader.read_exact(&mut data)?;
             remaining -= size as u64;
-            send(Chunk::Data(Data { file: number, crc32: crc32fast::hash(&data), data: Bytes::from(data) })).await?;
+            send(Chunk::Data(Data {
+                file: number,
+                crc32: crc32fast::hash(&data),
+                data: Bytes::from(data),
+            }))
+            .await?;
         }
     }
     Ok(())
@@ -168,7 +173,11 @@ impl SnapshotHeader {
         let wire_meta = start.meta.ok_or_else(|| invalid("no metadata".into()))?;
         check_files(&wire_meta.files).map_err(invalid)?;
         let files = wire_meta.files.clone();
-        Ok(Self { vote, meta: meta_from_wire(wire_meta).map_err(invalid)?, files })
+        Ok(Self {
+            vote,
+            meta: meta_from_wire(wire_meta).map_err(invalid)?,
+            files,
+        })
     }
 
     pub(crate) fn bytes(&self) -> u64 {
@@ -178,7 +187,9 @@ impl SnapshotHeader {
 
 async fn next_chunk(stream: &mut Streaming<RaftSnapshotChunk>) -> Result<Option<RaftSnapshotChunk>, Status> {
     let timed_out = |_| Status::deadline_exceeded(format!("no data received for {RECEIVE_TIMEOUT:?}"));
-    tokio::time::timeout(RECEIVE_TIMEOUT, stream.message()).await.map_err(timed_out)?
+    tokio::time::timeout(RECEIVE_TIMEOUT, stream.message())
+        .await
+        .map_err(timed_out)?
 }
 
 /// Receives a snapshot's files into `dir`, which is removed on failure.
@@ -231,7 +242,10 @@ async fn write_files(
         let mut remaining = file.size_bytes;
         let mut unsynced = 0;
         while remaining > 0 {
-            let chunk = chunks.recv().await.ok_or_else(|| corrupt(format!("{remaining} bytes missing")))?;
+            let chunk = chunks
+                .recv()
+                .await
+                .ok_or_else(|| corrupt(format!("{remaining} bytes missing")))?;
             if chunk.file != number || chunk.data.is_empty() || chunk.data.len() as u64 > remaining {
                 return Err(corrupt(format!("got a chunk of file {} while expecting file {number}", chunk.file)));
             }
@@ -258,7 +272,11 @@ async fn write_files(
 
 /// Creates the parent directories of `file` that are not in `created`, and adds them to it.
 fn create_parent_dirs(file: &Path, created: &mut BTreeSet<PathBuf>) -> io::Result<()> {
-    let missing: Vec<&Path> = file.ancestors().skip(1).take_while(|parent| !created.contains(*parent)).collect();
+    let missing: Vec<&Path> = file
+        .ancestors()
+        .skip(1)
+        .take_while(|parent| !created.contains(*parent))
+        .collect();
     for parent in missing.into_iter().rev() {
         fs::create_dir(parent)?;
         created.insert(parent.to_owned());
@@ -278,7 +296,11 @@ mod tests {
     }
 
     fn data(file: u32, bytes: &'static [u8]) -> Data {
-        Data { file, crc32: crc32fast::hash(bytes), data: Bytes::from_static(bytes) }
+        Data {
+            file,
+            crc32: crc32fast::hash(bytes),
+            data: Bytes::from_static(bytes),
+        }
     }
 
     fn write(files: &[v1::SnapshotFile], chunks: Vec<Data>) -> io::Result<()> {
@@ -287,7 +309,9 @@ mod tests {
         let (tx, rx) = mpsc::channel(chunks.len() + 1);
         chunks.into_iter().for_each(|chunk| tx.try_send(chunk).unwrap());
         drop(tx);
-        let dir = write_files(files, rx, store.create_partial().unwrap()).now_or_never().unwrap()?;
+        let dir = write_files(files, rx, store.create_partial().unwrap())
+            .now_or_never()
+            .unwrap()?;
         for file in files {
             assert_eq!(std::fs::metadata(dir.path().join(&file.name))?.len(), file.size_bytes);
         }

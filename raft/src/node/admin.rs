@@ -141,8 +141,12 @@ impl Node {
             let metrics = self.raft().metrics();
             let metrics = metrics.borrow_watched();
             let voters: Vec<NodeId> = metrics.membership_config.voter_ids().filter(|id| *id != self.id()).collect();
-            let replication: BTreeMap<NodeId, Option<LogId>> =
-                metrics.replication.iter().flatten().map(|(id, matched)| (*id, matched.map(Into::into))).collect();
+            let replication: BTreeMap<NodeId, Option<LogId>> = metrics
+                .replication
+                .iter()
+                .flatten()
+                .map(|(id, matched)| (*id, matched.map(Into::into)))
+                .collect();
             (metrics.current_term, voters, replication)
         };
         let followers = voters.iter().map(|id| (*id, replication.get(id).copied().flatten()));
@@ -153,7 +157,11 @@ impl Node {
             None => self.peers().best_successor(followers),
         };
         let to = to.ok_or_else(|| AdminError::Rejected("no eligible voter to transfer leadership to".into()))?;
-        self.raft().trigger().transfer_leader(to).await.map_err(|_| AdminError::Stopped)?;
+        self.raft()
+            .trigger()
+            .transfer_leader(to)
+            .await
+            .map_err(|_| AdminError::Stopped)?;
 
         // The status names the new leader even if the Raft core is blocked on a stalled disk.
         let mut status = self.status();
@@ -180,7 +188,11 @@ impl Node {
 }
 
 fn add(membership: &mut Membership, id: NodeId, member: Member) -> Result<(), AdminError> {
-    if membership.members.iter().any(|(known_id, known)| *known_id == id || known.name == member.name) {
+    if membership
+        .members
+        .iter()
+        .any(|(known_id, known)| *known_id == id || known.name == member.name)
+    {
         return Err(AdminError::Exists(format!("{:?} is already a member", member.name)));
     }
     membership.members.insert(id, member);

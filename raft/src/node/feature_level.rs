@@ -13,16 +13,26 @@ impl Node {
 
     /// Returns the release that a member currently announces. Only the leader knows those of the other members.
     pub fn announced_release(&self, id: NodeId) -> Option<Release> {
-        if id == self.id() { Some(self.config().release.clone()) } else { self.peers().announcements.release(id) }
+        if id == self.id() {
+            Some(self.config().release.clone())
+        } else {
+            self.peers().announcements.release(id)
+        }
     }
 
     /// Returns the lowest feature level that the voters and learners announce, or `None` if this member is not the
     /// leader or one of them does not respond. Members that have never started hold no data, and do not count.
     pub fn announced_level(&self) -> Option<u64> {
         let stored = self.status().borrow().membership.clone();
-        let started = stored.membership.members.iter().filter(|(_, member)| member.directory_id != NO_DIRECTORY);
+        let started = stored
+            .membership
+            .members
+            .iter()
+            .filter(|(_, member)| member.directory_id != NO_DIRECTORY);
         // `None` is less than every level.
-        let lowest = started.map(|(id, _)| self.announced_release(*id).map(|release| release.level)).min();
+        let lowest = started
+            .map(|(id, _)| self.announced_release(*id).map(|release| release.level))
+            .min();
         lowest.flatten().filter(|_| self.is_leader())
     }
 }

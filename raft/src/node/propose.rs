@@ -48,9 +48,10 @@ impl Future for Proposal {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         Pin::new(&mut self.outcome).poll(cx).map(|outcome| match outcome {
-            Ok(Ok(written)) => {
-                written.data.map(|response| (written.log_id.index, response)).ok_or(ProposeError::OutcomeUnknown)
-            }
+            Ok(Ok(written)) => written
+                .data
+                .map(|response| (written.log_id.index, response))
+                .ok_or(ProposeError::OutcomeUnknown),
             Ok(Err(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(ProposeError::NotLeader(leader_of(forward.leader_id, forward.leader_node)))
             }

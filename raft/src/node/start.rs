@@ -104,8 +104,11 @@ async fn assemble(
 /// The failover and the watchdog share the monitor's task, so that they end with it.
 fn spawn_tasks(node: &Node, monitor: Monitor) {
     let NodeInner { config, raft, transport, peers, status, applied_below, .. } = &*node.inner;
-    let failover =
-        Failover { raft: raft.clone(), transport: transport.clone(), election_timeout: config.election_timeout_max };
+    let failover = Failover {
+        raft: raft.clone(),
+        transport: transport.clone(),
+        election_timeout: config.election_timeout_max,
+    };
     let watchdog = DiskWatchdog {
         raft: raft.clone(),
         peers: peers.clone(),

@@ -45,7 +45,10 @@ impl Announcements {
 
     pub(crate) fn release(&self, id: NodeId) -> Option<Release> {
         let releases = self.releases.lock();
-        releases.get(&id).filter(|(_, renewed)| renewed.elapsed() < VALIDITY).map(|(release, _)| release.clone())
+        releases
+            .get(&id)
+            .filter(|(_, renewed)| renewed.elapsed() < VALIDITY)
+            .map(|(release, _)| release.clone())
     }
 
     pub(crate) fn cluster_level(&self) -> u64 {

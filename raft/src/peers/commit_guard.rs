@@ -92,7 +92,9 @@ impl CommitGuard {
         if conflicts && vote.newer_than(request.vote) == Ok(None) {
             self.diverge();
         }
-        self.diverged.get().map_or(Ok(()), |diverged| Err(Rejection::Diverged(*diverged)))
+        self.diverged
+            .get()
+            .map_or(Ok(()), |diverged| Err(Rejection::Diverged(*diverged)))
     }
 
     /// Rejects a leader's read index if it is below what this member had `committed` before it asked.
@@ -125,7 +127,9 @@ impl CommitGuard {
                 Payload::Blank | Payload::Membership(_) => None,
             })
         };
-        id.zip(self.log()).and_then(|(id, log)| may_block(|| find(id, log))).unwrap_or_default()
+        id.zip(self.log())
+            .and_then(|(id, log)| may_block(|| find(id, log)))
+            .unwrap_or_default()
     }
 
     /// Returns whether this member has an entry `id` too, but another log up to it than the peer with that `digest`.
@@ -137,7 +141,9 @@ impl CommitGuard {
     fn reuses_an_id(&self, entries: &[Entry]) -> io::Result<bool> {
         let end = self.log_end.load(Ordering::Relaxed);
         let resent = &entries[..entries.partition_point(|entry| entry.log_id.index < end)];
-        let (Some(first), Some(last)) = (resent.first(), resent.last()) else { return Ok(false) };
+        let (Some(first), Some(last)) = (resent.first(), resent.last()) else {
+            return Ok(false);
+        };
         let log = self.log().ok_or_else(|| io::Error::other("it is closed"))?;
         let stored = blocking(|| log.read(first.log_id.index, last.log_id.index + 1, COMPARED_BYTES_MAX))?;
         Ok(stored.iter().any(|stored| {
@@ -181,7 +187,12 @@ mod tests {
 
     fn heartbeat(term: u64, prev: LogId) -> AppendEntriesRequest<TypeConfig> {
         let vote = ports::Vote { term, node_id: 1, committed: true }.into();
-        AppendEntriesRequest { vote, prev_log_id: Some(prev), entries: Vec::new(), leader_commit: None }
+        AppendEntriesRequest {
+            vote,
+            prev_log_id: Some(prev),
+            entries: Vec::new(),
+            leader_commit: None,
+        }
     }
 
     #[test]

@@ -137,8 +137,14 @@ impl Transfers {
     /// Returns the lowest last index among the outgoing snapshots. Their receivers will need the log after that index.
     pub(crate) fn needed_from(&self) -> Option<u64> {
         let state = self.0.lock();
-        let sending = state.current.iter().filter(|((direction, _), _)| *direction == Direction::Sending);
-        sending.filter(|(_, entry)| !entry.is_expired()).map(|(_, entry)| entry.last_index).min()
+        let sending = state
+            .current
+            .iter()
+            .filter(|((direction, _), _)| *direction == Direction::Sending);
+        sending
+            .filter(|(_, entry)| !entry.is_expired())
+            .map(|(_, entry)| entry.last_index)
+            .min()
     }
 
     /// Returns the last index of the latest snapshot that `peer` has installed from this member.
@@ -253,7 +259,9 @@ impl Attempt {
         }
         let mut state = self.transfers.0.lock();
         state.counts.entry(self.key).or_default().failed += 1;
-        let Some(entry) = state.current.get_mut(&self.key).filter(|entry| self.owns(entry)) else { return };
+        let Some(entry) = state.current.get_mut(&self.key).filter(|entry| self.owns(entry)) else {
+            return;
+        };
         if entry.logged_at.is_none_or(|logged_at| logged_at.elapsed() > LOG_INTERVAL) {
             entry.logged_at = Some(Instant::now());
             let name = &self.name;

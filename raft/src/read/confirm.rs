@@ -46,10 +46,24 @@ struct Answer {
 impl Confirmer {
     pub(super) fn new(transport: Arc<Transport>, vote: Vote, stored: Arc<StoredMembership>) -> Self {
         let membership = ports::StoredMembership::from((*stored).clone()).membership;
-        let voters = membership.members.iter().filter(|(id, _)| **id != transport.id && membership.is_voter(**id));
-        let idle = voters.map(|(id, member)| Peer::for_reads(transport.clone(), *id, member.clone())).collect();
+        let voters = membership
+            .members
+            .iter()
+            .filter(|(id, _)| **id != transport.id && membership.is_voter(**id));
+        let idle = voters
+            .map(|(id, member)| Peer::for_reads(transport.clone(), *id, member.clone()))
+            .collect();
         let hedge = Box::pin(tokio::time::sleep(HEDGE_DELAY));
-        Self { transport, vote, stored, membership, idle, requests: FuturesUnordered::new(), round: 0, hedge }
+        Self {
+            transport,
+            vote,
+            stored,
+            membership,
+            idle,
+            requests: FuturesUnordered::new(),
+            round: 0,
+            hedge,
+        }
     }
 
     pub(super) fn is_for(&self, vote: Vote, stored: &StoredMembership) -> bool {
@@ -101,7 +115,9 @@ impl Confirmer {
     /// Sends a request to the first idle voter that is not in `asked`. Returns false if there is none.
     fn ask_one_more(&mut self, asked: &mut BTreeSet<NodeId>) -> bool {
         let position = self.idle.iter().position(|voter| !asked.contains(&voter.id()));
-        let Some(mut voter) = position.and_then(|position| self.idle.remove(position)) else { return false };
+        let Some(mut voter) = position.and_then(|position| self.idle.remove(position)) else {
+            return false;
+        };
         asked.insert(voter.id());
         let vote = self.vote;
         let round = self.round;

@@ -98,7 +98,8 @@ impl Contents {
                 }
             }
             LogOp::TruncateAfter(last) => {
-                self.entries.retain(|entry| last.is_some_and(|last| entry.id.index <= last.index));
+                self.entries
+                    .retain(|entry| last.is_some_and(|last| entry.id.index <= last.index));
                 self.state.last = self.entries.last().map(|entry| entry.id).or(self.state.purged);
             }
             LogOp::Purge(upto) => {
@@ -162,7 +163,11 @@ impl LogRead for SharedLog {
     fn read(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         let log = self.log.lock();
         let mut bytes = 0;
-        let in_range = log.current.entries.iter().filter(|entry| (start..end).contains(&entry.id.index));
+        let in_range = log
+            .current
+            .entries
+            .iter()
+            .filter(|entry| (start..end).contains(&entry.id.index));
         let within = in_range.take_while(|entry| {
             let fits = bytes == 0 || bytes < max_bytes;
             bytes += entry.payload_bytes();

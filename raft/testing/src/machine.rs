@@ -79,7 +79,9 @@ fn response(count: usize) -> CommandResult {
 /// Returns the command count in a response of a [`MemoryMachine`].
 pub fn command_count(response: &CommandResult) -> Option<usize> {
     let CommandResult::Txns(results) = response else { return None };
-    let Some(Outcome::Committed(count)) = results.first()?.outcome else { return None };
+    let Some(Outcome::Committed(count)) = results.first()?.outcome else {
+        return None;
+    };
     count.try_into().ok()
 }
 

@@ -31,7 +31,9 @@ async fn member_below_the_level_gets_no_entries_until_it_is_upgraded() {
     let mut cluster = Cluster::start(3).await;
     let older = cluster.followers().await[0].index;
     cluster.kill(older).await;
-    cluster.running().for_each(|member| member.machine.set_feature_level(SUPPORTED_LEVEL));
+    cluster
+        .running()
+        .for_each(|member| member.machine.set_feature_level(SUPPORTED_LEVEL));
     let mut expected = cluster.propose_many("raised", 1).await;
     cluster.converge().await;
 

@@ -29,7 +29,9 @@ async fn crashed_leader_is_replaced_without_a_timeout() {
             cluster.restart(dead).await;
         }
         cluster.converge().await;
-        cluster.running().for_each(|member| assert_eq!(member.machine.commands(), expected, "on {}", member.name));
+        cluster
+            .running()
+            .for_each(|member| assert_eq!(member.machine.commands(), expected, "on {}", member.name));
         cluster.stop().await;
     }
 }

@@ -55,7 +55,13 @@ struct FakeTlsLayer {
 
 impl Interceptor for FakeTlsLayer {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
-        let text = |key: &str| request.metadata().get(key).and_then(|value| value.to_str().ok()).map(str::to_owned);
+        let text = |key: &str| {
+            request
+                .metadata()
+                .get(key)
+                .and_then(|value| value.to_str().ok())
+                .map(str::to_owned)
+        };
         let claimed = || text("kuorum-from")?.parse().ok().and_then(index_of).map(name);
         let name = text(TEST_IDENTITY).or_else(claimed).filter(|name| !name.is_empty());
         if let Some(name) = name {
@@ -106,12 +112,20 @@ impl TestMember {
     }
 
     pub fn as_member(&self) -> Member {
-        Member { name: self.name.clone(), peer_urls: vec![self.url.clone()], ..Member::default() }
+        Member {
+            name: self.name.clone(),
+            peer_urls: vec![self.url.clone()],
+            ..Member::default()
+        }
     }
 
     /// Returns a client through which a test sends Raft messages to this member.
     pub fn client(&self) -> RaftClient<Channel> {
-        RaftClient::new(self.links.channel(self.index, self.index, &self.as_member(), network::tune).unwrap())
+        RaftClient::new(
+            self.links
+                .channel(self.index, self.index, &self.as_member(), network::tune)
+                .unwrap(),
+        )
     }
 
     async fn run(&mut self) {
@@ -131,8 +145,9 @@ impl TestMember {
         let service = tonic::service::interceptor::InterceptedService::new(node.service(), tls);
         let incoming = self.links.listen(&self.url);
         // Only a server with a shutdown signal ends its connections when it is dropped, as a killed process does.
-        let server =
-            Server::builder().add_service(service).serve_with_incoming_shutdown(incoming, std::future::pending());
+        let server = Server::builder()
+            .add_service(service)
+            .serve_with_incoming_shutdown(incoming, std::future::pending());
         let server = tokio::spawn(async move { server.await.expect("the server runs") });
         self.running = Some((node, server));
     }
@@ -212,8 +227,11 @@ impl Cluster {
         let healthy = |member: &&TestMember| member.node().fatal().borrow().is_none();
         let follows = |id| move |member: &&TestMember| member.node().leader().is_some_and(|leader| leader.id == id);
         let has_majority = |id| 2 * self.running().filter(healthy).filter(follows(id)).count() > self.running().count();
-        let leader =
-            || self.running().filter(healthy).find(|member| member.node().is_leader() && has_majority(member.id));
+        let leader = || {
+            self.running()
+                .filter(healthy)
+                .find(|member| member.node().is_leader() && has_majority(member.id))
+        };
         until_some("a majority to agree on a leader", async || leader()).await
     }
 

@@ -62,7 +62,10 @@ enum State {
 
 impl Default for Links {
     fn default() -> Self {
-        Self { links: (0..MEMBERS_MAX * MEMBERS_MAX).map(|_| Arc::default()).collect(), listeners: Mutex::default() }
+        Self {
+            links: (0..MEMBERS_MAX * MEMBERS_MAX).map(|_| Arc::default()).collect(),
+            listeners: Mutex::default(),
+        }
     }
 }
 
@@ -80,12 +83,16 @@ impl Links {
 
     /// Sets the one-way latency of all links.
     pub fn set_latency(&self, delay: Duration) {
-        self.links.iter().for_each(|link| link.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed));
+        self.links
+            .iter()
+            .for_each(|link| link.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed));
     }
 
     /// Limits the bandwidth of each connection, behind buffers of megabytes.
     pub fn set_bandwidth(&self, bytes_per_second: u64) {
-        self.links.iter().for_each(|link| link.bytes_per_second.store(bytes_per_second, Ordering::Relaxed));
+        self.links
+            .iter()
+            .for_each(|link| link.bytes_per_second.store(bytes_per_second, Ordering::Relaxed));
     }
 
     pub fn bytes_between(&self, from: usize, to: usize) -> u64 {
@@ -166,8 +173,16 @@ impl Links {
     /// Hands one end of a new connection to the listener at `url`, and returns the other.
     fn dial(&self, url: &Uri) -> io::Result<DuplexStream> {
         let (server, link_end) = tokio::io::duplex(IN_FLIGHT_BYTES);
-        let is_accepted = self.listeners.lock().get(url).is_some_and(|listener| listener.send(server).is_ok());
-        if is_accepted { Ok(link_end) } else { Err(io::ErrorKind::ConnectionRefused.into()) }
+        let is_accepted = self
+            .listeners
+            .lock()
+            .get(url)
+            .is_some_and(|listener| listener.send(server).is_ok());
+        if is_accepted {
+            Ok(link_end)
+        } else {
+            Err(io::ErrorKind::ConnectionRefused.into())
+        }
     }
 }
 
@@ -177,7 +192,11 @@ impl Link {
     }
 
     async fn wait_until(&self, expected: State) {
-        self.state.subscribe().wait_for(|state| *state == expected).await.expect("the link owns the sender");
+        self.state
+            .subscribe()
+            .wait_for(|state| *state == expected)
+            .await
+            .expect("the link owns the sender");
     }
 }
 
@@ -190,7 +209,11 @@ async fn forward(mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unp
         while let Ok(bytes @ 1..) = from.read(&mut buffer).await {
             link.chunks.fetch_add(1, Ordering::Relaxed);
             link.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
-            if sent.send((Instant::now() + link.delay(), buffer[..bytes].to_vec())).await.is_err() {
+            if sent
+                .send((Instant::now() + link.delay(), buffer[..bytes].to_vec()))
+                .await
+                .is_err()
+            {
                 return;
             }
         }

@@ -122,8 +122,9 @@ async fn graceful_shutdown_transfers_leadership() {
     let followers = cluster.followers().await;
     let term = leader.node().status().borrow().term;
     leader.node().shutdown().await;
-    let transferred =
-        followers.iter().any(|f| f.node().is_leader() || f.node().leader().is_some_and(|l| l.id != leader.id));
+    let transferred = followers
+        .iter()
+        .any(|f| f.node().is_leader() || f.node().leader().is_some_and(|l| l.id != leader.id));
     assert!(transferred, "another member leads when shutdown returns");
     until_true("the term of a single election", async || {
         followers.iter().any(|f| f.node().status().borrow().term == term + 1)
@@ -251,7 +252,11 @@ async fn initialize_is_idempotent() {
     let cluster = Cluster::start(1).await;
     let member = cluster.member(0);
     assert!(member.node().is_initialized().await.unwrap());
-    member.node().initialize(BTreeMap::from([(member.id, member.as_member())])).await.unwrap();
+    member
+        .node()
+        .initialize(BTreeMap::from([(member.id, member.as_member())]))
+        .await
+        .unwrap();
     cluster.propose_many("a", 1).await;
     cluster.stop().await;
 }
@@ -294,7 +299,11 @@ async fn initialize_returns_only_once_the_membership_is_durable() {
     {
         let hung_disk = founder.log.hold_writes();
         let mut initialized = std::pin::pin!(founder.node().initialize([(founder.id, founder.as_member())].into()));
-        assert!(tokio::time::timeout(Duration::from_millis(300), &mut initialized).await.is_err());
+        assert!(
+            tokio::time::timeout(Duration::from_millis(300), &mut initialized)
+                .await
+                .is_err()
+        );
         drop(hung_disk);
         initialized.await.unwrap();
     }

@@ -18,12 +18,24 @@ fn rejection(result: Result<(), AdminError>) -> String {
 }
 
 fn voter_counts(member: &TestMember) -> Vec<usize> {
-    member.node().status().borrow().membership.membership.voters.iter().map(|voters| voters.len()).collect()
+    member
+        .node()
+        .status()
+        .borrow()
+        .membership
+        .membership
+        .voters
+        .iter()
+        .map(|voters| voters.len())
+        .collect()
 }
 
 fn membership_entries(member: &TestMember) -> usize {
     let entries = member.log.reader().read(0, u64::MAX, usize::MAX).unwrap();
-    entries.iter().filter(|entry| matches!(entry.payload, Payload::Membership(_))).count()
+    entries
+        .iter()
+        .filter(|entry| matches!(entry.payload, Payload::Membership(_)))
+        .count()
 }
 
 fn set_disk_full(member: &TestMember, full: bool) {
@@ -81,8 +93,16 @@ async fn learner_that_died_after_catching_up_is_not_promoted() {
     let id = cluster.member(learner).id;
     let member = cluster.member(learner).as_member();
     cluster.member(0).node().add_learner(id, member).await.unwrap();
-    let has_replicated =
-        || cluster.member(0).node().status().borrow().replication.get(&id).is_some_and(Option::is_some);
+    let has_replicated = || {
+        cluster
+            .member(0)
+            .node()
+            .status()
+            .borrow()
+            .replication
+            .get(&id)
+            .is_some_and(Option::is_some)
+    };
     until_true("the learner to have entries", async || has_replicated()).await;
     cluster.kill(learner).await;
     let reason = rejection(cluster.member(0).node().promote(id).await);
@@ -126,8 +146,11 @@ async fn next_leader_leaves_a_joint_configuration_only_after_committing_in_its_t
         cluster.restart(index).await;
     }
 
-    let newcomer =
-        Member { name: "newcomer".into(), peer_urls: vec!["http://newcomer:2380".into()], ..Member::default() };
+    let newcomer = Member {
+        name: "newcomer".into(),
+        peer_urls: vec!["http://newcomer:2380".into()],
+        ..Member::default()
+    };
     while !matches!(cluster.leader().await.node().add_learner(77, newcomer.clone()).await, Err(AdminError::Rejected(_)))
     {
         assert!(cluster.running().all(|member| membership_entries(member) == 2));
@@ -146,7 +169,9 @@ async fn concurrent_changes_take_turns_and_none_is_overwritten() {
     let cluster = Cluster::start(3).await;
     let [leader, one, other] = roles(&cluster).await.map(|index| cluster.member(index));
     let update = |member: &TestMember, url: &str| {
-        leader.node().update_member(member.id, Member { client_urls: vec![url.into()], ..member.as_member() })
+        leader
+            .node()
+            .update_member(member.id, Member { client_urls: vec![url.into()], ..member.as_member() })
     };
     let (first, second, conflicting) = tokio::join!(update(one, "a"), update(other, "b"), update(one, "c"));
     assert!(first.is_ok() && second.is_ok(), "{first:?}, {second:?}");

@@ -69,7 +69,10 @@ async fn partitions_preserve_linearizability() {
     println!("KUORUM_SEED={seed}");
     let mut faults = FAULTS;
     faults.shuffle(&mut StdRng::seed_from_u64(seed));
-    let clusters = faults.chunks(FAULTS_PER_CLUSTER).zip(seed..).map(|(faults, seed)| run(faults, seed));
+    let clusters = faults
+        .chunks(FAULTS_PER_CLUSTER)
+        .zip(seed..)
+        .map(|(faults, seed)| run(faults, seed));
     join_all(clusters).await;
 }
 
@@ -77,7 +80,11 @@ async fn run(faults: &[Fault], seed: u64) {
     let cluster = Cluster::start(MEMBERS).await;
     let history = History::default();
     let random = |client| StdRng::seed_from_u64(seed.rotate_left(32) + client);
-    let writers = join_all((0..WRITERS).zip(1..).map(|(writer, n)| history.write(&cluster, writer, random(n))));
+    let writers = join_all(
+        (0..WRITERS)
+            .zip(1..)
+            .map(|(writer, n)| history.write(&cluster, writer, random(n))),
+    );
     let clients =
         async { tokio::join!(writers, history.read(&cluster, random(100)), history.watch(&cluster, random(101))) };
     tokio::select! {

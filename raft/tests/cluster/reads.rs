@@ -92,9 +92,19 @@ async fn voters_deny_a_deposed_leader() {
     let ask = async || {
         let mut request = tonic::Request::new(stream::iter([AppendRequest { vote, ..AppendRequest::default() }]));
         let ids = [(header::CLUSTER, cluster.id), (header::FROM, old.id), (header::TO, voter.id), (header::READS, 1)];
-        ids.into_iter().for_each(|(key, value)| drop(request.metadata_mut().insert(key, value.into())));
+        ids.into_iter()
+            .for_each(|(key, value)| drop(request.metadata_mut().insert(key, value.into())));
         let mut client = voter.client();
-        client.append(request).await.unwrap().into_inner().next().await.unwrap().unwrap().result
+        client
+            .append(request)
+            .await
+            .unwrap()
+            .into_inner()
+            .next()
+            .await
+            .unwrap()
+            .unwrap()
+            .result
     };
     assert!(matches!(ask().await, Some(Result::Matched(_))));
     old.node().transfer_leader(Some(new.id)).await.unwrap();

@@ -55,7 +55,11 @@ async fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are
     }
     let mut client = follower.client();
     let mut acknowledged = std::pin::pin!(client.install_snapshot(request));
-    assert!(tokio::time::timeout(Duration::from_millis(300), &mut acknowledged).await.is_err());
+    assert!(
+        tokio::time::timeout(Duration::from_millis(300), &mut acknowledged)
+            .await
+            .is_err()
+    );
     drop(hung_disk);
     acknowledged.await.unwrap();
     assert_eq!(follower.log.after_power_loss().last_index(), Some(index));
@@ -93,7 +97,11 @@ fn isolate(cluster: &Cluster, member: usize) {
 }
 
 fn receiving(member: &TestMember) -> Option<Transfer> {
-    member.node().transfers().into_iter().find(|transfer| transfer.direction == Direction::Receiving)
+    member
+        .node()
+        .transfers()
+        .into_iter()
+        .find(|transfer| transfer.direction == Direction::Receiving)
 }
 
 /// Waits until a part of a snapshot has arrived.
@@ -186,7 +194,11 @@ async fn full_disk_is_reported_by_follower_and_leader() {
     member.node().disk().set(false, 1 << 20, 0);
     cluster.links.restore_all();
     until_true("the member to report that it cannot catch up", async || {
-        member.node().lag().error.is_some_and(|error| error.contains("not enough disk space"))
+        member
+            .node()
+            .lag()
+            .error
+            .is_some_and(|error| error.contains("not enough disk space"))
     })
     .await;
     let leader = cluster.leader().await;

@@ -27,7 +27,14 @@ async fn a_transfer_to_a_dead_member_is_rejected_without_an_election() {
         matches!(&result, Err(AdminError::Rejected(why)) if why.contains("member-1 does not respond")),
         "{result:?}"
     );
-    cluster.member(0).node().propose("still the leader".into()).await.unwrap().await.unwrap();
+    cluster
+        .member(0)
+        .node()
+        .propose("still the leader".into())
+        .await
+        .unwrap()
+        .await
+        .unwrap();
     cluster.stop().await;
 }
 
@@ -50,7 +57,15 @@ async fn the_leader_names_a_follower_whose_log_has_gone_back() {
     let mut cluster = Cluster::start_without_timeouts(3).await;
     roll_back(&mut cluster, 1).await;
     cluster.propose_many("later", 1).await;
-    let errors = || cluster.member(0).node().lag().followers.into_iter().filter_map(|follower| follower.error);
+    let errors = || {
+        cluster
+            .member(0)
+            .node()
+            .lag()
+            .followers
+            .into_iter()
+            .filter_map(|follower| follower.error)
+    };
     until_true("the report", async || errors().any(|error| error.contains("was rolled back"))).await;
     cluster.stop().await;
 }

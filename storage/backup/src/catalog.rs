@@ -46,7 +46,8 @@ impl Range {
     /// # Errors
     /// [`Error::CutShort`] names the later changes.
     pub fn check_complete(&self) -> Result<()> {
-        self.unreachable.map_or(Ok(()), |unreachable| Err(Error::CutShort { last: self.last, unreachable }))
+        self.unreachable
+            .map_or(Ok(()), |unreachable| Err(Error::CutShort { last: self.last, unreachable }))
     }
 
     pub(crate) fn point(&self, moment: Moment) -> Point {
@@ -59,7 +60,11 @@ impl Range {
 
     /// Returns the moments that file names give, in order.
     pub(crate) fn moments(&self) -> Vec<Moment> {
-        let ends = self.segments.iter().map(|segment| segment.end).filter(|end| (self.first..=self.last).contains(end));
+        let ends = self
+            .segments
+            .iter()
+            .map(|segment| segment.end)
+            .filter(|end| (self.first..=self.last).contains(end));
         let mut moments: Vec<Moment> = ends.chain(self.bases.iter().copied()).collect();
         moments.sort();
         moments
@@ -67,19 +72,25 @@ impl Range {
 
     /// Returns the spans between consecutive moments.
     pub(crate) fn spans(&self) -> Vec<Segment> {
-        self.moments().windows(2).map(|pair| Segment { start: pair[0], end: pair[1] }).collect()
+        self.moments()
+            .windows(2)
+            .map(|pair| Segment { start: pair[0], end: pair[1] })
+            .collect()
     }
 
     /// Returns a moment from which `revision` is quickly reached: the first at that revision, or else the last before.
     pub(crate) fn moment_before(&self, revision: u64) -> Moment {
         let moments = self.moments();
         let at = moments.iter().find(|moment| moment.revision == revision);
-        *at.or_else(|| moments.iter().rfind(|moment| moment.revision < revision)).unwrap_or(&self.first)
+        *at.or_else(|| moments.iter().rfind(|moment| moment.revision < revision))
+            .unwrap_or(&self.first)
     }
 
     /// Returns whether the chain goes on after the range, which means that segments were lost.
     pub(crate) fn is_cut_short(&self) -> bool {
-        self.segments.last().is_some_and(|segment| segment.end.revision > self.last.revision)
+        self.segments
+            .last()
+            .is_some_and(|segment| segment.end.revision > self.last.revision)
     }
 }
 
@@ -120,7 +131,9 @@ impl Listing {
     /// Returns whether a file was added since `earlier`.
     pub fn has_more_than(&self, earlier: &Self) -> bool {
         let has_more = |chain: &Chain| {
-            earlier.chain(chain.number).is_none_or(|known| chain.files.iter().any(|file| !known.has(*file)))
+            earlier
+                .chain(chain.number)
+                .is_none_or(|known| chain.files.iter().any(|file| !known.has(*file)))
         };
         self.claims.last() > earlier.claims.last() || self.chains.iter().any(has_more)
     }
@@ -176,7 +189,11 @@ impl Chain {
                 continue;
             }
             let extend = |last: Moment, next: &Segment| {
-                if next.start.revision <= last.revision { last.max(next.end) } else { last }
+                if next.start.revision <= last.revision {
+                    last.max(next.end)
+                } else {
+                    last
+                }
             };
             ranges.push(Range {
                 first: base,
@@ -207,8 +224,9 @@ pub mod fixtures {
     }
 
     pub fn catalog(contents: &[&[Content]]) -> Vec<Chain> {
-        let names =
-            (1..).zip(contents).flat_map(|(chain, all)| all.iter().map(move |&content| Name { chain, content }));
+        let names = (1..)
+            .zip(contents)
+            .flat_map(|(chain, all)| all.iter().map(move |&content| Name { chain, content }));
         chains(names.map(|name| (name, 1)).collect())
     }
 }
@@ -220,7 +238,10 @@ mod tests {
 
     fn ranges(files: &[Content]) -> Vec<(u64, u64, bool)> {
         let ranges = catalog(&[files])[0].ranges();
-        ranges.iter().map(|range| (range.first.revision, range.last.revision, range.is_cut_short())).collect()
+        ranges
+            .iter()
+            .map(|range| (range.first.revision, range.last.revision, range.is_cut_short()))
+            .collect()
     }
 
     #[test]

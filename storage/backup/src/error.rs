@@ -87,7 +87,11 @@ impl Error {
     }
 
     pub(crate) fn damaged(file: impl ToString, problem: impl ToString, nearest: Option<Moment>) -> Self {
-        Self::Damaged { file: file.to_string(), problem: problem.to_string(), nearest }
+        Self::Damaged {
+            file: file.to_string(),
+            problem: problem.to_string(),
+            nearest,
+        }
     }
 }
 

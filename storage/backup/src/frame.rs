@@ -29,7 +29,10 @@ pub fn encode(batch: &ChangeBatch) -> Bytes {
     let plain = batch.encode_to_vec();
     // The fastest level, because a backup often shares its cores with a member.
     let mut encoder = DeflateEncoder::new(vec![0; HEADER_BYTES], Compression::fast());
-    let mut frame = encoder.write_all(&plain).and_then(|()| encoder.finish()).expect("writing to memory cannot fail");
+    let mut frame = encoder
+        .write_all(&plain)
+        .and_then(|()| encoder.finish())
+        .expect("writing to memory cannot fail");
     let lengths = [frame.len() - HEADER_BYTES, plain.len()].map(|length| (length as u32).to_le_bytes());
     frame[CHECKED_OFFSET..HEADER_BYTES].copy_from_slice(lengths.as_flattened());
     let checksum = xxh3_64(&frame[CHECKED_OFFSET..]).to_le_bytes();
@@ -40,7 +43,9 @@ pub fn encode(batch: &ChangeBatch) -> Bytes {
 /// Removes the first frame from `file`. An error completes a sentence that begins with the file's name.
 pub fn decode(file: &mut Bytes) -> Result<ChangeBatch, &'static str> {
     let header = file.get(..HEADER_BYTES).ok_or(TRUNCATED)?;
-    let mut header = header.strip_prefix(MAGIC).ok_or("is damaged, or was written by a newer release")?;
+    let mut header = header
+        .strip_prefix(MAGIC)
+        .ok_or("is damaged, or was written by a newer release")?;
     let checksum = header.get_u64_le();
     let compressed = header.get_u32_le() as usize;
     let length = header.get_u32_le() as usize;
@@ -53,7 +58,9 @@ pub fn decode(file: &mut Bytes) -> Result<ChangeBatch, &'static str> {
     }
     let frame = file.split_to(HEADER_BYTES + compressed);
     let mut plain = vec![0; length];
-    DeflateDecoder::new(&frame[HEADER_BYTES..]).read_exact(&mut plain).map_err(|_| INVALID)?;
+    DeflateDecoder::new(&frame[HEADER_BYTES..])
+        .read_exact(&mut plain)
+        .map_err(|_| INVALID)?;
     // Decoding from a slice copies each value, so that a reader that keeps one does not keep the whole frame.
     ChangeBatch::decode(plain.as_slice()).map_err(|_| INVALID)
 }
@@ -66,8 +73,16 @@ mod tests {
 
     #[test]
     fn every_flipped_bit_and_every_truncation_is_detected() {
-        let change = Change { key: "/a".into(), value: "value ".repeat(500).into(), ..Change::default() };
-        let batch = ChangeBatch { after_revision: 3, changes: vec![change], ..ChangeBatch::default() };
+        let change = Change {
+            key: "/a".into(),
+            value: "value ".repeat(500).into(),
+            ..Change::default()
+        };
+        let batch = ChangeBatch {
+            after_revision: 3,
+            changes: vec![change],
+            ..ChangeBatch::default()
+        };
         let frame = encode(&batch);
         assert!(frame.len() < 300, "it is compressed");
         let mut file = Bytes::from([&frame[..], &frame[..]].concat());

@@ -43,8 +43,16 @@ pub struct Identity {
 impl Identity {
     /// Returns the identity of a batch's history, as a cluster of its own.
     pub(crate) fn of(batch: &ChangeBatch) -> Self {
-        let history = batch.position.as_ref().and_then(|position| position.history).unwrap_or_default();
-        Self { cluster: Id(history.id), history: Id(history.id), restored: history.first_revision != 0 }
+        let history = batch
+            .position
+            .as_ref()
+            .and_then(|position| position.history)
+            .unwrap_or_default();
+        Self {
+            cluster: Id(history.id),
+            history: Id(history.id),
+            restored: history.first_revision != 0,
+        }
     }
 
     pub(crate) fn is_known(&self) -> bool {

@@ -56,7 +56,11 @@ impl Location {
     }
 
     pub(crate) async fn delete(&self, names: &[impl ToString]) -> Result<()> {
-        if names.is_empty() { Ok(()) } else { self.0.delete(names.iter().map(ToString::to_string).collect()).await }
+        if names.is_empty() {
+            Ok(())
+        } else {
+            self.0.delete(names.iter().map(ToString::to_string).collect()).await
+        }
     }
 }
 

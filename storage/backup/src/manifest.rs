@@ -29,6 +29,9 @@ pub async fn write(location: &Location, name: impl ToString + Copy, manifest: &i
 }
 
 pub async fn read<T: DeserializeOwned>(location: &Location, name: impl ToString + Copy) -> Result<T> {
-    let json = location.get(name).await?.ok_or_else(|| Error::damaged(name, "is missing", None))?;
+    let json = location
+        .get(name)
+        .await?
+        .ok_or_else(|| Error::damaged(name, "is missing", None))?;
     serde_json::from_slice(&json).map_err(|error| Error::damaged(name, format!("is damaged: {error}"), None))
 }

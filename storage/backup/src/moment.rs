@@ -18,7 +18,10 @@ pub struct Moment {
 
 impl Moment {
     pub(crate) fn end_of(batch: &ChangeBatch) -> Self {
-        Self { revision: batch.position.as_ref().map_or(0, |position| position.revision), time_ms: batch.time_ms }
+        Self {
+            revision: batch.position.as_ref().map_or(0, |position| position.revision),
+            time_ms: batch.time_ms,
+        }
     }
 }
 
@@ -71,14 +74,24 @@ pub fn parse_time(text: &str) -> Result<u64, String> {
         Some(duration) => u128::from(crate::now_ms())
             .checked_sub(parse_age(duration.trim_end())?.as_millis())
             .and_then(|time_ms| u64::try_from(time_ms).ok()),
-        None => text.parse::<Timestamp>().ok().and_then(|time| u64::try_from(time.as_millisecond()).ok()),
+        None => text
+            .parse::<Timestamp>()
+            .ok()
+            .and_then(|time| u64::try_from(time.as_millisecond()).ok()),
     };
     time_ms.ok_or_else(|| "expected a time with its offset, such as 2026-12-25T10:15:00Z, or '10m ago'".into())
 }
 
 fn parse_age(text: &str) -> Result<Duration, String> {
-    let in_words =
-        || Duration::try_from(text.parse::<Span>().ok()?.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?).ok();
+    let in_words = || {
+        Duration::try_from(
+            text.parse::<Span>()
+                .ok()?
+                .to_duration(SpanRelativeTo::days_are_24_hours())
+                .ok()?,
+        )
+        .ok()
+    };
     parse_duration(text).or_else(|error| in_words().ok_or(error))
 }
 
@@ -88,8 +101,14 @@ fn parse_age(text: &str) -> Result<Duration, String> {
 /// A message with examples.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let parse = || {
-        let Some((days, rest)) = text.split_once('d') else { return kuorum_go_syntax::parse_duration(text).ok() };
-        let rest = if rest.is_empty() { Duration::ZERO } else { kuorum_go_syntax::parse_duration(rest).ok()? };
+        let Some((days, rest)) = text.split_once('d') else {
+            return kuorum_go_syntax::parse_duration(text).ok();
+        };
+        let rest = if rest.is_empty() {
+            Duration::ZERO
+        } else {
+            kuorum_go_syntax::parse_duration(rest).ok()?
+        };
         Some(Duration::from_secs(u64::from(days.parse::<u16>().ok()?) * 86_400) + rest)
     };
     parse().ok_or_else(|| format!("{text:?} is not a duration such as 90s, 10m, 1h30m or 7d"))

@@ -49,14 +49,23 @@ impl Backup {
         let chains = catalog::load(&location).await?;
         let mut backup = Self::of(location, &chains).await?;
         backup.find_unreachable(&chains).await?;
-        if backup.ranges.is_empty() { Err(Error::Empty(backup.location.to_string())) } else { Ok(backup) }
+        if backup.ranges.is_empty() {
+            Err(Error::Empty(backup.location.to_string()))
+        } else {
+            Ok(backup)
+        }
     }
 
     /// Reads the manifests of `chains`. The result may have no range.
     pub(crate) async fn of(location: Location, chains: &[Chain]) -> Result<Self> {
         let size_bytes = chains.iter().map(|chain| chain.size_bytes).sum();
-        let mut backup =
-            Self { location, identities: Identities::new(), derived: Vec::new(), ranges: Vec::new(), size_bytes };
+        let mut backup = Self {
+            location,
+            identities: Identities::new(),
+            derived: Vec::new(),
+            ranges: Vec::new(),
+            size_bytes,
+        };
         for chain in chains {
             let ChainManifest { gap, identity } = match manifest::read(&backup.location, chain.name(Content::Chain))
                 .await
@@ -114,7 +123,10 @@ impl Backup {
         require_one_history(When::Revision(revision), &found)?;
         let outside = || self.outside(When::Revision(revision), |end| end.revision.abs_diff(revision));
         let range = *found.last().ok_or_else(outside)?;
-        let span = Segment { start: range.moment_before(revision), end: Moment { revision, time_ms: 0 } };
+        let span = Segment {
+            start: range.moment_before(revision),
+            end: Moment { revision, time_ms: 0 },
+        };
         let (last, is_cut) = self.last_transaction(range, span).await?;
         Ok(range.point(if is_cut { last } else { Moment { revision, ..last } }))
     }

@@ -34,7 +34,10 @@ impl Backup {
         let (builder, avoided) = self.build_from_any_base(point, &options.data_dir, &report).await?;
         let revision = point.moment.revision;
         let options = options.clone();
-        Ok(Restored { info: blocking(move || builder.restore(revision, &options)).await?, avoided })
+        Ok(Restored {
+            info: blocking(move || builder.restore(revision, &options)).await?,
+            avoided,
+        })
     }
 
     /// Saves a snapshot file in `$TMPDIR`, which lasts as long as the returned path.
@@ -42,7 +45,9 @@ impl Backup {
     /// # Errors
     /// If a file that the point needs is damaged, and those of [`Builder::save`].
     pub async fn snapshot(&self, point: &Point, report: impl Fn(Progress)) -> Result<(TempPath, Restored)> {
-        let file = NamedTempFile::new().map_err(Error::io("create a file in", "$TMPDIR"))?.into_temp_path();
+        let file = NamedTempFile::new()
+            .map_err(Error::io("create a file in", "$TMPDIR"))?
+            .into_temp_path();
         let (builder, avoided) = self.build_from_any_base(point, &file, &report).await?;
         let revision = point.moment.revision;
         let (info, file) = blocking(move || (builder.save(revision, &file), file)).await;

@@ -55,9 +55,17 @@ pub fn expired(chains: &[Chain], cutoff_ms: u64, mut bases_min: usize) -> Vec<Na
         let is_recent = moments.map(|moment| moment.time_ms).any(|time_ms| time_ms >= cutoff_ms);
         let is_kept = is_recent || !counted.is_empty() || age == 0;
         // A base from a time when the clock was behind must not pass for the oldest one that is needed.
-        let by_time = chain.bases.iter().take_while(|base| base.time_ms <= cutoff_ms).last().or(chain.bases.first());
+        let by_time = chain
+            .bases
+            .iter()
+            .take_while(|base| base.time_ms <= cutoff_ms)
+            .last()
+            .or(chain.bases.first());
         let oldest = by_time.into_iter().chain(counted.first()).min();
-        let files = chain.files.iter().filter(|content| !is_kept || !is_needed(chain, content, oldest, cutoff_ms));
+        let files = chain
+            .files
+            .iter()
+            .filter(|content| !is_kept || !is_needed(chain, content, oldest, cutoff_ms));
         names.extend(files.map(|content| chain.name(*content)));
     }
     names
@@ -83,7 +91,10 @@ mod tests {
     use crate::name::Content::{Base, Part};
 
     fn expired_at(cutoff_ms: u64, contents: &[&[Content]]) -> Vec<Content> {
-        expired(&catalog(contents), cutoff_ms, 1).iter().map(|name| name.content).collect()
+        expired(&catalog(contents), cutoff_ms, 1)
+            .iter()
+            .map(|name| name.content)
+            .collect()
     }
 
     #[test]
@@ -110,7 +121,11 @@ mod tests {
         let old = [Base(at(2)), Base(at(6)), segment(1, 4), segment(4, 8)];
         let new = [Base(at(60)), segment(60, 70)];
         let expired = |bases_min| {
-            Vec::from_iter(expired(&catalog(&[&old, &new]), u64::MAX, bases_min).iter().map(|name| name.content))
+            Vec::from_iter(
+                expired(&catalog(&[&old, &new]), u64::MAX, bases_min)
+                    .iter()
+                    .map(|name| name.content),
+            )
         };
         assert_eq!(expired(1), old);
         assert_eq!(expired(2), [Base(at(2)), segment(1, 4)]);

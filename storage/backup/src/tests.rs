@@ -91,7 +91,11 @@ impl Fixture {
     }
 
     async fn status(&self) -> StatusResponse {
-        ClusterClient::new(self.store.channel()).status(StatusRequest {}).await.unwrap().into_inner()
+        ClusterClient::new(self.store.channel())
+            .status(StatusRequest {})
+            .await
+            .unwrap()
+            .into_inner()
     }
 
     /// Runs a writer during `body`, and then drops it wherever it is, like a crash.
@@ -111,12 +115,18 @@ impl Fixture {
         let writer = Writer::new(self.location.clone(), options, &report);
         let stop = CancellationToken::new();
         let run = Box::pin(writer.run(async || Ok(self.store.channel()), &stop));
-        tokio::time::timeout(TIMEOUT, run).await.expect("the writer gives up in time").unwrap_err()
+        tokio::time::timeout(TIMEOUT, run)
+            .await
+            .expect("the writer gives up in time")
+            .unwrap_err()
     }
 
     async fn files(&self) -> Vec<Name> {
         let chains = catalog::load(&self.location).await.unwrap();
-        chains.iter().flat_map(|chain| chain.files.iter().map(|content| chain.name(*content))).collect()
+        chains
+            .iter()
+            .flat_map(|chain| chain.files.iter().map(|content| chain.name(*content)))
+            .collect()
     }
 
     /// Waits for an event, and forgets all up to it.
@@ -144,7 +154,10 @@ impl Fixture {
     }
 
     async fn put(&self, key: &str) -> u64 {
-        self.client.commit(vec![], vec![put(key, format!("the value of {key}"))]).await.unwrap()
+        self.client
+            .commit(vec![], vec![put(key, format!("the value of {key}"))])
+            .await
+            .unwrap()
     }
 
     /// Writes a key, and waits until it is in the backup.
@@ -157,7 +170,12 @@ impl Fixture {
     async fn assert_state(&self, backup: &Backup, revision: u64) {
         let point = backup.resolve(When::Revision(revision)).await.unwrap();
         let revision = point.moment.revision;
-        let request = RangeRequest { start: "/".into(), end: "0".into(), revision, ..Default::default() };
+        let request = RangeRequest {
+            start: "/".into(),
+            end: "0".into(),
+            revision,
+            ..Default::default()
+        };
         let expected = self.client.range(0, request).await.unwrap().1.into_iter();
         let expected = expected.map(|kv| (kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version));
         let found = records(backup, &point, |_| true).await.into_iter();
@@ -177,7 +195,11 @@ impl Fixture {
         let backup = Backup::open(self.location.clone()).await?;
         let restored = backup.restore(&backup.resolve(when).await?, &options, |_| ()).await?;
         let request = HashKvRequest { revision: restored.info.revision };
-        let expected = ClusterClient::new(self.store.channel()).hash_kv(request).await.unwrap().into_inner();
+        let expected = ClusterClient::new(self.store.channel())
+            .hash_kv(request)
+            .await
+            .unwrap()
+            .into_inner();
         assert_eq!(restored.info.hash, expected.hash, "{when}");
         Ok(restored)
     }

@@ -35,14 +35,22 @@ struct Version {
 
 fn entry(change: &Change) -> ([u8; 16], Version) {
     let hash = xxh3_64_with_seed(&change.value, change.revision);
-    let version = Version { create_revision: change.create_revision, number: change.version, hash };
+    let version = Version {
+        create_revision: change.create_revision,
+        number: change.version,
+        hash,
+    };
     (xxh3_128(&change.key).to_le_bytes(), version)
 }
 
 /// Applies the change, and returns whether it follows from the key's previous version.
 fn apply(model: &mut Model, change: &Change) -> bool {
     let (key, version) = entry(change);
-    match if change.is_delete() { model.remove(&key) } else { model.insert(key, version) } {
+    match if change.is_delete() {
+        model.remove(&key)
+    } else {
+        model.insert(key, version)
+    } {
         None => change.version == 1 && change.create_revision == change.revision,
         Some(previous) => {
             change.create_revision == previous.create_revision
@@ -55,7 +63,12 @@ impl Backup {
     /// Verifies a range. After a problem it continues with the next base. `report` gets the progress within each base,
     /// and within the segments after it.
     pub async fn verify(&self, range: &Range, report: impl Fn(Progress)) -> Verified {
-        let mut verifier = Verifier { backup: self, range, report: &report, result: Verified::default() };
+        let mut verifier = Verifier {
+            backup: self,
+            range,
+            report: &report,
+            result: Verified::default(),
+        };
         let manifest = manifest::read::<ChainManifest>(&self.location, range.name(Content::Chain)).await;
         verifier.note(manifest);
         let mut replayed = None;
@@ -68,7 +81,10 @@ impl Backup {
         }
         if range.is_cut_short() && range.unreachable.is_some() {
             let file = format!("the segment after revision {}", range.last.revision);
-            verifier.result.problems.push(Error::damaged(file, "is missing", Some(range.last)));
+            verifier
+                .result
+                .problems
+                .push(Error::damaged(file, "is missing", Some(range.last)));
         }
         verifier.result
     }
@@ -96,7 +112,9 @@ impl Verifier<'_> {
         }
         if replayed.is_some_and(|replayed| *replayed != model) {
             let problem = "differs from the previous base with the changes since";
-            self.result.problems.push(Error::damaged(self.range.name(Content::Base(base)), problem, None));
+            self.result
+                .problems
+                .push(Error::damaged(self.range.name(Content::Base(base)), problem, None));
         }
         Ok(model)
     }
@@ -107,7 +125,9 @@ impl Verifier<'_> {
         let mut good = span.start;
         while let Some(changes) = frames.next().await? {
             self.result.changes += changes.len() as u64;
-            let wrong = model.as_mut().and_then(|model| changes.iter().find(|change| !apply(model, change)));
+            let wrong = model
+                .as_mut()
+                .and_then(|model| changes.iter().find(|change| !apply(model, change)));
             if let Some(Change { key, revision, .. }) = wrong {
                 let change = format!("the change of {} at revision {revision}", key.escape_ascii());
                 return Err(Error::damaged(change, "does not follow from the key's previous version", Some(good)));

@@ -145,21 +145,26 @@ impl<'a> Writer<'a> {
     ) -> Result<()> {
         if let Err(error) = self.location.0.list().await {
             // The leader exports a growing lag only for a backup that it has heard of.
-            stop.run_until_cancelled(async { Session::new(self, connect().await.ok()?).follow(None).await.ok() }).await;
+            stop.run_until_cancelled(async { Session::new(self, connect().await.ok()?).follow(None).await.ok() })
+                .await;
             return Err(error);
         }
         let mut pause = RETRY_MIN;
         let mut denied_since = None;
         loop {
             let open = async { Session::new(self, connect().await?).open().await };
-            let Some(opened) = stop.run_until_cancelled(open).await else { return Ok(()) };
+            let Some(opened) = stop.run_until_cancelled(open).await else {
+                return Ok(());
+            };
             let ended = match opened {
                 Ok((session, stream)) => {
                     let ended = session.run(stream, stop).await;
                     if session.has_written() {
                         pause = RETRY_MIN;
                         denied_since = None;
-                        self.failures.borrow_mut().retain(|(event, _)| matches!(event, Event::NotDeleted { .. }));
+                        self.failures
+                            .borrow_mut()
+                            .retain(|(event, _)| matches!(event, Event::NotDeleted { .. }));
                     }
                     ended
                 }
@@ -180,7 +185,8 @@ impl<'a> Writer<'a> {
     /// Reports an error that is retried.
     fn note_failure(&self, error: &Error) {
         if self.is_writing_base.take() && matches!(error, Error::Io { .. } | Error::Denied { .. }) {
-            self.base_not_before.set(Instant::now() + BASE_RETRY.min(self.options.base_interval));
+            self.base_not_before
+                .set(Instant::now() + BASE_RETRY.min(self.options.base_interval));
         }
         self.report_rarely(Event::Retrying { error: error.to_string() });
     }

@@ -65,7 +65,13 @@ impl DamagedDatabase {
             }
         }
         let sound = open_files(&directory, &sound_files, &scratch.join("sound"))?;
-        Ok(Self { directory, scratch: scratch.to_path_buf(), original, sound, sound_files })
+        Ok(Self {
+            directory,
+            scratch: scratch.to_path_buf(),
+            original,
+            sound,
+            sound_files,
+        })
     }
 
     /// Returns whether the manifest is readable. Without it, a row may be outdated.
@@ -122,7 +128,10 @@ impl DamagedDatabase {
     /// Copies the rows of a gap that are in other files. A lookup avoids a damaged block that lacks its key.
     fn copy_within(&self, db: &DB, gap: &Gap, target: &dyn Engine, lost: &mut Vec<Vec<u8>>) -> Result<()> {
         let mut rows = seek(&self.sound, &successor(gap.after.as_deref()));
-        while let Some(key) = rows.key().filter(|key| gap.before.as_deref().is_none_or(|before| *key < before)) {
+        while let Some(key) = rows
+            .key()
+            .filter(|key| gap.before.as_deref().is_none_or(|before| *key < before))
+        {
             match db.get(key) {
                 Ok(Some(row)) => put(target, key, &row)?,
                 Ok(None) => {}
@@ -138,7 +147,9 @@ impl DamagedDatabase {
     /// # Errors
     /// If it may be in a damaged block.
     pub fn check(&self, key: &[u8]) -> Result<()> {
-        self.original.as_ref().map_or(Ok(()), |db| db.get(key).map(drop).map_err(db_error("read")))
+        self.original
+            .as_ref()
+            .map_or(Ok(()), |db| db.get(key).map(drop).map_err(db_error("read")))
     }
 }
 
@@ -152,7 +163,10 @@ fn tolerant_options() -> Options {
 /// Returns the name and level of each table file. RocksDB lists them from the newest data to the oldest.
 fn live_files(db: &DB) -> Result<Vec<(String, i32)>> {
     let files = db.live_files().map_err(db_error("list table files"))?;
-    Ok(files.into_iter().map(|file| (file.name.trim_start_matches('/').to_owned(), file.level)).collect())
+    Ok(files
+        .into_iter()
+        .map(|file| (file.name.trim_start_matches('/').to_owned(), file.level))
+        .collect())
 }
 
 /// Returns whether RocksDB has opened the database without a part of its manifest.
@@ -189,9 +203,13 @@ fn assemble(source: &Path, names: &[String], target: &Path) -> Result<()> {
     for name in names {
         let from = source.join(name);
         let to = target.join(name);
-        let number =
-            name.trim_end_matches(".sst").parse().map_err(|_| Error::NotFound(format!("the number of {name}")))?;
-        fs::hard_link(&from, &to).or_else(|_| fs::copy(&from, &to).map(drop)).map_err(Error::io("copy", &from))?;
+        let number = name
+            .trim_end_matches(".sst")
+            .parse()
+            .map_err(|_| Error::NotFound(format!("the number of {name}")))?;
+        fs::hard_link(&from, &to)
+            .or_else(|_| fs::copy(&from, &to).map(drop))
+            .map_err(Error::io("copy", &from))?;
         files.push((number, to.metadata().map_err(Error::io("stat", &to))?.len()));
     }
     manifest::write(target, &files)
@@ -232,7 +250,9 @@ fn first_readable(failed: &[u8], is_readable: impl Fn(&[u8]) -> bool) -> Option<
         let bytes = (0..=u8::MAX).filter(|byte| above.is_none_or(|above| byte > above));
         bytes.map(|byte| [prefix, &[byte]].concat()).find(|key| is_readable(key))
     };
-    let mut readable = (0..=failed.len()).rev().find_map(|length| extend(&failed[..length], failed.get(length)))?;
+    let mut readable = (0..=failed.len())
+        .rev()
+        .find_map(|length| extend(&failed[..length], failed.get(length)))?;
     // The damage ends among the keys that start with the last failed attempt.
     while let Some((last, head)) = readable.split_last()
         && let Some(previous) = last.checked_sub(1).map(|byte| [head, &[byte]].concat())

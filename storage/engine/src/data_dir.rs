@@ -67,7 +67,11 @@ impl FormatFile {
     /// # Errors
     /// If the file cannot be read or written.
     pub fn require(&self, feature_level: u64) -> Result<()> {
-        if self.requires(feature_level)? { Ok(()) } else { self.write(format_at(feature_level)) }
+        if self.requires(feature_level)? {
+            Ok(())
+        } else {
+            self.write(format_at(feature_level))
+        }
     }
 }
 
@@ -120,7 +124,12 @@ pub struct Founder {
 
 impl Identity {
     pub fn new(name: &str, member_id: u64, cluster_id: u64) -> Self {
-        Self { name: name.to_string(), member_id, cluster_id, founders: BTreeMap::new() }
+        Self {
+            name: name.to_string(),
+            member_id,
+            cluster_id,
+            founders: BTreeMap::new(),
+        }
     }
 }
 
@@ -372,9 +381,17 @@ mod tests {
         let identity = Identity::new("a", 1, 2);
         DataDir::open(dir.path()).unwrap().set_identity(&identity).unwrap();
         // As release 0.3.0 does at each start.
-        File::options().create(true).append(true).open(dir.path().join("member")).unwrap();
+        File::options()
+            .create(true)
+            .append(true)
+            .open(dir.path().join("member"))
+            .unwrap();
         assert_eq!(DataDir::open(dir.path()).unwrap().identity().unwrap(), Some(identity));
-        assert!(fs::read_dir(dir.path()).unwrap().all(|entry| entry.unwrap().file_name() != "member"));
+        assert!(
+            fs::read_dir(dir.path())
+                .unwrap()
+                .all(|entry| entry.unwrap().file_name() != "member")
+        );
         assert!(dir.path().join("proxy").is_file());
     }
 }

@@ -65,6 +65,8 @@ fn log_record(record: &[u8]) -> Vec<u8> {
 
 fn masked_crc32c(bytes: &[u8]) -> u32 {
     let shift = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
-    let crc = !bytes.iter().fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));
+    let crc = !bytes
+        .iter()
+        .fold(u32::MAX, |crc, byte| (0..8).fold(crc ^ u32::from(*byte), shift));
     crc.rotate_right(15).wrapping_add(0xa282_ead8)
 }

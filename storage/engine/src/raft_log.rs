@@ -126,7 +126,13 @@ fn to_io_error(e: Error) -> io::Error {
 impl LogFile {
     fn new(path: PathBuf, name: SegmentName) -> Result<Self> {
         let size = fs::metadata(&path).map_err(Error::io("stat", &path))?.len();
-        Ok(Self { number: name.number, tag: name.tag(), path, file: RwLock::default(), size })
+        Ok(Self {
+            number: name.number,
+            tag: name.tag(),
+            path,
+            file: RwLock::default(),
+            size,
+        })
     }
 
     /// Holds the file open until [`Self::close`]. A failed write-back is reported only to descriptors that were open.
@@ -175,7 +181,12 @@ impl LogIndex {
     }
 
     fn append(&mut self, id: LogId, location: EntryLocation) -> Result<()> {
-        if let Some(expected) = self.state.last.map(|last| last.index + 1).filter(|expected| *expected != id.index) {
+        if let Some(expected) = self
+            .state
+            .last
+            .map(|last| last.index + 1)
+            .filter(|expected| *expected != id.index)
+        {
             return Err(Error::Corrupt(format!("raft log entry {expected} is missing, entry {} follows", id.index)));
         }
         self.state.last = Some(id);
@@ -259,7 +270,10 @@ impl RaftLog {
 
     /// Replays and verifies all segments. A member starts only on an intact log.
     fn recover(&mut self) -> Result<LogDiskState> {
-        let mut contents = LogIndex { files: std::mem::take(&mut self.contents.write().files), ..LogIndex::default() };
+        let mut contents = LogIndex {
+            files: std::mem::take(&mut self.contents.write().files),
+            ..LogIndex::default()
+        };
         let files: Vec<Arc<LogFile>> = contents.files.values().cloned().collect();
         // For each segment: where its complete writes end, and whether a partial write follows.
         let mut ends = Vec::new();
@@ -305,7 +319,9 @@ impl RaftLog {
     }
 
     fn truncation_error(&self, recovered: &LogDiskState, acknowledged: u64) -> Error {
-        let end = recovered.last.map_or("is empty".to_string(), |last| format!("ends at entry {}", last.index));
+        let end = recovered
+            .last
+            .map_or("is empty".to_string(), |last| format!("ends at entry {}", last.index));
         Error::Corrupt(format!(
             "raft log {} {end}, but the later write {acknowledged} was acknowledged as durable: its tail was truncated \
              or damaged. Remove this member and add it again under a new id, or restore the directory",
@@ -373,7 +389,9 @@ impl RaftLog {
             None => {
                 let created = zero_fill(&path, size, self.tuning.fsync);
                 // Remove the partial file, which would hold scarce disk space.
-                created.inspect_err(|_| drop(fs::remove_file(&path))).map_err(Error::io("create", &path))?;
+                created
+                    .inspect_err(|_| drop(fs::remove_file(&path)))
+                    .map_err(Error::io("create", &path))?;
             }
         }
         if self.tuning.fsync {
@@ -395,7 +413,11 @@ impl RaftLog {
 
     /// Returns the header fields for the records of the next write.
     fn stamp(&self, file: &LogFile) -> WriteStamp {
-        WriteStamp { file: file.tag, write: self.written + 1, durable: self.durable }
+        WriteStamp {
+            file: file.tag,
+            write: self.written + 1,
+            durable: self.durable,
+        }
     }
 
     /// Recycles or deletes fully purged segments. Call only once the purge is durable, or recovery would find entries
@@ -405,7 +427,10 @@ impl RaftLog {
             let freed = {
                 let mut contents = self.contents.write();
                 // A segment that a reader holds stays until a later call, because the reader has yet to open it.
-                let unused = contents.files.first_key_value().filter(|(_, file)| Arc::strong_count(file) == 1);
+                let unused = contents
+                    .files
+                    .first_key_value()
+                    .filter(|(_, file)| Arc::strong_count(file) == 1);
                 let oldest = unused.map(|(number, _)| *number);
                 let needed = contents.entries.front().map(|location| location.file);
                 let last = contents.files.last_key_value().map(|(number, _)| *number);
@@ -491,7 +516,9 @@ pub fn prepare_spare(directory: &Path) -> Result<()> {
     let path = directory.join(PREPARED);
     let temporary = directory.join("prepared.tmp");
     let created = zero_fill(&temporary, FILE_BYTES, true).and_then(|()| fs::rename(&temporary, &path));
-    created.inspect_err(|_| drop(fs::remove_file(&temporary))).map_err(Error::io("create", &path))
+    created
+        .inspect_err(|_| drop(fs::remove_file(&temporary)))
+        .map_err(Error::io("create", &path))
 }
 
 /// Replays the complete writes of a segment and stores the last write number in `written`. Returns their end offset.
@@ -556,14 +583,20 @@ impl RaftLogReader {
         let first = contents.first_index();
         let start = start.max(first);
         let end = end.max(first);
-        let in_range = contents.entries.iter().skip((start - first) as usize).take(end.saturating_sub(start) as usize);
+        let in_range = contents
+            .entries
+            .iter()
+            .skip((start - first) as usize)
+            .take(end.saturating_sub(start) as usize);
         let mut bytes = 0;
         let within = in_range.take_while(|location| {
             let fits = bytes <= bytes_max;
             bytes += location.length as usize;
             fits
         });
-        within.filter_map(|location| Some((contents.files.get(&location.file)?.clone(), *location))).collect()
+        within
+            .filter_map(|location| Some((contents.files.get(&location.file)?.clone(), *location)))
+            .collect()
     }
 }
 
@@ -571,7 +604,9 @@ impl LogRead for RaftLogReader {
     fn read(&self, start: u64, end: u64, max_bytes: usize) -> io::Result<Vec<LogEntry>> {
         let mut entries = Vec::new();
         for (file, location) in self.locations(start, end, max_bytes) {
-            let bytes = file.read(location.offset.into(), location.length as usize).map_err(to_io_error)?;
+            let bytes = file
+                .read(location.offset.into(), location.length as usize)
+                .map_err(to_io_error)?;
             match record::read(&bytes, file.tag).map(|record| record.content) {
                 Some(RecordContent::Op(LogOp::Append(read))) => entries.extend(read),
                 _ => {

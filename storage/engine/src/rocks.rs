@@ -77,7 +77,10 @@ impl RocksEngine {
     fn with_database(db: DB, directory: &Path) -> Self {
         let mut no_slowdown = unsynced();
         no_slowdown.set_no_slowdown(true);
-        let files = DbFiles { directory: directory.to_path_buf(), retired: AtomicBool::new(false) };
+        let files = DbFiles {
+            directory: directory.to_path_buf(),
+            retired: AtomicBool::new(false),
+        };
         Self {
             db,
             files,
@@ -125,7 +128,11 @@ impl RocksEngine {
         let space = FsUsage::measure(self.directory())?;
         let fits = space.free >= self.memtable_bytes() + self.manifest_bytes() + CHECKPOINT_MARGIN_BYTES
             && space.free_inodes.is_none_or(|free| free >= CHECKPOINT_INODES);
-        if fits { Ok(()) } else { Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full")) }
+        if fits {
+            Ok(())
+        } else {
+            Err(io::Error::new(io::ErrorKind::StorageFull, "the disk is full"))
+        }
     }
 
     /// Returns whether an error is ENOSPC, and records that for [`Engine::is_out_of_space`].
@@ -250,11 +257,14 @@ impl Engine for RocksEngine {
     }
 
     fn checkpoint(&self, directory: &Path) -> Result<()> {
-        self.check_checkpoint_space().map_err(Error::io("checkpoint", self.directory()))?;
+        self.check_checkpoint_space()
+            .map_err(Error::io("checkpoint", self.directory()))?;
         let checkpoint = Checkpoint::new(&self.db).map_err(db_error("checkpoint"))?;
         // Without a WAL a checkpoint has only what is in files: flush first, whatever the log size.
         self.flush()?;
-        checkpoint.create_checkpoint(directory).map_err(|error| self.write_error("checkpoint", error))
+        checkpoint
+            .create_checkpoint(directory)
+            .map_err(|error| self.write_error("checkpoint", error))
     }
 
     fn tune(&self, data_bytes: u64) {
@@ -333,8 +343,15 @@ mod tests {
             engine.write(batch).unwrap();
             engine.flush().unwrap();
         }
-        let table = engine.directory().join(engine.db.live_files().unwrap()[0].name.trim_start_matches('/'));
-        std::fs::File::options().write(true).open(table).unwrap().write_all_at(b"damage", 4).unwrap();
+        let table = engine
+            .directory()
+            .join(engine.db.live_files().unwrap()[0].name.trim_start_matches('/'));
+        std::fs::File::options()
+            .write(true)
+            .open(table)
+            .unwrap()
+            .write_all_at(b"damage", 4)
+            .unwrap();
 
         let error = engine.shrink().unwrap_err().to_string();
         assert!(error.contains("checksum"), "{error}");

@@ -69,7 +69,10 @@ impl Sizes {
         // The base level holds about the rows of 32 memtables, however well they compress.
         let ratio = (data_bytes / file_bytes.max(1)).clamp(2, COMPRESSION_RATIO).next_power_of_two();
         let base_level = MEMTABLE_PART * sizes.memtable / ratio;
-        Self { base_level: self.base_level.clamp(base_level, 2 * base_level), ..sizes }
+        Self {
+            base_level: self.base_level.clamp(base_level, 2 * base_level),
+            ..sizes
+        }
     }
 
     /// Returns the arguments of RocksDB's `SetOptions`.

@@ -33,7 +33,9 @@ const META_BYTES: usize = 80;
 
 /// Returns whether a file that starts with these bytes has bbolt's magic number.
 pub fn has_magic(start: &[u8]) -> bool {
-    start.get(PAGE_HEADER_BYTES..).is_some_and(|meta| meta.starts_with(&MAGIC.to_le_bytes()))
+    start
+        .get(PAGE_HEADER_BYTES..)
+        .is_some_and(|meta| meta.starts_with(&MAGIC.to_le_bytes()))
 }
 
 /// The contents of a meta page that matter without a freelist.
@@ -71,7 +73,9 @@ impl Meta {
         let mut page = page_header(id, META_PAGE, 0, 0);
         page.extend([MAGIC, FORMAT_VERSION, self.page_size, 0].map(u32::to_le_bytes).as_flattened());
         page.extend(
-            [self.root, 0, NO_FREELIST, self.page_count, self.transaction].map(u64::to_le_bytes).as_flattened(),
+            [self.root, 0, NO_FREELIST, self.page_count, self.transaction]
+                .map(u64::to_le_bytes)
+                .as_flattened(),
         );
         page.extend(fnv1a(&page[PAGE_HEADER_BYTES..]).to_le_bytes());
         page
@@ -83,7 +87,9 @@ fn page_header(id: u64, flags: u16, count: u16, overflow: u32) -> Vec<u8> {
 }
 
 fn fnv1a(bytes: &[u8]) -> u64 {
-    bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
+    bytes
+        .iter()
+        .fold(0xcbf2_9ce4_8422_2325, |hash, &byte| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3))
 }
 
 /// Takes consecutive fields from the front of a slice. Each method returns `None` at its end.

@@ -77,9 +77,11 @@ impl Source for Reader {
     fn records(&self, prefix: &[u8]) -> Records<'_> {
         let scans = match self.range_around(prefix) {
             Some(range) => vec![Scan::new(self, range, 0..=self.key_count())],
-            None => {
-                self.keyspace.iter().map(|(range, count)| Scan::new(self, range.clone(), *count..=*count)).collect()
-            }
+            None => self
+                .keyspace
+                .iter()
+                .map(|(range, count)| Scan::new(self, range.clone(), *count..=*count))
+                .collect(),
         };
         let prefix = prefix.to_vec();
         let records = scans.into_iter().flatten();

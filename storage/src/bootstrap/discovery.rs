@@ -72,7 +72,11 @@ impl Discovery {
         let names = config.initial_members()?.into_keys().collect();
         let client_urls = config.advertised_client_urls();
         Ok(Self {
-            founder: Founder { name: config.name.clone(), directory_id: directory.id()?, client_urls },
+            founder: Founder {
+                name: config.name.clone(),
+                directory_id: directory.id()?,
+                client_urls,
+            },
             peer_urls: config.advertised_peer_urls(),
             cluster_id: kuorum_raft::cluster_id(&config.initial_cluster_token),
             joins: config.initial_cluster_state == "existing",
@@ -99,12 +103,19 @@ impl Discovery {
     }
 
     fn identity(&self, member_id: u64, founders: Founders) -> Identity {
-        Identity { founders, ..Identity::new(&self.founder.name, member_id, self.cluster_id) }
+        Identity {
+            founders,
+            ..Identity::new(&self.founder.name, member_id, self.cluster_id)
+        }
     }
 
     pub async fn discover(&self, config: &Config, connector: &PeerConnector, directory: &DataDir) -> Result<Identity> {
         let mut others: Vec<(String, BootstrapClient<Channel>)> = Vec::new();
-        for (name, urls) in config.initial_members()?.into_iter().filter(|(name, _)| *name != self.founder.name) {
+        for (name, urls) in config
+            .initial_members()?
+            .into_iter()
+            .filter(|(name, _)| *name != self.founder.name)
+        {
             let channel = connector.open(&urls, Some(&name)).map_err(|e| Error::Join(e.to_string()))?;
             others.push((name, BootstrapClient::new(channel)));
         }
@@ -191,13 +202,19 @@ impl Discovery {
 
     fn decide(&self, responses: &[(String, PeerResult)]) -> BootstrapDecision {
         let find_response = |place: Place| {
-            let mut responses = responses.iter().filter_map(|(name, response)| Some((name, response.as_ref().ok()?)));
+            let mut responses = responses
+                .iter()
+                .filter_map(|(name, response)| Some((name, response.as_ref().ok()?)));
             responses.find(|(_, response)| response.place() == place)
         };
         if let Some((_, response)) = find_response(Place::Yours) {
             return BootstrapDecision::Member {
                 id: response.member_id,
-                cluster_id: if response.cluster_id == 0 { self.cluster_id } else { response.cluster_id },
+                cluster_id: if response.cluster_id == 0 {
+                    self.cluster_id
+                } else {
+                    response.cluster_id
+                },
                 founders: founders_by_name(&response.founders),
             };
         }
@@ -252,7 +269,10 @@ fn founders_by_name(founders: &[Founder]) -> Founders {
         directory_id: founder.directory_id,
         client_urls: founder.client_urls.clone(),
     };
-    founders.iter().map(|founder| (founder.name.clone(), to_stored(founder))).collect()
+    founders
+        .iter()
+        .map(|founder| (founder.name.clone(), to_stored(founder)))
+        .collect()
 }
 
 #[cfg(test)]
@@ -267,12 +287,25 @@ mod tests {
     fn discovery(joins: bool, name: &str) -> Discovery {
         let names = ["a", "b", "c"].map(str::to_string).to_vec();
         let founder = founder(name, if name == "a" { 1 } else { 2 });
-        Discovery { founder, peer_urls: Vec::new(), cluster_id: 1, joins, majority_suffices: true, names }
+        Discovery {
+            founder,
+            peer_urls: Vec::new(),
+            cluster_id: 1,
+            joins,
+            majority_suffices: true,
+            names,
+        }
     }
 
     fn response(place: Place, member_id: u64, founders: Vec<Founder>) -> PeerResult {
         let initial_cluster = discovery(false, "a").names;
-        Ok(MeetResponse { place: place as i32, member_id, founders, initial_cluster, cluster_id: 0 })
+        Ok(MeetResponse {
+            place: place as i32,
+            member_id,
+            founders,
+            initial_cluster,
+            cluster_id: 0,
+        })
     }
 
     fn new(name: &str, directory_id: u64) -> PeerResult {
@@ -289,7 +322,11 @@ mod tests {
     }
 
     fn reason(decision: BootstrapDecision) -> String {
-        if let BootstrapDecision::Wait(reason) = decision { reason } else { panic!("{decision:?}") }
+        if let BootstrapDecision::Wait(reason) = decision {
+            reason
+        } else {
+            panic!("{decision:?}")
+        }
     }
 
     #[test]

@@ -23,8 +23,10 @@ const LEADER_BACKOFF: Duration = Duration::from_secs(1);
 /// Returns how long a member that bootstraps alone listens for former peers, which may have to start an election first. On loopback it
 /// does not wait, because development servers and test tools found a cluster at every start.
 pub fn listening_time(config: &Config) -> Result<Option<Duration>> {
-    let is_reachable =
-        config.listeners()?.iter().any(|(serves, address)| *serves == Serves::Peers && !address.is_loopback());
+    let is_reachable = config
+        .listeners()?
+        .iter()
+        .any(|(serves, address)| *serves == Serves::Peers && !address.is_loopback());
     Ok(is_reachable.then(|| LEADER_BACKOFF + 2 * Duration::from_millis(config.election_timeout)))
 }
 
@@ -60,7 +62,15 @@ impl SplitBrainCheck {
 
     /// A restored member is meant to take the place of the cluster that still addresses it.
     fn has_bootstrapped_alone(&self) -> bool {
-        let is_alone = self.node.status().borrow().membership.membership.members.keys().eq([&self.node.id()]);
+        let is_alone = self
+            .node
+            .status()
+            .borrow()
+            .membership
+            .membership
+            .members
+            .keys()
+            .eq([&self.node.id()]);
         is_alone && self.store.counters().history.first_revision == 0
     }
 }

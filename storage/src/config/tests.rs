@@ -5,7 +5,9 @@ use super::*;
 /// Parses and validates a command line.
 fn parse(line: &str) -> Result<Config, String> {
     let arguments = std::iter::once("kuorum").chain(line.split_whitespace());
-    let config = <Command as clap::Parser>::try_parse_from(arguments).map_err(|error| error.to_string())?.config;
+    let config = <Command as clap::Parser>::try_parse_from(arguments)
+        .map_err(|error| error.to_string())?
+        .config;
     config.validate().map_err(|error| error.to_string())?;
     Ok(config)
 }
@@ -43,8 +45,14 @@ fn plaintext_is_allowed_only_on_loopback() {
     let mixed = format!("{CLIENT_TLS} --listen-client-urls=https://0.0.0.0:1,http://localhost:2");
     assert!(parse(&mixed).unwrap_err().contains("roles cannot be enforced"));
     let mixed = format!("--require-certificate-roles=false {mixed}");
-    let listeners = parse(&format!("{mixed} --listen-metrics-urls=https://[::]:3")).unwrap().listeners().unwrap();
-    let hosts: Vec<_> = listeners.iter().map(|(_, address)| (address.secure, address.host.as_str())).collect();
+    let listeners = parse(&format!("{mixed} --listen-metrics-urls=https://[::]:3"))
+        .unwrap()
+        .listeners()
+        .unwrap();
+    let hosts: Vec<_> = listeners
+        .iter()
+        .map(|(_, address)| (address.secure, address.host.as_str()))
+        .collect();
     assert_eq!(hosts, [(false, "127.0.0.1"), (true, "0.0.0.0"), (false, "127.0.0.1"), (true, "::")]);
     for (line, reason) in [
         ("--listen-client-urls=http://0.0.0.0:1", "on the network"),
@@ -107,7 +115,10 @@ fn initial_cluster_must_name_this_member() {
 #[test]
 fn prefix_quotas_are_unambiguous() {
     let rules = parse("--prefix-quota-bytes=blue/=1,/*=2,/blue/*=0").unwrap().prefix_quota_bytes;
-    let rules: Vec<_> = rules.iter().map(|rule| (rule.prefix.as_str(), rule.is_wildcard, rule.bytes)).collect();
+    let rules: Vec<_> = rules
+        .iter()
+        .map(|rule| (rule.prefix.as_str(), rule.is_wildcard, rule.bytes))
+        .collect();
     assert_eq!(rules, [("/blue/", false, 1), ("/", true, 2), ("/blue/", true, 0)]);
     for value in ["1000", "/a", "/a=", "/a=1GiB", "/a=-1", "=1", "/=1", "/a*=1", "/*/a=1", "/a=1,a/=2"] {
         parse(&format!("--prefix-quota-bytes={value}")).unwrap_err();

@@ -108,7 +108,13 @@ impl Config {
         let for_peers =
             [&self.peer_cert_file, &self.peer_key_file, &self.peer_trusted_ca_file, &self.tls.peer_crl_file];
         let as_peer_client = [&self.tls.peer_client_cert_file, &self.tls.peer_client_key_file];
-        for_clients.into_iter().chain(for_peers).chain(as_peer_client).flatten().cloned().collect()
+        for_clients
+            .into_iter()
+            .chain(for_peers)
+            .chain(as_peer_client)
+            .flatten()
+            .cloned()
+            .collect()
     }
 
     /// Fails if a member would refuse one of [`Self::tls_files`] at its start.
@@ -118,7 +124,10 @@ impl Config {
 
     pub(crate) fn load_certificates(&self) -> Result<Certificates, Error> {
         let load = |settings: Option<Settings>| settings.map(|settings| Tls::new(settings).map(Arc::new)).transpose();
-        Ok(Certificates { client: load(self.client_tls()?)?, peer: load(self.peer_tls()?)? })
+        Ok(Certificates {
+            client: load(self.client_tls()?)?,
+            peer: load(self.peer_tls()?)?,
+        })
     }
 
     pub fn client_tls(&self) -> Result<Option<Settings>, Error> {
@@ -150,7 +159,14 @@ impl Config {
                 let server = KeyPair::from_files(certificate, key);
                 let default_role = (!self.require_certificate_roles).then_some(default_role);
                 let protocols = self.tls.protocols()?;
-                Ok(Some(Settings { client: server.clone(), server, ca, protocols, allowed, default_role }))
+                Ok(Some(Settings {
+                    client: server.clone(),
+                    server,
+                    ca,
+                    protocols,
+                    allowed,
+                    default_role,
+                }))
             }
             _ => Err(flag_error(flag, "certificate, key and trusted CA file must be given together")),
         }

@@ -28,7 +28,12 @@ impl Address {
             _ => return Err(flag_error(flag, format!("{url:?} must begin with https:// or http://"))),
         };
         let uri: Uri = url.parse().map_err(|e| flag_error(flag, format!("{url:?}: {e}")))?;
-        let host = uri.host().unwrap_or_default().trim_start_matches('[').trim_end_matches(']').to_string();
+        let host = uri
+            .host()
+            .unwrap_or_default()
+            .trim_start_matches('[')
+            .trim_end_matches(']')
+            .to_string();
         let port = uri.port_u16().ok_or_else(|| flag_error(flag, format!("{url:?} has no port")))?;
         Ok(Self { secure, host, port })
     }
@@ -42,7 +47,11 @@ impl Address {
 impl fmt::Display for Address {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { host, port, .. } = self;
-        if host.contains(':') { write!(f, "[{host}]:{port}") } else { write!(f, "{host}:{port}") }
+        if host.contains(':') {
+            write!(f, "[{host}]:{port}")
+        } else {
+            write!(f, "{host}:{port}")
+        }
     }
 }
 

@@ -31,6 +31,10 @@ pub async fn propose_at(node: &Node, time_ms: u64, body: command::Body) -> Resul
 }
 
 pub(super) fn encode(node: &Node, time_ms: u64, body: command::Body) -> Bytes {
-    let wall_time_ms = if node.feature_level() >= WALL_TIME_LEVEL { wall_clock_ms() } else { 0 };
+    let wall_time_ms = if node.feature_level() >= WALL_TIME_LEVEL {
+        wall_clock_ms()
+    } else {
+        0
+    };
     v1::Command { time_ms, wall_time_ms, body: Some(body) }.encode_to_vec().into()
 }

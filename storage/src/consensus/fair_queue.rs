@@ -22,7 +22,12 @@ struct Queued<T> {
 
 impl<T> Default for FairQueue<T> {
     fn default() -> Self {
-        Self { items: BTreeMap::new(), last_tags: HashMap::new(), now: 0, arrivals: 0 }
+        Self {
+            items: BTreeMap::new(),
+            last_tags: HashMap::new(),
+            now: 0,
+            arrivals: 0,
+        }
     }
 }
 

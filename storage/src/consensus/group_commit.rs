@@ -101,7 +101,11 @@ impl Submission {
 
     /// Returns the bytes that it needs of the store's quota.
     fn put_bytes(&self) -> u64 {
-        self.txn.puts().next().filter(|_| self.limits != Limits::None).map_or(0, |_| self.txn.encoded_len() as u64)
+        self.txn
+            .puts()
+            .next()
+            .filter(|_| self.limits != Limits::None)
+            .map_or(0, |_| self.txn.encoded_len() as u64)
     }
 }
 
@@ -129,7 +133,15 @@ impl Proposer {
         let (queue, arrivals) = mpsc::unbounded_channel();
         let in_flight = Arc::new(Semaphore::new(ENTRIES_IN_FLIGHT_MAX));
         let batching = Arc::new(Semaphore::new(BATCHING_ENTRIES));
-        let worker = ProposeWorker { node, store, member_id, quota, in_flight, batching, unapplied: Arc::default() };
+        let worker = ProposeWorker {
+            node,
+            store,
+            member_id,
+            quota,
+            in_flight,
+            batching,
+            unapplied: Arc::default(),
+        };
         kuorum_raft::threads::spawn(worker.run(arrivals));
         Self { queue }
     }
@@ -160,7 +172,10 @@ struct Slot {
 impl ProposeWorker {
     async fn slot(&self) -> Option<Slot> {
         let batching = self.batching.clone().acquire_owned().await.ok()?;
-        Some(Slot { batching, in_flight: self.in_flight.clone().acquire_owned().await.ok()? })
+        Some(Slot {
+            batching,
+            in_flight: self.in_flight.clone().acquire_owned().await.ok()?,
+        })
     }
 
     async fn run(self, mut arrivals: mpsc::UnboundedReceiver<Submission>) {
@@ -184,7 +199,10 @@ impl ProposeWorker {
                 Some(None) => return,
                 None => {
                     slot_timeout = Duration::ZERO;
-                    waiting.pop_batch(usize::MAX, usize::MAX, |_| 0).into_iter().for_each(reply_not_leader);
+                    waiting
+                        .pop_batch(usize::MAX, usize::MAX, |_| 0)
+                        .into_iter()
+                        .for_each(reply_not_leader);
                 }
             }
         }
@@ -217,9 +235,15 @@ impl ProposeWorker {
     fn reject_over_prefix_quotas(&self, group: &mut Vec<Submission>) -> Option<Reservation> {
         let mut reservation = Reservation::new(self.store.prefix_quotas().filter(|_| self.is_leader())?.clone());
         for submission in std::mem::take(group) {
-            match if submission.limits == Limits::All { reservation.add(&submission.txn) } else { Ok(()) } {
+            match if submission.limits == Limits::All {
+                reservation.add(&submission.txn)
+            } else {
+                Ok(())
+            } {
                 Ok(()) => group.push(submission),
-                Err(exceeded) => submission.reply.reject(submission.txn.seq, Code::NoSpace, &exceeded.to_string()),
+                Err(exceeded) => submission
+                    .reply
+                    .reject(submission.txn.seq, Code::NoSpace, &exceeded.to_string()),
             }
         }
         Some(reservation)
@@ -362,7 +386,11 @@ mod tests {
 
     #[test]
     fn only_confined_transactions_fill_an_entry_by_their_cost() {
-        let txn = v1::Txn { seq: 1, compares: vec![compare("/a", 1)], ops: vec![put("/a", vec![0; 1_500])] };
+        let txn = v1::Txn {
+            seq: 1,
+            compares: vec![compare("/a", 1)],
+            ops: vec![put("/a", vec![0; 1_500])],
+        };
         let count = |adjust: fn(Submission) -> Submission| {
             let mut waiting = FairQueue::default();
             for _ in 0..2 * BATCH_TXNS_MAX {

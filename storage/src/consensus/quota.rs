@@ -35,7 +35,13 @@ impl Quota {
     pub fn new(node: Arc<Node>, store: Arc<Store>, config: &Config) -> Self {
         let limit = config.quota_backend_bytes;
         let may_compact = !config.auto_compaction_retention.is_zero();
-        Self { node, store, limit, may_compact, compaction_log: Throttle::new(COMPACTION_LOG_INTERVAL) }
+        Self {
+            node,
+            store,
+            limit,
+            may_compact,
+            compaction_log: Throttle::new(COMPACTION_LOG_INTERVAL),
+        }
     }
 
     /// Returns how many bytes of puts fit now.
@@ -50,7 +56,11 @@ impl Quota {
     /// Returns whether enough of the quota is free, or can be freed by compaction, to do without the alarm.
     fn has_headroom(&self) -> bool {
         let counters = self.store.counters();
-        let needed = if self.may_compact { counters.live_bytes } else { counters.used_bytes };
+        let needed = if self.may_compact {
+            counters.live_bytes
+        } else {
+            counters.used_bytes
+        };
         needed <= self.limit - self.limit / HEADROOM_PART
     }
 
@@ -88,7 +98,9 @@ impl Quota {
         let keep = self.limit.saturating_sub(self.store.counters().live_bytes + bytes) / 2;
         let store = self.store.clone();
         let found = spawn_blocking(move || store.compaction_target(keep)).await;
-        let Ok(Ok(revision)) = found else { return Err(ProposeError::Stopped) };
+        let Ok(Ok(revision)) = found else {
+            return Err(ProposeError::Stopped);
+        };
         if revision <= self.store.hub().current_progress().compact_revision {
             return Ok(());
         }

@@ -63,9 +63,15 @@ impl Reply {
     }
 
     fn make_room(&mut self, bytes: usize) -> bool {
-        let Some(held) = self.permit.as_mut().filter(|_| self.counts_bytes) else { return true };
+        let Some(held) = self.permit.as_mut().filter(|_| self.counts_bytes) else {
+            return true;
+        };
         let missing = bytes.saturating_sub(held.num_permits()) as u32;
-        held.semaphore().clone().try_acquire_many_owned(missing).map(|more| held.merge(more)).is_ok()
+        held.semaphore()
+            .clone()
+            .try_acquire_many_owned(missing)
+            .map(|more| held.merge(more))
+            .is_ok()
     }
 }
 

@@ -96,7 +96,10 @@ impl History {
         }
         let mut progress = self.store.hub().progress();
         let begun = progress.wait_for(|_| !self.row().is_unstarted_restore());
-        tokio::time::timeout(RESTORE_WAIT, begun).await.map(drop).map_err(|_| Refusal::UnstartedRestore)
+        tokio::time::timeout(RESTORE_WAIT, begun)
+            .await
+            .map(drop)
+            .map_err(|_| Refusal::UnstartedRestore)
     }
 
     /// Compares the position with what this member has applied so far.
@@ -162,7 +165,9 @@ fn has_events(store: &Store, fingerprints: &[Fingerprint], prefix: &[u8]) -> mvc
             Err(error) => return Err(error),
         };
         let events = txns.iter().flat_map(|txn| &txn.events);
-        let found: Vec<_> = events.map(|event| Fingerprint::new(revision, &event.key, &event.value)).collect();
+        let found: Vec<_> = events
+            .map(|event| Fingerprint::new(revision, &event.key, &event.value))
+            .collect();
         if !expected.iter().all(|fingerprint| found.contains(fingerprint)) {
             return Ok(false);
         }

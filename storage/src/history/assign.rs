@@ -89,7 +89,9 @@ impl History {
     async fn id_known_to_peers(&self, connector: &PeerConnector) -> Result<Option<u64>, AssignError> {
         let members = self.node.status().borrow().membership.membership.members.clone();
         // A member that has never joined may hold the data of the cluster that this one was founded beside.
-        let peers = members.iter().filter(|(id, member)| **id != self.node.id() && member.directory_id != NO_DIRECTORY);
+        let peers = members
+            .iter()
+            .filter(|(id, member)| **id != self.node.id() && member.directory_id != NO_DIRECTORY);
         let responses = join_all(peers.map(|(id, member)| fetch_id(connector, *id, member))).await;
         let known = responses.iter().flatten().copied().find(|id| *id != 0);
         if known.is_none() && responses.contains(&None) && !self.is_level_raised() {
@@ -101,8 +103,13 @@ impl History {
 
 async fn fetch_id(connector: &PeerConnector, id: NodeId, member: &Member) -> Option<u64> {
     let mut client = ClusterClient::new(connector.channel(id, member).ok()?);
-    let status = tokio::time::timeout(STATUS_TIMEOUT, client.status(StatusRequest {})).await.ok()?.ok()?;
+    let status = tokio::time::timeout(STATUS_TIMEOUT, client.status(StatusRequest {}))
+        .await
+        .ok()?
+        .ok()?;
     let status = status.into_inner();
-    let is_same_member = status.member.is_some_and(|own| own.id == id && !member.has_other_directory(own.directory_id));
+    let is_same_member = status
+        .member
+        .is_some_and(|own| own.id == id && !member.has_other_directory(own.directory_id));
     Some(status.history.filter(|_| is_same_member).map_or(0, |history| history.id))
 }

@@ -89,7 +89,10 @@ impl LeftoverCheck {
     fn origin(&self) -> Origin {
         let history = self.store.counters().history;
         let history_began = if history.id == 0 { 0 } else { history.first_revision };
-        Origin { restored_at: self.restored_at.load(Ordering::Relaxed), history_began }
+        Origin {
+            restored_at: self.restored_at.load(Ordering::Relaxed),
+            history_began,
+        }
     }
 
     /// Checks a request from an authenticated peer. Raft itself rejects those for another cluster or directory.
@@ -104,7 +107,10 @@ impl LeftoverCheck {
         }
         let time = |key| metadata_number(&request, key).unwrap_or_default();
         let own = self.origin();
-        let sender = Origin { restored_at: time(RESTORED_AT), history_began: time(HISTORY_BEGAN) };
+        let sender = Origin {
+            restored_at: time(RESTORED_AT),
+            history_began: time(HISTORY_BEGAN),
+        };
         let from = metadata_number(&request, header::FROM).unwrap_or_default();
         if own.history_began == 0 && sender.history_began == 0 && sender.restored_at != 0 {
             self.founders.lock().insert(from);
@@ -122,7 +128,10 @@ impl LeftoverCheck {
 
     /// Describes why this member has recently rejected a peer.
     pub fn problem(&self) -> Option<&'static str> {
-        self.last_rejection.lock().filter(|(_, at)| at.elapsed() < REPORT_TIME).map(|(problem, _)| problem)
+        self.last_rejection
+            .lock()
+            .filter(|(_, at)| at.elapsed() < REPORT_TIME)
+            .map(|(problem, _)| problem)
     }
 
     /// Runs until this member has a history. If that began before its restore, or seems to by this clock, its

@@ -29,7 +29,9 @@ impl Anchor {
     }
 
     fn now_ms(&self) -> u64 {
-        self.time_ms.saturating_add(self.at.elapsed().as_millis() as u64).saturating_add(self.offset_ms)
+        self.time_ms
+            .saturating_add(self.at.elapsed().as_millis() as u64)
+            .saturating_add(self.offset_ms)
     }
 }
 

@@ -52,7 +52,12 @@ impl PrefixQuotas {
         };
         let slashes = |rule: &QuotaRule| rule.prefix.as_str().matches('/').count() + usize::from(rule.is_wildcard);
         let slashes_max = rules.iter().map(slashes).max().unwrap_or(0);
-        Self { limits: select(false), wildcards: select(true), slashes_max, ledger: Mutex::default() }
+        Self {
+            limits: select(false),
+            wildcards: select(true),
+            slashes_max,
+            ledger: Mutex::default(),
+        }
     }
 
     /// Returns each prefix of `key` that has a quota, with its limit.
@@ -61,7 +66,11 @@ impl PrefixQuotas {
         memchr::memchr_iter(b'/', key).take(self.slashes_max).filter_map(move |slash| {
             let prefix = &key[..=slash];
             let inherited = self.wildcards.get(std::mem::replace(&mut parent, prefix));
-            self.limits.get(prefix).or(inherited).filter(|limit| **limit != 0).map(|limit| (prefix, *limit))
+            self.limits
+                .get(prefix)
+                .or(inherited)
+                .filter(|limit| **limit != 0)
+                .map(|limit| (prefix, *limit))
         })
     }
 
@@ -95,13 +104,16 @@ impl PrefixQuotas {
         let mut ledger = self.ledger.lock();
         ledger.compact_revision = compact_revision;
         for (key, charge) in charges {
-            self.limits_of(key).for_each(|(prefix, _)| ledger.account(prefix).record(*charge));
+            self.limits_of(key)
+                .for_each(|(prefix, _)| ledger.account(prefix).record(*charge));
         }
     }
 
     /// Returns the quota of exactly this prefix, if it has one.
     pub fn get(&self, prefix: &Prefix) -> Option<PrefixQuota> {
-        let (prefix, limit) = self.limits_of(prefix.as_bytes()).find(|(other, _)| *other == prefix.as_bytes())?;
+        let (prefix, limit) = self
+            .limits_of(prefix.as_bytes())
+            .find(|(other, _)| *other == prefix.as_bytes())?;
         Some(self.ledger.lock().account(prefix).report(limit))
     }
 
@@ -109,7 +121,10 @@ impl PrefixQuotas {
     pub fn list(&self) -> Vec<(Prefix, PrefixQuota)> {
         let parse = |prefix: &Vec<u8>| std::str::from_utf8(prefix).ok()?.parse().ok();
         let prefixes: Vec<Prefix> = self.ledger.lock().accounts.keys().filter_map(parse).collect();
-        prefixes.into_iter().filter_map(|prefix| self.get(&prefix).map(|quota| (prefix, quota))).collect()
+        prefixes
+            .into_iter()
+            .filter_map(|prefix| self.get(&prefix).map(|quota| (prefix, quota)))
+            .collect()
     }
 }
 
@@ -129,7 +144,9 @@ impl Reservation {
         let mut needs = BTreeMap::<(&[u8], u64), u64>::new();
         for put in txn.puts() {
             let bytes = Charge::new(&put.key, 0, None, Some(put.value.len())).added;
-            self.quotas.limits_of(&put.key).for_each(|quota| *needs.entry(quota).or_default() += bytes);
+            self.quotas
+                .limits_of(&put.key)
+                .for_each(|quota| *needs.entry(quota).or_default() += bytes);
         }
         let absent = txn.compares.iter().filter(|compare| compare.mod_revision == 0);
         let absent: BTreeSet<_> = absent.map(|compare| &compare.key).collect();
@@ -169,7 +186,11 @@ mod tests {
     fn a_key_counts_for_each_prefix_that_contains_it() {
         let quotas = quotas(&["/*=1", "/free=0", "/t=2", "/t/*=3"]);
         let limits = |key: &'static str| {
-            Vec::from_iter(quotas.limits_of(key.as_bytes()).map(|(at, limit)| format!("{}{limit}", at.escape_ascii())))
+            Vec::from_iter(
+                quotas
+                    .limits_of(key.as_bytes())
+                    .map(|(at, limit)| format!("{}{limit}", at.escape_ascii())),
+            )
         };
         assert_eq!(limits("/a/b/c"), ["/a/1"]);
         assert_eq!(limits("/t/b/c"), ["/t/2", "/t/b/3"]);

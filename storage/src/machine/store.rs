@@ -186,7 +186,9 @@ impl Store {
         while Arc::strong_count(&engine) > 1 && started.elapsed() < CLOSE_WAIT {
             tokio::time::sleep(CLOSE_POLL).await;
         }
-        kuorum_raft::threads::spawn_blocking(move || engine.flush()).await?.map_err(io::Error::other)
+        kuorum_raft::threads::spawn_blocking(move || engine.flush())
+            .await?
+            .map_err(io::Error::other)
     }
 
     /// Writes a durable copy of the state into `directory`, which must not exist, and checks that it is complete. Returns
@@ -297,8 +299,14 @@ impl Store {
             let mut batches = Vec::new();
             let mut bytes = 0;
             while bytes < bytes_max {
-                let Some(txn) = reader.next_txn()? else { return Ok((batches, end.max(after))) };
-                bytes += txn.events.iter().map(|e| e.key.len() + e.value.len() + e.prev_value.len()).sum::<usize>();
+                let Some(txn) = reader.next_txn()? else {
+                    return Ok((batches, end.max(after)));
+                };
+                bytes += txn
+                    .events
+                    .iter()
+                    .map(|e| e.key.len() + e.value.len() + e.prev_value.len())
+                    .sum::<usize>();
                 batches.push(txn);
             }
             let reached = batches.last().map_or(end, |txn| txn.revision);

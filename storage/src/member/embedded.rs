@@ -48,7 +48,10 @@ impl Connector {
     /// If the store has stopped.
     pub async fn connect(&self) -> io::Result<DuplexStream> {
         let (client, server) = tokio::io::duplex(PIPE_BYTES);
-        self.connections.send(server).await.map_err(|_| io::Error::other("the embedded store has stopped"))?;
+        self.connections
+            .send(server)
+            .await
+            .map_err(|_| io::Error::other("the embedded store has stopped"))?;
         Ok(client)
     }
 

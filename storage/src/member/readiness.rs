@@ -35,11 +35,19 @@ pub type ReadinessCallback = Box<dyn Fn(Readiness) + Send + Sync>;
 /// Reports readiness for a member that has no data yet. Never resolves.
 pub(crate) async fn report_without_data<T>(platform: &dyn Platform, config: &Config, report: &ReadinessCallback) -> T {
     let members = config.initial_members().unwrap_or_default();
-    let peers: Vec<_> = members.iter().filter(|(name, _)| **name != config.name).map(|(_, urls)| urls).collect();
+    let peers: Vec<_> = members
+        .iter()
+        .filter(|(name, _)| **name != config.name)
+        .map(|(_, urls)| urls)
+        .collect();
     // The other machines of a new cluster may not exist yet.
     let is_new_cluster = config.initial_cluster_state != "existing";
     // Unless a majority suffices, a new cluster waits for every member, as a pair of voters does.
-    let voters = if is_new_cluster && !config.bootstrap_with_majority { members.len().min(2) } else { members.len() };
+    let voters = if is_new_cluster && !config.bootstrap_with_majority {
+        members.len().min(2)
+    } else {
+        members.len()
+    };
     loop {
         tokio::time::sleep(PROBE_INTERVAL).await;
         if lacks_quorum(platform, voters, &peers, is_new_cluster).await {
@@ -106,7 +114,9 @@ async fn lacks_quorum(
 /// Only a refused connection proves that a peer is stopped: one that is unreachable may be serving beyond a partition.
 async fn is_stopped(platform: &dyn Platform, urls: &[String], unreachable_is_stopped: bool) -> bool {
     for url in urls {
-        let Ok(Address { host, port, .. }) = Address::parse("peer URL", url) else { return false };
+        let Ok(Address { host, port, .. }) = Address::parse("peer URL", url) else {
+            return false;
+        };
         match tokio::time::timeout(PROBE_TIMEOUT, platform.connect(&host, port)).await {
             Ok(Ok(_)) => return false,
             Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => {}

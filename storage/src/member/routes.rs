@@ -37,14 +37,18 @@ impl Member {
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
         let prefixes = PrefixesServer::new(self.store_service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        let calls =
-            Routes::new(store).add_service(prefixes).add_service(ClusterServer::new(self.cluster_service.clone()));
+        let calls = Routes::new(store)
+            .add_service(prefixes)
+            .add_service(ClusterServer::new(self.cluster_service.clone()));
         let calls = calls.add_service(InspectServer::new(self.store_service.clone()));
         let calls = calls.add_service(BackupServer::new(self.store_service.clone()));
         let calls = calls.add_service(KubernetesVersionServer::new(self.store_service.clone()));
         let calls = calls.into_axum_router().merge(etcd_routes(self.cluster_service.clone()));
         let routes = metrics::grpc::with_metrics(calls).merge(self.http_routes()).fallback(not_found);
-        server().accept_http1(true).max_concurrent_streams(self.streams_max).add_routes(self.limit_tenants(routes))
+        server()
+            .accept_http1(true)
+            .max_concurrent_streams(self.streams_max)
+            .add_routes(self.limit_tenants(routes))
     }
 
     /// Returns the services for other members.
@@ -56,8 +60,9 @@ impl Member {
             move |request| leftovers.admit(authenticate(request).inspect(|request| split_brain.inspect(request))?);
         let raft = tonic::service::interceptor::InterceptedService::new(self.node.service(), intercept);
         let bootstrap = BootstrapServer::new(self.cluster_service.clone());
-        let calls =
-            Routes::new(raft).add_service(bootstrap).add_service(ClusterServer::new(self.cluster_service.clone()));
+        let calls = Routes::new(raft)
+            .add_service(bootstrap)
+            .add_service(ClusterServer::new(self.cluster_service.clone()));
         let forwarding = ForwardingServer::new(self.store_service.clone()).max_decoding_message_size(MESSAGE_BYTES_MAX);
         server().add_routes(self.limit_tenants(calls.add_service(forwarding).into_axum_router()))
     }
@@ -68,7 +73,10 @@ impl Member {
     }
 
     fn limit_tenants(&self, routes: axum::Router) -> Routes {
-        routes.layer(map_request(observe_arrivals)).layer(from_fn_with_state(self.tenants.clone(), limit_calls)).into()
+        routes
+            .layer(map_request(observe_arrivals))
+            .layer(from_fn_with_state(self.tenants.clone(), limit_calls))
+            .into()
     }
 
     fn http_routes(&self) -> axum::Router {
@@ -80,7 +88,10 @@ impl Member {
 
 /// gRPC reports an unknown method with HTTP status 200, which a probe of a mistyped path would take for success.
 async fn not_found(headers: HeaderMap) -> Response {
-    match headers.get(CONTENT_TYPE).is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc")) {
+    match headers
+        .get(CONTENT_TYPE)
+        .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
+    {
         true => tonic::Status::unimplemented("").into_http(),
         false => StatusCode::NOT_FOUND.into_response(),
     }

@@ -96,8 +96,9 @@ async fn serve_member(
             Serves::Http => member.http_router(),
         };
         let tenants = member.tenants.clone();
-        let incoming =
-            socket.accept(&certificates).filter_map(move |new| new.map(|new| tenants.admit(new)).transpose());
+        let incoming = socket
+            .accept(&certificates)
+            .filter_map(move |new| new.map(|new| tenants.admit(new)).transpose());
         servers.spawn(router.serve_with_incoming_shutdown(incoming, stop.clone().cancelled_owned()));
     }
     tracing::info!(

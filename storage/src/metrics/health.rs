@@ -29,7 +29,10 @@ pub fn routes() -> Router<MetricsSource> {
 }
 
 fn has_parameter(uri: &Uri, name: &str, value: &str) -> bool {
-    uri.query().unwrap_or_default().split('&').any(|pair| pair.split_once('=') == Some((name, value)))
+    uri.query()
+        .unwrap_or_default()
+        .split('&')
+        .any(|pair| pair.split_once('=') == Some((name, value)))
 }
 
 fn reply(problem: Option<&str>) -> Reply {
@@ -74,7 +77,12 @@ async fn health(State(source): State<MetricsSource>, uri: Uri) -> Reply {
     let MetricsSource { node, store, certificates, .. } = &source;
     let needs_peers = !has_parameter(&uri, "serializable", "true");
     let counts = |alarm: &str| !has_parameter(&uri, "exclude", alarm);
-    let alarm = store.counters().alarms.iter().find(|alarm| counts(&alarm.kind)).map(|a| format!("alarm {}", a.kind));
+    let alarm = store
+        .counters()
+        .alarms
+        .iter()
+        .find(|alarm| counts(&alarm.kind))
+        .map(|a| format!("alarm {}", a.kind));
     let problems = [
         node.fatal().borrow().clone(),
         // An expired certificate may be why there is no leader.

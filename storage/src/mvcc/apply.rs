@@ -149,12 +149,17 @@ impl<'a> Applier<'a> {
         }
         for (index, compare) in txn.compares.iter().enumerate() {
             let mod_revision = self.meta(&compare.key)?.map_or(0, |m| m.mod_revision);
-            let holds =
-                if compare.mod_revision == u64::MAX { mod_revision != 0 } else { mod_revision == compare.mod_revision };
+            let holds = if compare.mod_revision == u64::MAX {
+                mod_revision != 0
+            } else {
+                mod_revision == compare.mod_revision
+            };
             if !holds {
                 let index = index as u32;
                 let revision = self.state.revision;
-                self.state.clients.record(&id, seq, RecordedOutcome::CompareFailed { index, revision });
+                self.state
+                    .clients
+                    .record(&id, seq, RecordedOutcome::CompareFailed { index, revision });
                 return self.compare_failed(seq, index, revision, &compare.key);
             }
         }
@@ -201,7 +206,11 @@ impl<'a> Applier<'a> {
         let mut events = Vec::with_capacity(changes.len());
         for change in changes {
             let index = events.len() as u32;
-            let revision = if is_consecutive { first_revision + u64::from(index) } else { first_revision };
+            let revision = if is_consecutive {
+                first_revision + u64::from(index)
+            } else {
+                first_revision
+            };
             let event = match change {
                 Change::Put { key, value, expires_ms } => self.put(revision, index, key, value, expires_ms)?,
                 Change::Delete { key } => match self.object(&key)? {
@@ -212,7 +221,9 @@ impl<'a> Applier<'a> {
             events.push(v1::Event { time_ms: self.wall_time_ms, ..event });
             self.change_log_marks.push((revision, self.state.change_log_bytes));
         }
-        let Some(revision) = events.last().map(|last| last.revision) else { return Ok(self.state.revision) };
+        let Some(revision) = events.last().map(|last| last.revision) else {
+            return Ok(self.state.revision);
+        };
         // The deletes of absent keys have left room that the watch ring would keep, and not count.
         events.shrink_to_fit();
         self.state.revision = revision;
@@ -270,7 +281,13 @@ impl<'a> Applier<'a> {
         self.batch.delete(&key::current(&key));
         self.cache.insert(&key, None);
         self.overlay.insert(key.clone(), None);
-        Ok(v1::Event { kind: event::Kind::Delete as i32, key, revision, create_revision, ..Default::default() })
+        Ok(v1::Event {
+            kind: event::Kind::Delete as i32,
+            key,
+            revision,
+            create_revision,
+            ..Default::default()
+        })
     }
 
     fn charge(&mut self, revision: u64, key: &Bytes, previous: Option<&Object>, value_bytes: Option<usize>) {
@@ -283,7 +300,9 @@ impl<'a> Applier<'a> {
     fn log_change(&mut self, revision: u64, index: u32, key: &Bytes, previous: Option<Object>, new_meta: Option<Meta>) {
         let mut change_log_bytes = ROW_OVERHEAD_BYTES + key.len() as u64;
         let prev_revision = previous.as_ref().map_or(0, |p| p.meta.mod_revision);
-        let create_revision = new_meta.or(previous.as_ref().map(|p| p.meta)).map_or(revision, |m| m.create_revision);
+        let create_revision = new_meta
+            .or(previous.as_ref().map(|p| p.meta))
+            .map_or(revision, |m| m.create_revision);
         let replaces_blob = previous.as_ref().is_some_and(Object::has_blob);
         if let Some(previous) = previous {
             let bytes = (key.len() + previous.value.size()) as u64;
@@ -352,7 +371,9 @@ impl<'a> Applier<'a> {
         }
         let mut cursor = self.engine.cursor(&key::event(revision, 0), &key::event(revision + 1, 0))?;
         while let Some((row_key, row)) = cursor.current()? {
-            bytes = EventRow::decode(row).ok_or_else(|| Error::bad_row("event", row_key))?.change_log_bytes;
+            bytes = EventRow::decode(row)
+                .ok_or_else(|| Error::bad_row("event", row_key))?
+                .change_log_bytes;
             cursor.advance()?;
         }
         Ok(bytes)
@@ -402,7 +423,9 @@ impl<'a> Applier<'a> {
     }
 
     fn key_value(&mut self, key: &Bytes) -> Result<Option<v1::KeyValue>> {
-        let Some(Object { meta, value }) = self.object(key)? else { return Ok(None) };
+        let Some(Object { meta, value }) = self.object(key)? else {
+            return Ok(None);
+        };
         let value = match value {
             Value::Inline(value) => value,
             Value::Blob { .. } => match self.blobs.entry(key.clone()) {

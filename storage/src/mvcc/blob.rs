@@ -18,7 +18,8 @@ pub(super) fn is_blob(value: &[u8], feature_level: u64) -> bool {
 
 /// Reads the blob to which a row of the same view refers.
 pub(super) fn read(view: &dyn Read, user_key: &[u8], meta: Meta) -> Result<Vec<u8>> {
-    view.get(&key::blob(user_key, meta.mod_revision))?.ok_or_else(|| missing_value(user_key, meta.mod_revision))
+    view.get(&key::blob(user_key, meta.mod_revision))?
+        .ok_or_else(|| missing_value(user_key, meta.mod_revision))
 }
 
 /// Returns an object's value, wherever it is stored.

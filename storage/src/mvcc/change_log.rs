@@ -96,8 +96,11 @@ impl<'a> ChangeLogReader<'a> {
         };
         if self.with_previous && row.prev_revision != 0 {
             let undo = key::undo(&row.key, revision);
-            let object =
-                self.view.get(&undo)?.and_then(Object::decode).ok_or_else(|| missing_value(&row.key, revision))?;
+            let object = self
+                .view
+                .get(&undo)?
+                .and_then(Object::decode)
+                .ok_or_else(|| missing_value(&row.key, revision))?;
             event.prev_revision = row.prev_revision;
             event.prev_value = value_of(self.view, &row.key, object)?;
         }
@@ -114,14 +117,20 @@ impl<'a> ChangeLogReader<'a> {
         };
         let mut row_key = key::current(user_key);
         for _ in 0..=VERSIONS_FOLLOWED_MAX {
-            let Some(object) = self.view.get(&row_key)?.and_then(Object::decode).filter(is_near) else { break };
+            let Some(object) = self.view.get(&row_key)?.and_then(Object::decode).filter(is_near) else {
+                break;
+            };
             if object.meta.mod_revision == revision {
                 return Ok(object);
             }
             row_key = key::undo(user_key, object.meta.mod_revision);
         }
-        let next = self.view.first(&key::undo(user_key, revision + 1), &key::undo(user_key, u64::MAX))?;
-        let object = next.and_then(|(_, row)| Object::decode(row)).filter(|o| o.meta.mod_revision == revision);
+        let next = self
+            .view
+            .first(&key::undo(user_key, revision + 1), &key::undo(user_key, u64::MAX))?;
+        let object = next
+            .and_then(|(_, row)| Object::decode(row))
+            .filter(|o| o.meta.mod_revision == revision);
         object.ok_or_else(|| missing_value(user_key, revision).into())
     }
 }
@@ -145,7 +154,10 @@ pub fn revision_at(view: &dyn Read, time_ms: u64, newest: u64, compacted: u64) -
     Ok(match search.finish().as_slice() {
         [only] if only.revision == 0 => oldest.unwrap_or_default(),
         [only] => unique(only.revision, only.time_ms),
-        several => RevisionAtResponse { candidates: several.to_vec(), ..RevisionAtResponse::default() },
+        several => RevisionAtResponse {
+            candidates: several.to_vec(),
+            ..RevisionAtResponse::default()
+        },
     })
 }
 

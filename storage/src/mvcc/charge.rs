@@ -38,7 +38,14 @@ pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Ch
     };
     let mut current = ObjectCursor::new(view, bounds)?;
     while let Some((key, meta, value)) = current.current()? {
-        visit_version(key, meta, Charge { change_log: 0, ..Charge::new(key, 0, None, Some(value.len())) });
+        visit_version(
+            key,
+            meta,
+            Charge {
+                change_log: 0,
+                ..Charge::new(key, 0, None, Some(value.len()))
+            },
+        );
         current.advance()?;
     }
     let (start, end) = key::undo_range(&bounds.start, &bounds.end);
@@ -48,7 +55,14 @@ pub fn charges(view: &dyn Read, bounds: &Bounds, mut visit: impl FnMut(&[u8], Ch
         let ((key, revision), (meta, value)) = parts.ok_or_else(|| Error::bad_row("undo", row_key))?;
         // Compacted rows remain until they are cleaned up in the background.
         if revision > compacted {
-            visit_version(&key, meta, Charge { removed: 0, ..Charge::new(&key, revision, Some(value.size()), None) });
+            visit_version(
+                &key,
+                meta,
+                Charge {
+                    removed: 0,
+                    ..Charge::new(&key, revision, Some(value.size()), None)
+                },
+            );
         }
         undo.advance()?;
     }

@@ -52,7 +52,12 @@ pub enum SeqStatus {
 pub fn idle_clients(engine: &dyn Read, time_ms: u64) -> Result<Vec<Bytes>> {
     let table = ClientTable::load(engine)?;
     let idle = |client: &ClientSession| client.last_ms.saturating_add(CLIENT_IDLE_MS) <= time_ms;
-    Ok(table.clients.into_iter().filter(|(_, client)| idle(client)).map(|(id, _)| id).collect())
+    Ok(table
+        .clients
+        .into_iter()
+        .filter(|(_, client)| idle(client))
+        .map(|(id, _)| id)
+        .collect())
 }
 
 /// All clients' results.
@@ -85,7 +90,9 @@ impl ClientTable {
             // A copy: a slice of a log entry would keep the whole entry in memory.
             self.clients.insert(Bytes::copy_from_slice(id), ClientSession::default());
         }
-        let Some(client) = self.clients.get_mut(id) else { return SeqStatus::Full };
+        let Some(client) = self.clients.get_mut(id) else {
+            return SeqStatus::Full;
+        };
         client.last_ms = time_ms;
         if acked_below > client.acked_below {
             client.acked_below = acked_below;
@@ -111,7 +118,11 @@ impl ClientTable {
 
     pub fn evict_if_idle(&mut self, id: &Bytes, time_ms: u64) {
         // Check again, because the client may have become active since the proposal.
-        if self.clients.get(id).is_some_and(|c| c.last_ms.saturating_add(CLIENT_IDLE_MS) <= time_ms) {
+        if self
+            .clients
+            .get(id)
+            .is_some_and(|c| c.last_ms.saturating_add(CLIENT_IDLE_MS) <= time_ms)
+        {
             self.clients.remove(id);
             self.dirty.insert(id.clone());
         }
@@ -150,7 +161,11 @@ impl ClientSession {
 
     fn decode(mut row: &[u8]) -> Option<Self> {
         let next = |row: &mut &[u8]| decode_varint(row).ok();
-        let mut client = Self { last_ms: next(&mut row)?, acked_below: next(&mut row)?, results: BTreeMap::new() };
+        let mut client = Self {
+            last_ms: next(&mut row)?,
+            acked_below: next(&mut row)?,
+            results: BTreeMap::new(),
+        };
         while row.has_remaining() {
             let seq = client.acked_below.checked_add(next(&mut row)?)?;
             let tag = next(&mut row)?;
@@ -206,7 +221,9 @@ mod tests {
     fn rows_round_trip() {
         let mut client = ClientSession { last_ms: 7, acked_below: 100, results: BTreeMap::new() };
         client.results.insert(100, RecordedOutcome::Committed { revision: 1 << 50 });
-        client.results.insert(4_000, RecordedOutcome::CompareFailed { index: 3, revision: 2 });
+        client
+            .results
+            .insert(4_000, RecordedOutcome::CompareFailed { index: 3, revision: 2 });
         let mut row = Vec::new();
         client.encode(&mut row);
         assert_eq!(ClientSession::decode(&row), Some(client));

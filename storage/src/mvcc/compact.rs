@@ -85,7 +85,11 @@ pub fn compaction_target(view: &dyn Read, keep_bytes: u64) -> Result<u64> {
         let row = EventRow::decode(&row).ok_or_else(|| Error::bad_row("event", &row_key))?;
         // This is above `middle` where revisions were skipped.
         let revision = key::event_revision(&row_key).ok_or_else(|| Error::bad_row("event", &row_key))?;
-        if row.change_log_bytes >= floor { (target, high) = (revision, middle) } else { low = revision + 1 }
+        if row.change_log_bytes >= floor {
+            (target, high) = (revision, middle)
+        } else {
+            low = revision + 1
+        }
     }
     Ok(target)
 }

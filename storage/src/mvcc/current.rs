@@ -31,7 +31,9 @@ impl<'a> ObjectCursor<'a> {
 
     /// Returns `None` past the end.
     pub fn current(&mut self) -> Result<Option<Entry<'_>>> {
-        let Some((row_key, row)) = self.rows.current()? else { return Ok(None) };
+        let Some((row_key, row)) = self.rows.current()? else {
+            return Ok(None);
+        };
         let (meta, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
         let user_key = key::current_user(row_key);
         let value = match value {
@@ -46,7 +48,9 @@ impl<'a> ObjectCursor<'a> {
 
     /// Returns the key and the size of its value, without reading a blob.
     pub fn current_size(&mut self) -> Result<Option<(&[u8], usize)>> {
-        let Some((row_key, row)) = self.rows.current()? else { return Ok(None) };
+        let Some((row_key, row)) = self.rows.current()? else {
+            return Ok(None);
+        };
         let (_, value) = Object::split(row).ok_or_else(|| Error::bad_row("object", row_key))?;
         Ok(Some((key::current_user(row_key), value.size())))
     }

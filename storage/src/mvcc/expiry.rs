@@ -41,7 +41,11 @@ impl ExpiryScanner {
     /// A put since the last scan may expire in the part that was empty, if its commit was late or its leader's clock is
     /// behind. But its TTL counts from the replicated store time, which never goes back.
     fn start_ms(&self, revision: u64) -> u64 {
-        if revision == self.revision { self.empty_before_ms } else { self.empty_before_ms.min(self.store_time_ms) }
+        if revision == self.revision {
+            self.empty_before_ms
+        } else {
+            self.empty_before_ms.min(self.store_time_ms)
+        }
     }
 }
 
@@ -52,7 +56,10 @@ fn read_keys(view: &dyn Read, rows: &mut dyn Cursor, limit: usize) -> Result<Vec
         let Some((_, user_key)) = current_row(rows)? else { break };
         if let Some((meta, size)) = stat(view, user_key)? {
             bytes += size;
-            expired.push(ExpiredKey { key: Bytes::copy_from_slice(user_key), mod_revision: meta.mod_revision });
+            expired.push(ExpiredKey {
+                key: Bytes::copy_from_slice(user_key),
+                mod_revision: meta.mod_revision,
+            });
         }
         rows.advance()?;
     }
@@ -62,5 +69,7 @@ fn read_keys(view: &dyn Read, rows: &mut dyn Cursor, limit: usize) -> Result<Vec
 /// Returns the expiry time and the user key.
 fn current_row(rows: &mut dyn Cursor) -> Result<Option<(u64, &[u8])>> {
     let Some((row_key, _)) = rows.current()? else { return Ok(None) };
-    key::expiry_parts(row_key).map(Some).ok_or_else(|| Error::bad_row("expiry", row_key))
+    key::expiry_parts(row_key)
+        .map(Some)
+        .ok_or_else(|| Error::bad_row("expiry", row_key))
 }

@@ -50,7 +50,12 @@ pub fn footprints(
         let Some((row_key, row)) = undo.current()? else { return Ok(None) };
         let parts = key::undo_parts(row_key).zip(Object::split(row));
         let ((user_key, revision), (meta, value)) = parts.ok_or_else(|| EngineError::bad_row("undo", row_key))?;
-        let change = Undo { key: user_key, revision, meta, value_bytes: value.size() as u64 };
+        let change = Undo {
+            key: user_key,
+            revision,
+            meta,
+            value_bytes: value.size() as u64,
+        };
         undo.advance()?;
         Ok(Some(change))
     };
@@ -59,7 +64,9 @@ pub fn footprints(
     loop {
         let row = current.current()?;
         let keys = [row.map(|(row_key, _)| key::current_user(row_key)), change.as_ref().map(|change| &change.key[..])];
-        let Some(next) = keys.into_iter().flatten().min() else { return Ok(state) };
+        let Some(next) = keys.into_iter().flatten().min() else {
+            return Ok(state);
+        };
         next.clone_into(&mut user_key);
         let mut footprint = Footprint::default();
         let key_bytes = user_key.len() as u64;

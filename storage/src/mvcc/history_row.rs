@@ -27,9 +27,14 @@ impl HistoryRow {
     }
 
     pub fn load(engine: &dyn Read) -> Result<Self> {
-        let Some(row) = engine.get(key::HISTORY)? else { return Ok(Self::default()) };
+        let Some(row) = engine.get(key::HISTORY)? else {
+            return Ok(Self::default());
+        };
         match row.as_chunks().0 {
-            [id, first, ..] => Ok(Self { id: u64::from_le_bytes(*id), first_revision: u64::from_le_bytes(*first) }),
+            [id, first, ..] => Ok(Self {
+                id: u64::from_le_bytes(*id),
+                first_revision: u64::from_le_bytes(*first),
+            }),
             _ => Err(Error::bad_row("history", key::HISTORY)),
         }
     }

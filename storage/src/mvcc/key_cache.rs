@@ -53,7 +53,14 @@ mod tests {
     #[test]
     fn used_keys_are_retained_and_updates_overwrite() {
         let key = |i: usize| Bytes::from(format!("/k/{i}"));
-        let meta = |r| Some(Meta { create_revision: r, mod_revision: r, version: 1, expires_ms: 0 });
+        let meta = |r| {
+            Some(Meta {
+                create_revision: r,
+                mod_revision: r,
+                version: 1,
+                expires_ms: 0,
+            })
+        };
         let mut cache = KeyCache::default();
         cache.insert(&key(0), meta(1));
         for i in 1..=2 * GENERATION_KEYS_MAX {

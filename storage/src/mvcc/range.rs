@@ -24,7 +24,11 @@ pub struct Bounds {
 impl Bounds {
     /// Creates bounds with the wire semantics: an empty `end` selects the single key `start`.
     pub fn new(start: &[u8], end: &[u8]) -> Self {
-        if end.is_empty() { Self::single(start) } else { Self { start: start.to_vec(), end: end.to_vec() } }
+        if end.is_empty() {
+            Self::single(start)
+        } else {
+            Self { start: start.to_vec(), end: end.to_vec() }
+        }
     }
 
     pub fn single(key: &[u8]) -> Self {
@@ -128,7 +132,9 @@ impl<'a> RangeReader<'a> {
     }
 
     fn next_current(&mut self) -> Result<Option<(Vec<u8>, Object)>> {
-        let Some((row_key, row)) = self.current.current()? else { return Ok(None) };
+        let Some((row_key, row)) = self.current.current()? else {
+            return Ok(None);
+        };
         let object = Object::decode(row.to_vec()).ok_or_else(|| EngineError::bad_row("object", row_key))?;
         let user_key = key::current_user(row_key).to_vec();
         self.current.advance()?;
@@ -203,7 +209,9 @@ impl<'a> UndoCursor<'a> {
 
     /// Returns the current key's previous state and advances to the next key.
     fn take(&mut self, revision: u64) -> Result<Option<(Vec<u8>, Object)>> {
-        let Some((user_key, object)) = self.pending.take() else { return Ok(None) };
+        let Some((user_key, object)) = self.pending.take() else {
+            return Ok(None);
+        };
         while let Some((row_key, _)) = self.rows.current()? {
             let (other, _) = key::undo_parts(row_key).ok_or_else(|| EngineError::bad_row("undo", row_key))?;
             if other != user_key {

@@ -157,7 +157,9 @@ impl EventRow {
     }
 
     pub fn decode(row: &[u8]) -> Option<Self> {
-        let flags = row.first().filter(|flags| **flags & !(IS_DELETE | HAS_TIME | REPLACES_BLOB) == 0)?;
+        let flags = row
+            .first()
+            .filter(|flags| **flags & !(IS_DELETE | HAS_TIME | REPLACES_BLOB) == 0)?;
         let (time_ms, key_offset) = match flags & HAS_TIME {
             0 => (0, EVENT_BYTES),
             _ => (read_u64(row, EVENT_BYTES)?, EVENT_BYTES + size_of::<u64>()),
@@ -182,7 +184,12 @@ mod tests {
     #[test]
     fn rows_round_trip_and_short_rows_are_rejected() {
         let object = Object {
-            meta: Meta { create_revision: 1, mod_revision: 5, version: 3, expires_ms: 9 },
+            meta: Meta {
+                create_revision: 1,
+                mod_revision: 5,
+                version: 3,
+                expires_ms: 9,
+            },
             value: Value::Inline(Bytes::from_static(b"v")),
         };
         let mut row = Vec::new();

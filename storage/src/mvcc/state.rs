@@ -23,7 +23,9 @@ impl Alarm {
 
     /// Whether the member's data is known to differ from the others'.
     pub fn is_corrupt(alarms: &BTreeSet<Alarm>, member_id: u64) -> bool {
-        alarms.iter().any(|alarm| alarm.kind == Self::CORRUPT && alarm.member_id == member_id)
+        alarms
+            .iter()
+            .any(|alarm| alarm.kind == Self::CORRUPT && alarm.member_id == member_id)
     }
 }
 
@@ -76,7 +78,9 @@ impl MvccState {
             if row.len() < STATE_NUMBERS * 8 {
                 return Err(Error::bad_row("state", key::STATE));
             }
-            let mut numbers = row.chunks_exact(8).map(|n| u64::from_le_bytes(n.try_into().unwrap_or_default()));
+            let mut numbers = row
+                .chunks_exact(8)
+                .map(|n| u64::from_le_bytes(n.try_into().unwrap_or_default()));
             let mut next = || numbers.next().unwrap_or_default();
             state.revision = next();
             state.compact_revision = next();

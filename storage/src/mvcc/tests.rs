@@ -28,7 +28,12 @@ const CLIENT: Bytes = Bytes::from_static(b"0123456789abcdef");
 impl Fixture {
     fn new(engine: Box<dyn Engine>) -> Self {
         let state = MvccState::load(engine.as_ref() as &dyn Read).unwrap();
-        Self { engine, state, cache: KeyCache::default(), events: Vec::new() }
+        Self {
+            engine,
+            state,
+            cache: KeyCache::default(),
+            events: Vec::new(),
+        }
     }
 
     fn memory() -> Self {
@@ -46,7 +51,9 @@ impl Fixture {
     }
 
     fn txn(&mut self, txn: v1::Txn) -> txn_result::Outcome {
-        let CommandResult::Txns(mut results) = self.apply(0, vec![batch(vec![txn])]).remove(0) else { panic!() };
+        let CommandResult::Txns(mut results) = self.apply(0, vec![batch(vec![txn])]).remove(0) else {
+            panic!()
+        };
         results.remove(0).outcome.unwrap()
     }
 
@@ -99,7 +106,11 @@ fn batch(txns: Vec<v1::Txn>) -> command::Body {
 }
 
 fn put(key: &str, value: &str, ttl_seconds: u64) -> v1::Op {
-    let put = op::Put { key: key.to_string().into(), value: value.to_string().into(), ttl_seconds };
+    let put = op::Put {
+        key: key.to_string().into(),
+        value: value.to_string().into(),
+        ttl_seconds,
+    };
     v1::Op { op: Some(op::Op::Put(put)) }
 }
 
@@ -131,7 +142,10 @@ fn nothing_keeps_an_applied_log_entry_in_memory() {
     ops.extend((0..100).map(|number| delete(&format!("/absent/{number}"))));
     let txns =
         vec![txn(1, &[("/absent", 0)], ops), txn(2, &[], vec![delete("/deleted")]), txn(3, &[("/kept", 0)], vec![])];
-    let keys = vec![command::ExpiredKey { key: "/expired".into(), mod_revision: fixture.state.revision + 1 }];
+    let keys = vec![command::ExpiredKey {
+        key: "/expired".into(),
+        mod_revision: fixture.state.revision + 1,
+    }];
     let mut results = Vec::new();
     for (time_ms, body) in [(0, batch(txns)), (1000, command::Body::Expire(command::Expire { keys }))] {
         let entry = Bytes::from(v1::Command { body: Some(body), ..Default::default() }.encode_to_vec());
@@ -140,7 +154,9 @@ fn nothing_keeps_an_applied_log_entry_in_memory() {
         results.extend(fixture.apply(time_ms, vec![body]));
         assert!(entry.is_unique());
     }
-    let CommandResult::Txns(txns) = &results[0] else { panic!("{results:?}") };
+    let CommandResult::Txns(txns) = &results[0] else {
+        panic!("{results:?}")
+    };
     assert!(matches!(&txns[2].outcome, Some(txn_result::Outcome::Failed(failed)) if failed.current.is_some()));
     assert_eq!(Vec::from_iter(fixture.events.iter().map(|revision| revision.events.capacity())), [3, 1, 1]);
 }
@@ -176,9 +192,15 @@ fn retry_returns_first_result_without_second_effect() {
     fixture.txn(txn(8, &[], vec![delete("a")]));
     assert_eq!(committed(fixture.txn(create)), 2, "even when it could be applied again");
     assert_eq!(fixture.range(3).unwrap(), vec![]);
-    let stale = command::ClientTxn { client_id: CLIENT, acked_below: 9, txn: Some(txn(8, &[], vec![])) };
+    let stale = command::ClientTxn {
+        client_id: CLIENT,
+        acked_below: 9,
+        txn: Some(txn(8, &[], vec![])),
+    };
     let body = command::Body::Batch(command::Batch { txns: vec![stale] });
-    let CommandResult::Txns(results) = fixture.apply(0, vec![body]).remove(0) else { panic!() };
+    let CommandResult::Txns(results) = fixture.apply(0, vec![body]).remove(0) else {
+        panic!()
+    };
     assert!(matches!(results[0].outcome, Some(txn_result::Outcome::Rejected(_))), "{results:?}");
 }
 
@@ -230,7 +252,11 @@ fn keys_expire_unless_rewritten() {
 fn nospace_alarm_blocks_only_puts() {
     let mut fixture = Fixture::memory();
     fixture.txn(txn(1, &[], vec![put("a", "1", 0), put("b", "1", 0)]));
-    let alarm = |active| command::SetAlarm { member_id: u64::from(active), kind: Alarm::NO_SPACE.into(), active };
+    let alarm = |active| command::SetAlarm {
+        member_id: u64::from(active),
+        kind: Alarm::NO_SPACE.into(),
+        active,
+    };
     fixture.apply(0, vec![command::Body::Alarm(alarm(true))]);
     let outcome = fixture.txn(txn(2, &[], vec![put("c", "1", 0)]));
     assert!(matches!(outcome, txn_result::Outcome::Rejected(r) if r.code() == txn_result::rejected::Code::NoSpace));
@@ -335,7 +361,13 @@ fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
     fixture.raise_level(level);
     let states = vec![Objects::new(); 2];
     let shares_revisions = level < REVISION_PER_CHANGE_LEVEL;
-    let mut model = Model { states, txn_ends: Vec::new(), shares_revisions, compacted: 0, time_ms: 0 };
+    let mut model = Model {
+        states,
+        txn_ends: Vec::new(),
+        shares_revisions,
+        compacted: 0,
+        time_ms: 0,
+    };
     let mut seq = 0;
     for step in steps {
         model.time_ms += 700;
@@ -362,14 +394,19 @@ fn run(steps: &[Step], level: u64, fixture: &mut Fixture) -> Model {
             }
             Step::Expire => {
                 let due = |o: &(String, u64, u64, u64, u64)| o.4 != 0 && o.4 <= model.time_ms;
-                let keys: Vec<_> =
-                    model.latest().iter().filter(|(_, o)| due(o)).map(|(k, o)| (k.clone(), o.2)).collect();
+                let keys: Vec<_> = model
+                    .latest()
+                    .iter()
+                    .filter(|(_, o)| due(o))
+                    .map(|(k, o)| (k.clone(), o.2))
+                    .collect();
                 let before = model.revision();
                 for (key, _) in &keys {
                     model.change(before, |objects, _| drop(objects.remove(key)));
                 }
-                let keys =
-                    keys.into_iter().map(|(key, mod_revision)| command::ExpiredKey { key: key.into(), mod_revision });
+                let keys = keys
+                    .into_iter()
+                    .map(|(key, mod_revision)| command::ExpiredKey { key: key.into(), mod_revision });
                 fixture.apply(model.time_ms, vec![command::Body::Expire(command::Expire { keys: keys.collect() })]);
             }
             Step::Compact(back) => {
@@ -401,7 +438,11 @@ fn run_txn(
             CompareKind::Matching => current_revision,
             CompareKind::Mismatching => current_revision + 1,
         };
-        holds &= if mod_revision == u64::MAX { current_revision != 0 } else { current_revision == mod_revision };
+        holds &= if mod_revision == u64::MAX {
+            current_revision != 0
+        } else {
+            current_revision == mod_revision
+        };
         request.compares.push(v1::Compare { key: key_name(*key).into(), mod_revision });
     }
     let before = model.revision();
@@ -438,7 +479,9 @@ fn run_txn(
 
 fn objects(kvs: Vec<KeyValue>) -> Vec<(String, String, u64, u64, u64)> {
     let text = |b: Bytes| String::from_utf8(b.to_vec()).unwrap();
-    kvs.into_iter().map(|kv| (text(kv.key), text(kv.value), kv.create_revision, kv.mod_revision, kv.version)).collect()
+    kvs.into_iter()
+        .map(|kv| (text(kv.key), text(kv.value), kv.create_revision, kv.mod_revision, kv.version))
+        .collect()
 }
 
 /// Returns the model's changes at `revision`.
@@ -479,7 +522,10 @@ fn check(model: &Model, fixture: &Fixture) {
     let txn_ends = model.txn_ends.iter().copied().filter(|end| *end > after);
     assert_eq!(Vec::from_iter(logged.iter().map(|txn| txn.revision)), Vec::from_iter(txn_ends));
     for revision in after + 1..=model.revision() {
-        let events = logged.iter().flat_map(|txn| &txn.events).filter(|event| event.revision == revision);
+        let events = logged
+            .iter()
+            .flat_map(|txn| &txn.events)
+            .filter(|event| event.revision == revision);
         let summarize = |e: &Event| (text(&e.key), (e.kind() == event::Kind::Put).then(|| text(&e.value)));
         assert_eq!(events.clone().map(summarize).collect::<BTreeMap<_, _>>(), model_events(model, revision));
         for event in events {
@@ -490,7 +536,9 @@ fn check(model: &Model, fixture: &Fixture) {
     }
     // Published events must equal the change log read from disk.
     let mut published: Vec<_> = fixture.events.iter().filter(|txn| txn.revision > after).cloned().collect();
-    published.iter_mut().for_each(|txn| txn.events.retain(|event| event.revision > after));
+    published
+        .iter_mut()
+        .for_each(|txn| txn.events.retain(|event| event.revision > after));
     assert_eq!(fixture.change_log(after, false).unwrap(), published);
 }
 

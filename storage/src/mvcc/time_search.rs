@@ -30,7 +30,11 @@ impl TimeSearch {
         // Times are taken before the commit, so even one good clock leaves them slightly out of order.
         let is_set_back = self.last_ms.saturating_sub(time_ms) > SKEW_MAX_MS;
         let next_time_ms = if is_set_back { time_ms } else { time_ms.max(self.last_ms) };
-        let step = TimeCandidate { revision: self.last_revision, time_ms: self.last_ms, next_time_ms };
+        let step = TimeCandidate {
+            revision: self.last_revision,
+            time_ms: self.last_ms,
+            next_time_ms,
+        };
         self.last_revision = revision;
         self.last_ms = next_time_ms;
 

@@ -46,7 +46,10 @@ impl Backup for StoreService {
         self.history.admit_reader(None).await?;
         let store = self.store.clone();
         let time_ms = request.get_ref().time_ms;
-        let found = spawn_blocking(move || store.revision_at(time_ms)).await.map_err(from_join)?.map_err(from_mvcc)?;
+        let found = spawn_blocking(move || store.revision_at(time_ms))
+            .await
+            .map_err(from_join)?
+            .map_err(from_mvcc)?;
         Ok(Response::new(found))
     }
 }
@@ -63,16 +66,24 @@ impl Now {
     }
 
     fn expires_at_ms(&self, expires_ms: u64) -> u64 {
-        if expires_ms == 0 { 0 } else { self.wall_ms.saturating_add(expires_ms.saturating_sub(self.store_ms)) }
+        if expires_ms == 0 {
+            0
+        } else {
+            self.wall_ms.saturating_add(expires_ms.saturating_sub(self.store_ms))
+        }
     }
 }
 
 /// Identifies the change at `revision`, unless it is compacted. Without that, a store that has gone back in time and has
 /// passed the revision again would go on from it.
 fn fingerprint_at(store: &Store, revision: u64) -> Vec<Fingerprint> {
-    let (txns, _) = store.change_log(&[], revision.saturating_sub(1), revision, false, usize::MAX).unwrap_or_default();
+    let (txns, _) = store
+        .change_log(&[], revision.saturating_sub(1), revision, false, usize::MAX)
+        .unwrap_or_default();
     let last = txns.iter().flat_map(|txn| &txn.events).next_back();
-    last.map(|event| Fingerprint::new(revision, &event.key, &event.value)).into_iter().collect()
+    last.map(|event| Fingerprint::new(revision, &event.key, &event.value))
+        .into_iter()
+        .collect()
 }
 
 /// Sends all keys from one view, and then the empty batch that tells a whole base from a part of one.
@@ -107,7 +118,11 @@ fn send_base(service: &StoreService, history: HistoryIdentity, sender: &Sender<C
         is_connected
     });
     let revision = scanned.map_err(from_mvcc)?;
-    if service.history.identity_of(service.store.history_row().map_err(from_engine)?).conflicts_with(&history) {
+    if service
+        .history
+        .identity_of(service.store.history_row().map_err(from_engine)?)
+        .conflicts_with(&history)
+    {
         return Err(Status::unavailable("a new history began during the read"));
     }
     if is_connected && (changes.is_empty() || send(revision, changes)) {

@@ -64,7 +64,11 @@ impl Bootstrap for ClusterService {
         if !is_forwarded(&request)
             && let Some(leader) = self.node.leader()
             && leader.id != self.identity.member_id
-            && request.get_ref().founder.as_ref().is_some_and(|founder| founder.name != leader.member.name)
+            && request
+                .get_ref()
+                .founder
+                .as_ref()
+                .is_some_and(|founder| founder.name != leader.member.name)
             && let Ok(response) = self.forward_to_leader(&leader, request.get_ref().clone()).await
         {
             return Ok(response);
@@ -84,7 +88,10 @@ impl ClusterService {
     fn is_of_this_cluster(&self, message: &MeetRequest) -> bool {
         let membership = self.membership();
         let is_caller = |member: &Member| {
-            message.founder.as_ref().is_some_and(|founder| founder.directory_id == member.directory_id)
+            message
+                .founder
+                .as_ref()
+                .is_some_and(|founder| founder.directory_id == member.directory_id)
                 && member.has_peer_url(&message.peer_urls)
         };
         message.cluster_id == self.identity.cluster_id
@@ -124,7 +131,10 @@ impl ClusterService {
 }
 
 fn find_nameless<'a>(membership: &'a Membership, peer_urls: &[String]) -> Option<(&'a NodeId, &'a Member)> {
-    membership.members.iter().find(|(id, member)| member.is_nameless(**id) && member.has_peer_url(peer_urls))
+    membership
+        .members
+        .iter()
+        .find(|(id, member)| member.is_nameless(**id) && member.has_peer_url(peer_urls))
 }
 
 /// Returns whether the member's id is not bound to a directory. For members that predate directory ids, published
@@ -143,5 +153,10 @@ fn assigned_response(member_id: NodeId, stored: &StoredMembership) -> MeetRespon
         client_urls: member.client_urls.clone(),
     };
     let founders = stored.membership.members.values().filter(|_| is_first).map(founder).collect();
-    MeetResponse { place: Place::Yours as i32, member_id, founders, ..Default::default() }
+    MeetResponse {
+        place: Place::Yours as i32,
+        member_id,
+        founders,
+        ..Default::default()
+    }
 }

@@ -64,7 +64,10 @@ impl ClockSkew {
 async fn probe(connector: &PeerConnector, id: NodeId, member: &Member) -> Option<Skew> {
     let mut client = ClusterClient::new(connector.channel(id, member).ok()?);
     let sent_ms = wall_clock_ms();
-    let response = tokio::time::timeout(PROBE_TIMEOUT, client.status(StatusRequest {})).await.ok()?.ok()?;
+    let response = tokio::time::timeout(PROBE_TIMEOUT, client.status(StatusRequest {}))
+        .await
+        .ok()?
+        .ok()?;
     Skew::measure(sent_ms, response.get_ref().wall_time_ms, wall_clock_ms())
 }
 

@@ -122,7 +122,9 @@ impl ClusterService {
         let progress = self.store.hub().current_progress();
         let counters = self.store.counters();
         let store = self.store.clone();
-        let size = kuorum_raft::threads::spawn_blocking(move || store.size_bytes()).await.unwrap_or_default();
+        let size = kuorum_raft::threads::spawn_blocking(move || store.size_bytes())
+            .await
+            .unwrap_or_default();
         let membership = &status.membership.membership;
         let id = self.identity.member_id;
         let mut errors = self.certificates.problems();
@@ -140,7 +142,12 @@ impl ClusterService {
             history: Some(self.history.identity_of(counters.history)),
             member: Some(match membership.members.get(&id) {
                 Some(member) => member_to_wire(id, member, !membership.is_voter(id)),
-                None => v1::Member { id, name: self.identity.name.clone(), learner: true, ..Default::default() },
+                None => v1::Member {
+                    id,
+                    name: self.identity.name.clone(),
+                    learner: true,
+                    ..Default::default()
+                },
             }),
             version: env!("CARGO_PKG_VERSION").to_string(),
             leader_id: status.leader.unwrap_or(0),
@@ -186,7 +193,11 @@ impl ClusterService {
         }
         let id = self.new_id(&request.name);
         let member = Member {
-            name: if request.name.is_empty() { Member::placeholder_name(id) } else { request.name.clone() },
+            name: if request.name.is_empty() {
+                Member::placeholder_name(id)
+            } else {
+                request.name.clone()
+            },
             peer_urls: request.peer_urls.clone(),
             client_urls: request.client_urls.clone(),
             directory_id: NO_DIRECTORY,
@@ -234,7 +245,12 @@ impl ClusterService {
             );
         }
         let new_id = self.new_id(&old.name);
-        let new = Member { client_urls: Vec::new(), directory_id: NO_DIRECTORY, promote: true, ..old };
+        let new = Member {
+            client_urls: Vec::new(),
+            directory_id: NO_DIRECTORY,
+            promote: true,
+            ..old
+        };
         let name = new.name.clone();
         self.node.replace(id, new_id, new).await?;
         tracing::info!(name, "member {id:016x} is replaced by {new_id:016x}, which has not started yet");
@@ -253,7 +269,11 @@ impl ClusterService {
     }
 
     async fn disarm_alarm(&self, request: &v1::AlarmRequest) -> Result<v1::AlarmResponse, Unhandled> {
-        let set = command::SetAlarm { member_id: request.member_id, kind: request.kind.clone(), active: false };
+        let set = command::SetAlarm {
+            member_id: request.member_id,
+            kind: request.kind.clone(),
+            active: false,
+        };
         match propose(&self.node, command::Body::Alarm(set)).await? {
             CommandResult::Alarms(alarms) => Ok(v1::AlarmResponse { alarms }),
             _ => Err(Status::internal("unexpected result for an alarm").into()),
@@ -270,7 +290,11 @@ fn check_peer_urls(urls: &[String]) -> Result<(), Status> {
 }
 
 pub(super) fn members_to_wire(membership: &Membership) -> Vec<v1::Member> {
-    membership.members.iter().map(|(id, member)| member_to_wire(*id, member, !membership.is_voter(*id))).collect()
+    membership
+        .members
+        .iter()
+        .map(|(id, member)| member_to_wire(*id, member, !membership.is_voter(*id)))
+        .collect()
 }
 
 fn member_to_wire(id: NodeId, member: &Member, learner: bool) -> v1::Member {
@@ -290,7 +314,9 @@ fn alarm_response(alarms: impl IntoIterator<Item = Alarm>) -> v1::AlarmResponse 
 
 pub(super) fn forwarded<T>(message: T) -> Request<T> {
     let mut request = Request::new(message);
-    request.metadata_mut().insert(FORWARDED_KEY, tonic::metadata::MetadataValue::from_static("1"));
+    request
+        .metadata_mut()
+        .insert(FORWARDED_KEY, tonic::metadata::MetadataValue::from_static("1"));
     request
 }
 
@@ -336,7 +362,9 @@ impl Cluster for ClusterService {
             status.front_ends = self.front_ends.list_unconfined();
         }
         let restriction = PrefixRestriction::of(&request);
-        status.front_ends.retain(|front_end| restriction.check_key(front_end.prefix.as_bytes()).is_ok());
+        status
+            .front_ends
+            .retain(|front_end| restriction.check_key(front_end.prefix.as_bytes()).is_ok());
         Ok(Response::new(status))
     }
 
@@ -399,7 +427,11 @@ impl Cluster for ClusterService {
             };
             check_peer_urls(&message.peer_urls)?;
             // Operators, and members that predate directory ids, send 0.
-            let directory_id = if message.directory_id == 0 { stored.directory_id } else { message.directory_id };
+            let directory_id = if message.directory_id == 0 {
+                stored.directory_id
+            } else {
+                message.directory_id
+            };
             if stored.has_other_directory(directory_id) {
                 let message = format!("the id of member {:?} belongs to another data directory", stored.name);
                 return Err(Status::failed_precondition(message).into());
@@ -441,7 +473,9 @@ impl Cluster for ClusterService {
         let mut progress = self.store.hub().progress();
         let _ = tokio::time::timeout(HASH_WAIT, progress.wait_for(|p| p.revision >= revision)).await;
         let store = self.store.clone();
-        let hashed = kuorum_raft::threads::spawn_blocking(move || store.hash(revision)).await.map_err(from_join)?;
+        let hashed = kuorum_raft::threads::spawn_blocking(move || store.hash(revision))
+            .await
+            .map_err(from_join)?;
         let (hash, revision, compact_revision) = hashed.map_err(from_mvcc)?;
         let member_id = self.identity.member_id;
         Ok(Response::new(v1::HashKvResponse { member_id, revision, compact_revision, hash }))

@@ -35,7 +35,9 @@ impl ClusterService {
         }
         let previous_level = self.node.feature_level();
         let reports = self.query_members(|_| true).await;
-        let supported = reports.iter().filter_map(|(_, status)| Some(status.as_ref().ok()?.supported_feature_level));
+        let supported = reports
+            .iter()
+            .filter_map(|(_, status)| Some(status.as_ref().ok()?.supported_feature_level));
         let level = supported.fold(SUPPORTED_LEVEL, u64::max);
         if level > previous_level {
             let obstacles: Vec<String> = reports.iter().flat_map(|report| obstacles(report, level)).collect();
@@ -72,11 +74,17 @@ impl ClusterService {
     /// Returns `None` until all founders respond.
     async fn lowest_level_of_founders(&self) -> Option<u64> {
         let reports = self.query_members(|member| member.directory_id != NO_DIRECTORY).await;
-        reports.into_iter().map(|(_, status)| Some(status.ok()?.supported_feature_level)).min().flatten()
+        reports
+            .into_iter()
+            .map(|(_, status)| Some(status.ok()?.supported_feature_level))
+            .min()
+            .flatten()
     }
 
     async fn commit_level(&self, level: u64) -> Result<(), ProposeError> {
-        propose(&self.node, command::Body::FeatureLevel(command::FeatureLevel { level })).await.map(drop)
+        propose(&self.node, command::Body::FeatureLevel(command::FeatureLevel { level }))
+            .await
+            .map(drop)
     }
 
     /// Asks the selected members for their status.
@@ -98,10 +106,14 @@ impl ClusterService {
         }
         let mut client = ClusterClient::new(self.connector.channel(id, member).map_err(|error| error.to_string())?);
         let mut request = Request::new(v1::StatusRequest {});
-        request.metadata_mut().insert(UNCONFINED_ONLY, MetadataValue::from_static("true"));
+        request
+            .metadata_mut()
+            .insert(UNCONFINED_ONLY, MetadataValue::from_static("true"));
         let response = tokio::time::timeout(STATUS_TIMEOUT, client.status(request)).await;
         let response = response.map_err(|_| format!("timed out after {STATUS_TIMEOUT:?}"))?;
-        response.map(tonic::Response::into_inner).map_err(|status| status.message().to_owned())
+        response
+            .map(tonic::Response::into_inner)
+            .map_err(|status| status.message().to_owned())
     }
 
     /// Checks that a member without data supports the cluster's level, before an id is bound to its directory.
@@ -141,6 +153,10 @@ fn obstacles((name, status): &Report, level: u64) -> Vec<String> {
         let release = Release::new(front_end.supported_feature_level, &front_end.version);
         (format!("front-end {:?}, connected to {name},", front_end.name), release)
     });
-    let older = std::iter::once(member).chain(front_ends).filter(|(_, release)| release.level < level);
-    older.map(|(process, release)| format!("{process} runs {release} and must be upgraded first")).collect()
+    let older = std::iter::once(member)
+        .chain(front_ends)
+        .filter(|(_, release)| release.level < level);
+    older
+        .map(|(process, release)| format!("{process} runs {release} and must be upgraded first"))
+        .collect()
 }

@@ -60,7 +60,12 @@ impl FrontEnds {
     }
 
     fn select(&self, is_wanted: impl Fn(&Session) -> bool) -> Vec<FrontEnd> {
-        self.0.lock().values().filter(|session| is_wanted(session)).map(|session| session.front_end.clone()).collect()
+        self.0
+            .lock()
+            .values()
+            .filter(|session| is_wanted(session))
+            .map(|session| session.front_end.clone())
+            .collect()
     }
 }
 

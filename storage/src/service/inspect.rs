@@ -64,7 +64,11 @@ fn send_usage(
     let mut info = PrefixInfo::read(&service.store, prefix)?;
     info.is_recursive = recursive || info.owns_nested;
     let prefixes = info.nested.iter().take(limit).map(Prefix::to_string).collect();
-    let nested = Some(NestedClusters { count: info.nested.len() as u64, prefixes, included: info.is_recursive });
+    let nested = Some(NestedClusters {
+        count: info.nested.len() as u64,
+        prefixes,
+        included: info.is_recursive,
+    });
     let progress = service.store.hub().current_progress();
     let window = service.recent_revisions.oldest_from(progress.compact_revision);
     let (since, window_ms) = window.map_or((u64::MAX, 0), |(revision, age)| (revision, age.as_millis() as u64));
@@ -80,8 +84,13 @@ fn send_usage(
                 || blocking_send(sender, Ok(UsageResponse { scanned_keys, report: None })).is_ok()
         })
     })?;
-    let report =
-        UsageReport { revision: state.revision, window_ms, store_bytes: state.used_bytes(), nested, ..usage.finish() };
+    let report = UsageReport {
+        revision: state.revision,
+        window_ms,
+        store_bytes: state.used_bytes(),
+        nested,
+        ..usage.finish()
+    };
     let _ = blocking_send(sender, Ok(UsageResponse { scanned_keys, report: Some(report) }));
     Ok(())
 }

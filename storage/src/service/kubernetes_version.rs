@@ -26,7 +26,8 @@ impl KubernetesVersion for StoreService {
         let client_id = Bytes::copy_from_slice(&rand::random::<[u8; CLIENT_ID_BYTES]>());
         let (reply, mut replies) = mpsc::unbounded_channel();
         let txn = transaction(request.into_inner())?;
-        self.proposer.submit(Submission::new(client_id, 1, txn, Limits::All, Reply::new(reply, None)));
+        self.proposer
+            .submit(Submission::new(client_id, 1, txn, Limits::All, Reply::new(reply, None)));
         let Some((TxnReply::Result(result), _)) = replies.recv().await else {
             return Err(Status::unavailable("this member is not the leader"));
         };
@@ -49,5 +50,9 @@ fn transaction(request: RaiseKubernetesVersionRequest) -> Result<Txn, Status> {
         op::Op::Delete(prefix.key(ROLLBACK_KEY)),
     ];
     let compares = vec![compare(VERSION_KEY, request.mod_revision), compare(INCOMPLETE_KEY, 0)];
-    Ok(Txn { seq: 1, compares, ops: ops.map(|op| Op { op: Some(op) }).into() })
+    Ok(Txn {
+        seq: 1,
+        compares,
+        ops: ops.map(|op| Op { op: Some(op) }).into(),
+    })
 }

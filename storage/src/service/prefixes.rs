@@ -52,7 +52,9 @@ impl Prefixes for StoreService {
     ) -> Result<Response<PrefixProgress>, Status> {
         self.check_access(&request, &[Role::Operator])?;
         let restored = self.stop.run_until_cancelled(self.restore_cluster(request.into_inner())).await;
-        restored.unwrap_or_else(|| Err(Status::unavailable("this member is shutting down"))).map(Response::new)
+        restored
+            .unwrap_or_else(|| Err(Status::unavailable("this member is shutting down")))
+            .map(Response::new)
     }
 
     async fn remove(&self, request: Request<PrefixRequest>) -> Result<Response<Self::RemoveStream>, Status> {

@@ -8,18 +8,27 @@ use crate::mvcc::Alarm;
 
 /// Describes the problem if a write to the log hangs.
 pub fn stalled_disk(node: &Node) -> Option<String> {
-    node.is_disk_stalled().then(|| "the disk is stalled: an fsync of the raft log hangs".to_owned())
+    node.is_disk_stalled()
+        .then(|| "the disk is stalled: an fsync of the raft log hangs".to_owned())
 }
 
 /// Describes the problem if this member is behind the commit index and makes no progress, or leads a majority that makes none.
 pub fn stalled_replication(node: &Node) -> Option<String> {
     let lag = node.lag();
-    let is_stalled = |id| lag.followers.iter().any(|follower| follower.id == id && follower.error.is_some());
+    let is_stalled = |id| {
+        lag.followers
+            .iter()
+            .any(|follower| follower.id == id && follower.error.is_some())
+    };
     let stored = node.status().borrow().membership.clone();
     if !lag.followers.is_empty() && !stored.membership.is_quorum(|id| !is_stalled(id)) {
         return Some("this leader cannot commit: replication to too many members is stalled".to_owned());
     }
-    let problem = if node.is_leader() { "this leader cannot apply entries" } else { "cannot catch up with the leader" };
+    let problem = if node.is_leader() {
+        "this leader cannot apply entries"
+    } else {
+        "cannot catch up with the leader"
+    };
     lag.error.map(|error| format!("{problem}: {error}"))
 }
 
@@ -27,7 +36,11 @@ pub fn stalled_replication(node: &Node) -> Option<String> {
 pub fn full_disk(node: &Node) -> Option<String> {
     let (free, reserve) = node.disk().bytes();
     (node.disk().get() != DiskSpace::Sufficient).then(|| {
-        let inodes = node.disk().free_inodes().map(|free| format!("; {free} inodes are free")).unwrap_or_default();
+        let inodes = node
+            .disk()
+            .free_inodes()
+            .map(|free| format!("; {free} inodes are free"))
+            .unwrap_or_default();
         format!("the disk is full: {free} bytes are free, the reserve is {reserve}{inodes}")
     })
 }
@@ -48,7 +61,11 @@ pub(super) fn fill_status(node: &Node, status: &mut StatusResponse) {
     let (free, reserve) = node.disk().bytes();
     // `u64::MAX` means that the disk has not been measured yet.
     (status.disk_free_bytes, status.disk_reserve_bytes) = if free == u64::MAX { (0, 0) } else { (free, reserve) };
-    status.errors.extend([stalled_disk(node), stalled_replication(node), full_disk(node)].into_iter().flatten());
+    status.errors.extend(
+        [stalled_disk(node), stalled_replication(node), full_disk(node)]
+            .into_iter()
+            .flatten(),
+    );
     let full = format!("{}:{}", node.id(), Alarm::NO_SPACE);
     if node.disk().get() != DiskSpace::Sufficient && !status.alarms.contains(&full) {
         status.alarms.push(full);

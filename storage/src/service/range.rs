@@ -54,7 +54,10 @@ pub(super) async fn stream<T: Send + 'static>(
 ) -> Result<Responses<T>, Status> {
     let is_confined = restriction.tenant().is_some();
     let reads = restriction.tenant().map_or(&service.reads, |tenant| &tenant.reads).clone();
-    let turn = reads.acquire_owned().await.map_err(|_| Status::unavailable("this member is shutting down"))?;
+    let turn = reads
+        .acquire_owned()
+        .await
+        .map_err(|_| Status::unavailable("this member is shutting down"))?;
     let (sender, receiver) = restriction.channel(CHUNKS_AHEAD);
     kuorum_raft::threads::spawn(async move {
         let last = sender.clone();
@@ -105,8 +108,14 @@ fn read_range(
     if history.conflicts_with(&admitted) {
         return Err(Status::unavailable("a new history began during the read"));
     }
-    let last =
-        RangeResponse { revision, kvs: chunk, count, more: count > limit, bytes: total_bytes, history: Some(history) };
+    let last = RangeResponse {
+        revision,
+        kvs: chunk,
+        count,
+        more: count > limit,
+        bytes: total_bytes,
+        history: Some(history),
+    };
     let _ = blocking_send(sender, Ok(last));
     Ok(())
 }

@@ -61,7 +61,10 @@ pub(super) fn serve(
 }
 
 async fn send(responses: &Sender, response: ResponseKind) -> Result<(), Disconnected> {
-    responses.send(Ok(SessionResponse { response: Some(response) })).await.map_err(|_| Disconnected)
+    responses
+        .send(Ok(SessionResponse { response: Some(response) }))
+        .await
+        .map_err(|_| Disconnected)
 }
 
 async fn run(
@@ -153,7 +156,10 @@ impl Session {
                 format!("revision {position} is in the future (current revision is {})", current_progress.revision);
             return Err(SessionEnd::Failed(Status::unavailable(message)));
         }
-        self.guard.check_store(&self.service, &self.restriction).await.map_err(SessionEnd::Failed)?;
+        self.guard
+            .check_store(&self.service, &self.restriction)
+            .await
+            .map_err(SessionEnd::Failed)?;
         let opened = Opened {
             member_id: self.service.member_id,
             revision: current_progress.revision,

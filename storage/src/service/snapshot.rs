@@ -37,7 +37,10 @@ impl ClusterService {
         }
         let mut snapshot =
             LocalSnapshot::of_member(&self.store, self.log.as_ref(), &self.saves).map_err(from_engine)?;
-        let log = v1::LocalLog { last: Some(snapshot.last_entry.into()), replayed_entries: snapshot.replayed_entries };
+        let log = v1::LocalLog {
+            last: Some(snapshot.last_entry.into()),
+            replayed_entries: snapshot.replayed_entries,
+        };
         tracing::warn!(
             revision = snapshot.revision(),
             "sending this member's own data as a snapshot, without a quorum"

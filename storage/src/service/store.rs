@@ -112,7 +112,11 @@ impl StoreService {
     /// Resolves when a CORRUPT alarm is raised for this member.
     pub(super) async fn corruption_detected(&self) {
         let mut alarms = self.store.alarms();
-        if alarms.wait_for(|alarms| Alarm::is_corrupt(alarms, self.member_id)).await.is_err() {
+        if alarms
+            .wait_for(|alarms| Alarm::is_corrupt(alarms, self.member_id))
+            .await
+            .is_err()
+        {
             // The store is being dropped, which ends everything by itself.
             std::future::pending::<()>().await;
         }
@@ -122,7 +126,9 @@ impl StoreService {
     pub(super) fn leader(&self) -> Leader {
         let status = self.node.status();
         let status = status.borrow();
-        let leader = status.leader.and_then(|id| status.membership.membership.members.get_key_value(&id));
+        let leader = status
+            .leader
+            .and_then(|id| status.membership.membership.members.get_key_value(&id));
         leader.map_or_else(Leader::default, |(id, member)| Leader {
             member_id: *id,
             client_urls: member.client_urls.clone(),
@@ -134,7 +140,11 @@ impl StoreService {
     pub(super) fn members(&self) -> Members {
         let stored = self.node.status().borrow().membership.clone();
         let members = stored.membership.members.values();
-        Members { members: members.map(|member| Addresses { client_urls: member.client_urls.clone() }).collect() }
+        Members {
+            members: members
+                .map(|member| Addresses { client_urls: member.client_urls.clone() })
+                .collect(),
+        }
     }
 }
 

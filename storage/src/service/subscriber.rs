@@ -35,7 +35,12 @@ impl Subscriber {
     /// Creates a subscriber for the events with a revision greater than `after`.
     pub fn new(store: Arc<Store>, prefix: Bytes, after: u64) -> Self {
         let subscription = store.hub().subscribe(prefix);
-        Self { store, subscription, position: after, restriction: PrefixRestriction::default() }
+        Self {
+            store,
+            subscription,
+            position: after,
+            restriction: PrefixRestriction::default(),
+        }
     }
 
     /// Counts the reads from disk against the caller's tenant.
@@ -58,13 +63,20 @@ impl Subscriber {
     /// # Errors
     /// [`mvcc::Error::Compacted`] if the position was compacted.
     pub async fn next(&mut self) -> mvcc::Result<Option<Delivery>> {
-        match self.store.hub().read_after(&self.subscription, self.position, DELIVERY_BYTES_MAX) {
+        match self
+            .store
+            .hub()
+            .read_after(&self.subscription, self.position, DELIVERY_BYTES_MAX)
+        {
             RingRead::Events { up_to, .. } if up_to == self.position => Ok(None),
             RingRead::Events { txns, up_to } => {
                 let txn_ends = txns.iter().map(|txn| txn.revision).collect();
                 // The first position may be inside a transaction.
                 let events = txns.iter().flat_map(|txn| &txn.events).filter(|e| e.revision > self.position);
-                let events = events.filter(|e| e.key.starts_with(&self.subscription.prefix)).cloned().collect();
+                let events = events
+                    .filter(|e| e.key.starts_with(&self.subscription.prefix))
+                    .cloned()
+                    .collect();
                 self.position = up_to;
                 Ok(Some(Delivery { events, txn_ends, up_to }))
             }
@@ -82,7 +94,11 @@ impl Subscriber {
                     })??;
                 self.position = up_to;
                 let txn_ends = txns.iter().map(|txn| txn.revision).collect();
-                Ok(Some(Delivery { events: txns.into_iter().flat_map(|txn| txn.events).collect(), txn_ends, up_to }))
+                Ok(Some(Delivery {
+                    events: txns.into_iter().flat_map(|txn| txn.events).collect(),
+                    txn_ends,
+                    up_to,
+                }))
             }
         }
     }

@@ -38,7 +38,11 @@ impl VersionGuard {
             scanned.map(|_| exists)
         };
         let lookup = restriction.read_on(|tenant| &tenant.lookups, read);
-        if lookup.await.map_err(from_join)?.map_err(from_mvcc)? { Err(refusal()) } else { Ok(()) }
+        if lookup.await.map_err(from_join)?.map_err(from_mvcc)? {
+            Err(refusal())
+        } else {
+            Ok(())
+        }
     }
 
     /// Checks events before they are sent, so that no object of the later version reaches the front-end's cache.

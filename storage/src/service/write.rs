@@ -46,7 +46,13 @@ pub(super) fn serve(
     // The channel closes when the submitter has ended and every transaction has its reply.
     let (replies, decided) = mpsc::unbounded_channel();
     let senders = replies.downgrade();
-    let stream = WriteStream { service, restriction, follower, responses, not_leader: CancellationToken::new() };
+    let stream = WriteStream {
+        service,
+        restriction,
+        follower,
+        responses,
+        not_leader: CancellationToken::new(),
+    };
     kuorum_raft::threads::spawn(async move {
         if let Err(status) = stream.run(requests, replies, decided).await {
             let _ = stream.responses.send(Err(status)).await;

@@ -37,7 +37,13 @@ impl Builder {
     pub fn beside(target: &Path) -> Result<Self> {
         let scratch = Scratch::beside(target)?;
         let engine = RocksEngine::open(&scratch.path().join("database"))?;
-        Ok(Self { batch: Batch::default(), batch_bytes: 0, source: String::new(), engine, scratch })
+        Ok(Self {
+            batch: Batch::default(),
+            batch_bytes: 0,
+            source: String::new(),
+            engine,
+            scratch,
+        })
     }
 
     /// Names where the records come from, if their times to live depend on that. The state's hash does not cover those,
@@ -82,7 +88,11 @@ impl Builder {
         Object { meta, value: Value::Inline(record.value.clone()) }.encode(&mut row);
         self.batch.put(&key::current(&record.key), &row);
         self.batch_bytes += record.key.len() + row.len();
-        if self.batch_bytes >= BATCH_BYTES { self.write_batch() } else { Ok(()) }
+        if self.batch_bytes >= BATCH_BYTES {
+            self.write_batch()
+        } else {
+            Ok(())
+        }
     }
 
     fn write_batch(&mut self) -> Result<()> {

@@ -102,7 +102,9 @@ pub(super) fn records<'a>(
     let mut remaining = Some(ObjectCursor::new(view, &Bounds { start: prefix.to_vec(), end }));
     std::iter::from_fn(move || {
         let record = remaining.take()?.and_then(|mut cursor| {
-            let Some((key, meta, value)) = cursor.current()? else { return Ok(None) };
+            let Some((key, meta, value)) = cursor.current()? else {
+                return Ok(None);
+            };
             let record = meta.record(key, value, time_ms);
             cursor.advance()?;
             remaining = Some(Ok(cursor));

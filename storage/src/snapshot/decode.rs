@@ -105,7 +105,11 @@ impl SnapshotReader<'_> {
     /// Reads a hash of everything before it.
     fn verify_hash(&mut self) -> Result<()> {
         let expected = self.hash.clone().finish().as_ref().to_vec();
-        if self.bytes(expected.len())? == expected { Ok(()) } else { Err(self.corrupt("checksum")) }
+        if self.bytes(expected.len())? == expected {
+            Ok(())
+        } else {
+            Err(self.corrupt("checksum"))
+        }
     }
 
     fn verify_etcd_trailer(&mut self) -> Result<()> {

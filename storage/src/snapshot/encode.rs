@@ -151,7 +151,8 @@ impl Read for SnapshotEncoder {
                 return Ok(length);
             }
             if let Some(Segment::File { crc, .. }) = self.segments.pop_front() {
-                self.segments.push_front(Segment::Bytes(io::Cursor::new(crc.finalize().to_le_bytes().to_vec())));
+                self.segments
+                    .push_front(Segment::Bytes(io::Cursor::new(crc.finalize().to_le_bytes().to_vec())));
             }
         }
     }

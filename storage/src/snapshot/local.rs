@@ -75,7 +75,13 @@ impl LocalSnapshot {
         machine.apply(&entries).map_err(failed)?;
         let is_corrupt = member_id.is_some_and(|id| Alarm::is_corrupt(&store.counters().alarms, id));
         let encoder = SnapshotEncoder::new(&store, scratch.path())?;
-        Ok(Self { encoder, last_entry, replayed_entries: entries.len() as u64, is_corrupt, _scratch: scratch })
+        Ok(Self {
+            encoder,
+            last_entry,
+            replayed_entries: entries.len() as u64,
+            is_corrupt,
+            _scratch: scratch,
+        })
     }
 
     /// The revision of the snapshot.
@@ -117,13 +123,21 @@ impl DirectoryCopy {
         let member_id = directory.identity()?.map(|identity| identity.member_id);
         let snapshot = kuorum_raft::last_snapshot_entry(&data_dir.join("snapshots"));
         let flushed = purged.max(snapshot).map_or(0, |id| id.index);
-        Ok(Self { directory, log: (!skip_log).then(|| log.reader()), purged, flushed, member_id })
+        Ok(Self {
+            directory,
+            log: (!skip_log).then(|| log.reader()),
+            purged,
+            flushed,
+            member_id,
+        })
     }
 
     /// Returns whether the log has every entry after `applied`.
     fn continues(&self, applied: Option<LogId>) -> Result<bool> {
         let Some(log) = &self.log else { return Ok(false) };
-        let Some(id) = applied.filter(|_| applied != self.purged) else { return Ok(applied == self.purged) };
+        let Some(id) = applied.filter(|_| applied != self.purged) else {
+            return Ok(applied == self.purged);
+        };
         let entries = log.read(id.index, id.index + 1, usize::MAX).map_err(log_error)?;
         Ok(entries.first().is_some_and(|entry| entry.id == id))
     }
@@ -217,9 +231,19 @@ mod tests {
     fn entry(term: u64, index: u64) -> LogEntry {
         let ops = vec![kuorum_storage_testing::put(&format!("/key/{index}"), "value")];
         let txn = Some(v1::Txn { seq: 1, ops, ..Default::default() });
-        let txns = vec![command::ClientTxn { client_id: vec![index as u8; 16].into(), txn, ..Default::default() }];
-        let command = v1::Command { body: Some(command::Body::Batch(command::Batch { txns })), ..Default::default() };
-        LogEntry { id: LogId { term, node_id: 1, index }, payload: Payload::Command(command.encode_to_vec().into()) }
+        let txns = vec![command::ClientTxn {
+            client_id: vec![index as u8; 16].into(),
+            txn,
+            ..Default::default()
+        }];
+        let command = v1::Command {
+            body: Some(command::Body::Batch(command::Batch { txns })),
+            ..Default::default()
+        };
+        LogEntry {
+            id: LogId { term, node_id: 1, index },
+            payload: Payload::Command(command.encode_to_vec().into()),
+        }
     }
 
     /// Creates a member with five entries in its log, of which it has applied three.
@@ -275,7 +299,8 @@ mod tests {
     #[test]
     fn only_entries_that_continue_the_state_are_replayed() {
         let mut log = kuorum_raft_testing::MemoryLog::default();
-        log.write(&[LogOp::Append((3..6).map(|index| entry(2, index)).collect())], true).unwrap();
+        log.write(&[LogOp::Append((3..6).map(|index| entry(2, index)).collect())], true)
+            .unwrap();
         let after =
             |term, index| entries_after(log.reader().as_ref(), Some(entry(term, index).id)).map(|all| all.len());
         assert_eq!(after(2, 3).unwrap(), 2);

@@ -71,7 +71,15 @@ pub(super) fn install(
     let directory_of = |name: &str| id_of(&format!("{name}, {origin}"));
     let members = options.initial_cluster.iter().map(|(name, urls)| {
         let directory_id = directory_of(name);
-        (id_of(name), Member { name: name.clone(), peer_urls: urls.clone(), directory_id, ..Member::default() })
+        (
+            id_of(name),
+            Member {
+                name: name.clone(),
+                peer_urls: urls.clone(),
+                directory_id,
+                ..Member::default()
+            },
+        )
     });
     write_state_and_log(&directory, database, members.collect(), info.applied_index.max(1))?;
     directory.set_id(directory_of(&options.name))?;

@@ -12,7 +12,10 @@ pub struct Scratch(PathBuf);
 impl Scratch {
     pub fn create(parent: &Path) -> Result<Self> {
         let path = parent.join(format!(".kuorum-snapshot-{:016x}", rand::random::<u64>()));
-        DirBuilder::new().mode(0o700).create(&path).map_err(Error::io("create", &path))?;
+        DirBuilder::new()
+            .mode(0o700)
+            .create(&path)
+            .map_err(Error::io("create", &path))?;
         Ok(Self(path))
     }
 

@@ -110,7 +110,11 @@ fn diverged_members(hashes: &BTreeMap<NodeId, u64>, members: usize) -> Vec<NodeI
         return Vec::new();
     }
     let majority_hash = counts.iter().find(|(_, count)| **count * 2 > members).map(|(hash, _)| *hash);
-    hashes.iter().filter(|(_, hash)| Some(**hash) != majority_hash).map(|(id, _)| *id).collect()
+    hashes
+        .iter()
+        .filter(|(_, hash)| Some(**hash) != majority_hash)
+        .map(|(id, _)| *id)
+        .collect()
 }
 
 #[cfg(test)]
@@ -129,7 +133,11 @@ mod tests {
             (&[7, 7, 8, 8], 4, &[1, 2, 3, 4], "a tie"),
         ];
         for (hashes, members, expected, case) in cases {
-            let hashes = hashes.iter().enumerate().map(|(index, hash)| (index as u64 + 1, *hash)).collect();
+            let hashes = hashes
+                .iter()
+                .enumerate()
+                .map(|(index, hash)| (index as u64 + 1, *hash))
+                .collect();
             assert_eq!(super::diverged_members(&hashes, members), expected, "{case}");
         }
     }

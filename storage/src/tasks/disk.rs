@@ -39,7 +39,9 @@ const BALLAST: &str = "BALLAST";
 
 /// Returns the reserve to use if `--disk-reserve-bytes` is not set.
 fn default_reserve(space: FsUsage) -> u64 {
-    (space.total / 50).clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX).min(space.total / RESERVE_PART_MAX)
+    (space.total / 50)
+        .clamp(RESERVE_BYTES_MIN, RESERVE_BYTES_MAX)
+        .min(space.total / RESERVE_PART_MAX)
 }
 
 /// Keeps a [`DiskStatus`] up to date.
@@ -124,8 +126,11 @@ impl DiskMonitor {
         let reserve = *self.reserve_bytes.get_or_insert_with(|| default_reserve(space));
         let was_low = self.low;
         // Space freed by deleting the ballast is for finishing pending writes, not for new puts.
-        let released =
-            if self.preallocate && was_low && !self.data_dir.join(BALLAST).exists() { BALLAST_BYTES } else { 0 };
+        let released = if self.preallocate && was_low && !self.data_dir.join(BALLAST).exists() {
+            BALLAST_BYTES
+        } else {
+            0
+        };
         self.low = is_low(space.free.saturating_sub(released), reserve, was_low)
             || (reserve > 0 && lacks_inodes(space, was_low));
         // Preallocation may take a while, and is not attempted in these cases.
@@ -133,8 +138,14 @@ impl DiskMonitor {
             self.report(true, space, reserve);
             self.reclaim_space(space.free);
         }
-        let preallocated = if self.preallocate { self.preallocate(space, reserve, has_failed) } else { Ok(()) };
-        let is_rejected = preallocated.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
+        let preallocated = if self.preallocate {
+            self.preallocate(space, reserve, has_failed)
+        } else {
+            Ok(())
+        };
+        let is_rejected = preallocated
+            .as_ref()
+            .is_err_and(|error| error.kind() == io::ErrorKind::StorageFull);
         self.report(self.low || has_failed || is_rejected, space, reserve);
         preallocated
     }
@@ -144,10 +155,15 @@ impl DiskMonitor {
         let FsUsage { free, free_inodes, .. } = space;
         self.status.set_free_inodes(free_inodes);
         // Without a reserve, the disk is measured only during an alarm.
-        self.status.set(is_alarmed, if is_alarmed || reserve > 0 { free } else { u64::MAX }, reserve);
+        self.status
+            .set(is_alarmed, if is_alarmed || reserve > 0 { free } else { u64::MAX }, reserve);
         match (std::mem::replace(&mut self.is_alarmed, is_alarmed), is_alarmed) {
             (false, true) => {
-                let problem = if self.low { "is below the reserve" } else { "has not sufficed for a write" };
+                let problem = if self.low {
+                    "is below the reserve"
+                } else {
+                    "has not sufficed for a write"
+                };
                 tracing::error!(
                     free,
                     reserve,
@@ -186,7 +202,11 @@ impl DiskMonitor {
         let ballast = self.data_dir.join(BALLAST);
         if self.low || has_failed || space.free < reserve + 2 * BALLAST_BYTES {
             self.ballast_is_due = true;
-            return if has_failed || is_nearly_full(space) { release_ballast(&ballast) } else { Ok(()) };
+            return if has_failed || is_nearly_full(space) {
+                release_ballast(&ballast)
+            } else {
+                Ok(())
+            };
         }
         if self.ballast_is_due && !ballast.exists() {
             create_ballast(&ballast)?;
@@ -250,7 +270,12 @@ mod tests {
     fn default_reserve_scales_with_disk_size() {
         let mib = |mib: u64| mib << 20;
         for (total, reserve) in [(64, 8), (100, 12), (1024, 32), (4096, 81), (1 << 20, 256)] {
-            let space = FsUsage { free: 0, total: mib(total), free_inodes: None, total_inodes: 0 };
+            let space = FsUsage {
+                free: 0,
+                total: mib(total),
+                free_inodes: None,
+                total_inodes: 0,
+            };
             assert_eq!(default_reserve(space) >> 20, reserve, "{total} MiB");
         }
         let here = FsUsage::measure(Path::new("/")).unwrap();

@@ -32,7 +32,11 @@ impl Housekeeping {
                     break;
                 }
                 // Where a command has one revision, a watch that resumed after one deletion would miss the others.
-                let per_command = if self.node.feature_level() >= REVISION_PER_CHANGE_LEVEL { keys.len() } else { 1 };
+                let per_command = if self.node.feature_level() >= REVISION_PER_CHANGE_LEVEL {
+                    keys.len()
+                } else {
+                    1
+                };
                 let commands = keys.chunks(per_command).map(|keys| command::Expire { keys: keys.to_vec() });
                 let proposals = commands.map(|expire| propose_at(&self.node, now_ms, command::Body::Expire(expire)));
                 if try_join_all(proposals).await.is_err() {

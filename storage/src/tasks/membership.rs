@@ -79,7 +79,10 @@ impl Housekeeping {
             }
             let stored = self.node.status().borrow().membership.clone();
             let membership = &stored.membership;
-            let waiting = membership.members.iter().filter(|(id, m)| m.promote && !membership.is_voter(**id));
+            let waiting = membership
+                .members
+                .iter()
+                .filter(|(id, m)| m.promote && !membership.is_voter(**id));
             for (id, member) in waiting {
                 match self.node.promote(*id).await {
                     Ok(()) => {

@@ -55,7 +55,11 @@ impl Housekeeping {
             return Some(problem.to_owned());
         }
         let unreachable: Vec<String> = self.node.unreachable_voters().await.iter().map(ToString::to_string).collect();
-        let remedy = if self.store.counters().history.is_unstarted_restore() { AFTER_RESTORE } else { WITHOUT_QUORUM };
+        let remedy = if self.store.counters().history.is_unstarted_restore() {
+            AFTER_RESTORE
+        } else {
+            WITHOUT_QUORUM
+        };
         (!unreachable.is_empty()).then(|| {
             format!("this member has no leader and cannot reach other voters: {}. {remedy}", unreachable.join("; "))
         })

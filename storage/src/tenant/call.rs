@@ -51,7 +51,12 @@ impl Call {
             _ => take(&tenant, &tenant.calls, 1, "concurrent calls")?,
         };
         let empty = || take_bytes(&tenant, 0).map(Mutex::new);
-        Ok(Self { _slot: slot, request_buffer: empty()?, response_buffers: empty()?, tenant })
+        Ok(Self {
+            _slot: slot,
+            request_buffer: empty()?,
+            response_buffers: empty()?,
+            tenant,
+        })
     }
 
     /// Makes room for responses of `bytes` each.
@@ -85,10 +90,13 @@ fn take_bytes(tenant: &Tenant, bytes: usize) -> Result<OwnedSemaphorePermit, Sta
 }
 
 fn take(tenant: &Tenant, limit: &Arc<Semaphore>, count: usize, name: &str) -> Result<OwnedSemaphorePermit, Status> {
-    limit.clone().try_acquire_many_owned(count.try_into().unwrap_or(u32::MAX)).map_err(|_| {
-        tenant.log_refusal(name);
-        Status::resource_exhausted(format!("the prefix {} has reached its limit of {name}", tenant.prefix))
-    })
+    limit
+        .clone()
+        .try_acquire_many_owned(count.try_into().unwrap_or(u32::MAX))
+        .map_err(|_| {
+            tenant.log_refusal(name);
+            Status::resource_exhausted(format!("the prefix {} has reached its limit of {name}", tenant.prefix))
+        })
 }
 
 pub fn is_write_stream(path: &str) -> bool {
@@ -100,13 +108,22 @@ pub async fn limit_calls(State(tenants): State<Tenants>, mut request: Request, n
     if request.uri().path() == FORWARD && adopt_prefix(&mut request).is_none() {
         return Status::permission_denied("only a member may forward writes, and only with a valid prefix").into_http();
     }
-    let prefix = request.extensions().get::<Identity>().and_then(|identity| identity.prefix.as_ref());
-    let Some(tenant) = prefix.map(|prefix| tenants.get(prefix)) else { return next.run(request).await };
+    let prefix = request
+        .extensions()
+        .get::<Identity>()
+        .and_then(|identity| identity.prefix.as_ref());
+    let Some(tenant) = prefix.map(|prefix| tenants.get(prefix)) else {
+        return next.run(request).await;
+    };
     let call = match Call::start(tenant, request.uri().path()) {
         Ok(call) => Arc::new(call),
         Err(status) => return status.into_http(),
     };
-    let bytes_max = if is_write_stream(request.uri().path()) { WRITE_REQUEST_BYTES_MAX } else { REQUEST_BYTES_MAX };
+    let bytes_max = if is_write_stream(request.uri().path()) {
+        WRITE_REQUEST_BYTES_MAX
+    } else {
+        REQUEST_BYTES_MAX
+    };
     request.extensions_mut().insert(call.clone());
     let request = request.map(|body| limit_requests(body, call.clone(), bytes_max));
     next.run(request).await.map(|body| Body::new(Responses { body, call }))
@@ -185,7 +202,9 @@ impl http_body::Body for Responses {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)?) else { return Poll::Ready(None) };
+        let Some(frame) = ready!(Pin::new(&mut self.body).poll_frame(cx)?) else {
+            return Poll::Ready(None);
+        };
         if let Some(Err(status)) = frame.data_ref().map(|data| self.call.reserve_response(data.len())) {
             self.body = Body::empty();
             let mut trailers = HeaderMap::new();
@@ -225,7 +244,10 @@ mod tests {
         let respond = async || {
             let call = Arc::new(Call::start(tenant.clone(), "/").unwrap());
             let mut body = Responses { body: data.clone().into(), call };
-            std::future::poll_fn(|cx| http_body::Body::poll_frame(Pin::new(&mut body), cx)).await.unwrap().unwrap()
+            std::future::poll_fn(|cx| http_body::Body::poll_frame(Pin::new(&mut body), cx))
+                .await
+                .unwrap()
+                .unwrap()
         };
         let unsent = respond().await;
         assert!(unsent.is_data());

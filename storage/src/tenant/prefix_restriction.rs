@@ -24,7 +24,10 @@ pub struct PrefixRestriction {
 
 impl PrefixRestriction {
     pub fn of<T>(request: &Request<T>) -> Self {
-        let prefix = request.extensions().get::<Identity>().and_then(|identity| identity.prefix.clone());
+        let prefix = request
+            .extensions()
+            .get::<Identity>()
+            .and_then(|identity| identity.prefix.clone());
         Self { prefix, call: request.extensions().get().cloned() }
     }
 
@@ -44,7 +47,9 @@ impl PrefixRestriction {
 
     /// See [`Call::reserve_response`].
     pub fn reserve_response(&self, response: &impl Message) -> Result<(), Status> {
-        self.call.as_ref().map_or(Ok(()), |call| call.reserve_response(response.encoded_len()))
+        self.call
+            .as_ref()
+            .map_or(Ok(()), |call| call.reserve_response(response.encoded_len()))
     }
 
     /// See [`Call::reserve_request`].
@@ -111,8 +116,12 @@ impl PrefixRestriction {
         if txn.written_keys().any(|written| *written == key) {
             return Err(Status::permission_denied(format!("only the store writes the key {}", key.escape_ascii())));
         }
-        if txn.puts().any(|put| Prefix::identified_by(&put.key).is_some_and(|cluster| cluster != *prefix)) {
-            txn.ops.push(Op { op: Some(op::Op::Put(op::Put { key, ..Default::default() })) });
+        if txn
+            .puts()
+            .any(|put| Prefix::identified_by(&put.key).is_some_and(|cluster| cluster != *prefix))
+        {
+            txn.ops
+                .push(Op { op: Some(op::Op::Put(op::Put { key, ..Default::default() })) });
         }
         Ok(())
     }

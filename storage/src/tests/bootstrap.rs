@@ -14,7 +14,11 @@ async fn unstarted(members: usize) -> Cluster {
     for i in 1..=members {
         cluster.configure(&format!("m{i}"));
     }
-    let initial: Vec<_> = cluster.configs.values().map(|c| format!("{}={}", c.name, c.listen_peer_urls[0])).collect();
+    let initial: Vec<_> = cluster
+        .configs
+        .values()
+        .map(|c| format!("{}={}", c.name, c.listen_peer_urls[0]))
+        .collect();
     for config in cluster.configs.values_mut() {
         config.initial_cluster = initial.join(",");
     }
@@ -22,11 +26,21 @@ async fn unstarted(members: usize) -> Cluster {
 }
 
 async fn status(cluster: &Cluster, name: &str) -> Result<v1::StatusResponse, tonic::Status> {
-    cluster.operator(name).status(v1::StatusRequest {}).await.map(tonic::Response::into_inner)
+    cluster
+        .operator(name)
+        .status(v1::StatusRequest {})
+        .await
+        .map(tonic::Response::into_inner)
 }
 
 async fn members(cluster: &Cluster, name: &str) -> Vec<v1::Member> {
-    cluster.operator(name).member_list(v1::MemberListRequest {}).await.unwrap().into_inner().members
+    cluster
+        .operator(name)
+        .member_list(v1::MemberListRequest {})
+        .await
+        .unwrap()
+        .into_inner()
+        .members
 }
 
 /// Empties a member's directory.
@@ -45,7 +59,10 @@ async fn wait_until_voter(cluster: &Cluster, via: &str, name: &str) {
 #[tokio::test(start_paused = true)]
 async fn majority_bootstraps_the_cluster_on_request() {
     let mut cluster = unstarted(3).await;
-    cluster.configs.values_mut().for_each(|config| config.bootstrap_with_majority = true);
+    cluster
+        .configs
+        .values_mut()
+        .for_each(|config| config.bootstrap_with_majority = true);
     cluster.launch("m1").await;
     let has_no_data = async || status(&cluster, "m1").await.is_err_and(|s| s.message().contains("no data yet"));
     until_true("the member reports that it has no data yet", has_no_data).await;
@@ -106,7 +123,11 @@ async fn wiped_member_cannot_elect_a_leader_that_lacks_writes() {
     let listed = members(&cluster, "m1").await;
     assert!(listed.len() == 3 && listed.iter().all(|m| m.id != id), "{listed:?}");
     cluster.assert_same_hash().await;
-    let request = v1::RangeRequest { start: "/acknowledged".into(), linearizable: true, ..Default::default() };
+    let request = v1::RangeRequest {
+        start: "/acknowledged".into(),
+        linearizable: true,
+        ..Default::default()
+    };
     let (_, kvs, ..) = Client::new(cluster.front_end()).range(2, request).await.unwrap();
     assert_eq!(kvs.first().map(|kv| kv.mod_revision), Some(last));
 
@@ -128,10 +149,19 @@ async fn member_id_is_bound_to_one_directory() {
     let reason = cluster.wait_for_exit("m2").await;
     assert!(reason.contains("m1 has no member named \"m2\"") && reason.contains("member add m2"), "{reason}");
 
-    let add = v1::MemberAddRequest { name: "m2".into(), peer_urls, client_urls: vec![], learner: true };
+    let add = v1::MemberAddRequest {
+        name: "m2".into(),
+        peer_urls,
+        client_urls: vec![],
+        learner: true,
+    };
     cluster.operator("m1").member_add(add).await.unwrap();
     let id = members(&cluster, "m1").await.iter().find(|m| m.name == "m2").unwrap().id;
-    let rejected = cluster.operator("m1").member_promote(v1::MemberIdRequest { id }).await.unwrap_err();
+    let rejected = cluster
+        .operator("m1")
+        .member_promote(v1::MemberIdRequest { id })
+        .await
+        .unwrap_err();
     assert!(rejected.message().contains("has not replicated any entries"), "{rejected}");
     cluster.launch("m2").await;
     cluster.assert_same_hash().await;
@@ -168,7 +198,9 @@ async fn restored_directory_cannot_impersonate_lost_member() {
     client.commit(vec![], vec![put("/after", "")]).await.unwrap();
     until_true("the leader reports why replication is stalled", async || {
         let followers = status(&cluster, &leader).await.map(|s| s.followers).unwrap_or_default();
-        followers.iter().any(|f| f.name == lost && f.error.contains("another data directory"))
+        followers
+            .iter()
+            .any(|f| f.name == lost && f.error.contains("another data directory"))
     })
     .await;
     assert_eq!(status(&cluster, &lost).await.unwrap().leader_id, 0);

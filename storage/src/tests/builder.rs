@@ -13,7 +13,14 @@ use crate::snapshot::{self, Builder, Contents, RestoreOptions};
 
 fn record(key: &str, mod_revision: u64, ttl_seconds: u64) -> Record {
     let (key, value) = (key.to_owned().into(), format!("value of {key}").into());
-    Record { key, value, create_revision: 2, mod_revision, version: 3, ttl_seconds }
+    Record {
+        key,
+        value,
+        create_revision: 2,
+        mod_revision,
+        version: 3,
+        ttl_seconds,
+    }
 }
 
 fn build<'a>(target: &Path, records: impl IntoIterator<Item = &'a Record>) -> Builder {
@@ -81,7 +88,12 @@ async fn members_that_are_built_separately_form_a_cluster_whose_keys_expire() {
     }
     cluster.leader().await;
     let client = Client::new(cluster.front_end());
-    let request = v1::RangeRequest { start: "/k/".into(), end: "/k0".into(), linearizable: true, ..Default::default() };
+    let request = v1::RangeRequest {
+        start: "/k/".into(),
+        end: "/k0".into(),
+        linearizable: true,
+        ..Default::default()
+    };
     let read = async || client.range(1, request.clone()).await.unwrap().1;
     let kvs = until_some("a key expires", async || Some(read().await).filter(|kvs| kvs.len() < 3)).await;
     assert_eq!(kvs.iter().map(|kv| (kv.mod_revision, kv.version)).collect::<Vec<_>>(), [(7, 3), (9, 3)]);

@@ -23,20 +23,30 @@ pub(super) fn short_log(config: &mut Config) {
 pub(super) async fn write(client: &Client, prefix: &str, keys: usize) -> u64 {
     let mut last = 0;
     for i in 0..keys {
-        last = client.commit(vec![], vec![put(&format!("/{prefix}/{i}"), vec![i as u8; 500])]).await.unwrap();
+        last = client
+            .commit(vec![], vec![put(&format!("/{prefix}/{i}"), vec![i as u8; 500])])
+            .await
+            .unwrap();
     }
     last
 }
 
 async fn status(cluster: &Cluster, name: &str) -> Option<v1::StatusResponse> {
-    cluster.operator(name).status(v1::StatusRequest {}).await.ok().map(tonic::Response::into_inner)
+    cluster
+        .operator(name)
+        .status(v1::StatusRequest {})
+        .await
+        .ok()
+        .map(tonic::Response::into_inner)
 }
 
 /// Waits until a member has applied the leader's entries and no errors are reported.
 pub(super) async fn caught_up(cluster: &Cluster, name: &str) {
     until_true(&format!("{name} has caught up"), async || {
         let leader = status(cluster, &cluster.leader().await).await;
-        let (Some(leader), Some(member)) = (leader, status(cluster, name).await) else { return false };
+        let (Some(leader), Some(member)) = (leader, status(cluster, name).await) else {
+            return false;
+        };
         let follower = leader.followers.iter().find(|follower| follower.name == name);
         member.applied_index >= leader.applied_index
             && member.errors.is_empty()
@@ -48,7 +58,11 @@ pub(super) async fn caught_up(cluster: &Cluster, name: &str) {
 
 /// The number of the member's database. It is 1 until a snapshot is installed.
 fn state_number(data_dir: &Path) -> u64 {
-    std::fs::read_to_string(data_dir.join("state/CURRENT-STATE")).unwrap().trim().parse().unwrap()
+    std::fs::read_to_string(data_dir.join("state/CURRENT-STATE"))
+        .unwrap()
+        .trim()
+        .parse()
+        .unwrap()
 }
 
 /// Lists the files other than the current database and the newest snapshot.
@@ -56,9 +70,13 @@ fn leftovers(data_dir: &Path) -> Vec<String> {
     let current = state_number(data_dir).to_string();
     let names = |part: &str| {
         let entries = std::fs::read_dir(data_dir.join(part)).unwrap();
-        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect::<Vec<_>>()
+        entries
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+            .collect::<Vec<_>>()
     };
-    let states = names("state").into_iter().filter(|name| *name != current && name != "CURRENT-STATE");
+    let states = names("state")
+        .into_iter()
+        .filter(|name| *name != current && name != "CURRENT-STATE");
     let mut snapshots = names("snapshots");
     snapshots.sort();
     if let Some(newest) = snapshots.iter().position(|name| name.starts_with("snapshot-")) {
@@ -74,8 +92,9 @@ pub(super) async fn outrun_log(cluster: &Cluster, leader: &str, client: &Client)
     let mut built = std::collections::BTreeSet::new();
     until_true("the leader has made three snapshots", async || {
         write(client, "without", 30).await;
-        let names =
-            std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let names = std::fs::read_dir(&directory)
+            .unwrap()
+            .map(|entry| entry.unwrap().file_name().into_string().unwrap());
         built.extend(names.filter(|name| name.starts_with("snapshot-")));
         built.len() > 3
     })
@@ -109,7 +128,11 @@ async fn long_absent_member_catches_up_by_snapshot() {
     wait_for_cleanup(&cluster, &lagging).await;
 
     // The member is a voter, so another member can stop.
-    let other = cluster.names().into_iter().find(|name| *name != leader && *name != lagging).unwrap();
+    let other = cluster
+        .names()
+        .into_iter()
+        .find(|name| *name != leader && *name != lagging)
+        .unwrap();
     cluster.stop(&other).await;
     assert!(write(&client, "after", 10).await > last);
     // The member also recovers after a restart.
@@ -131,7 +154,12 @@ pub(super) async fn join(cluster: &mut Cluster, name: &str, adjust: impl Fn(&mut
     initial.push_str(&format!(",{name}={}", peer_urls[0]));
     config.initial_cluster = initial;
     config.initial_cluster_state = "existing".into();
-    let add = v1::MemberAddRequest { name: name.into(), peer_urls, client_urls: vec![], learner: false };
+    let add = v1::MemberAddRequest {
+        name: name.into(),
+        peer_urls,
+        client_urls: vec![],
+        learner: false,
+    };
     let members = cluster.operator(&existing).member_add(add).await.unwrap().into_inner().members;
     assert_eq!(members.len(), cluster.configs.len(), "the response lists the new member");
     cluster.launch(name).await;
@@ -162,7 +190,12 @@ async fn new_member_joins_restored_cluster() {
     write(&client, "saved", 20).await;
     let kept = tempfile::tempdir().unwrap();
     let file = kept.path().join("snapshot");
-    let mut chunks = cluster.operator("m1").snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
+    let mut chunks = cluster
+        .operator("m1")
+        .snapshot(v1::SnapshotRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
     let mut bytes = Vec::new();
     while let Some(chunk) = chunks.message().await.unwrap() {
         bytes.extend_from_slice(&chunk.data);
@@ -200,7 +233,11 @@ fn is_no_space(outcome: &Outcome) -> bool {
 async fn full_disk_rejects_only_puts_until_space_is_freed() {
     let directory = tempfile::tempdir().unwrap();
     // Disable the disk monitor, so that only this test sets the disk status.
-    let config = Config { data_dir: directory.path().into(), disk_reserve_bytes: Some(0), ..Config::defaults() };
+    let config = Config {
+        data_dir: directory.path().into(),
+        disk_reserve_bytes: Some(0),
+        ..Config::defaults()
+    };
     let store = embedded::with_config(config).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     write(&client, "kept", 5).await;
@@ -209,20 +246,33 @@ async fn full_disk_rejects_only_puts_until_space_is_freed() {
     assert_eq!(store.disk().get(), DiskSpace::Low);
     let rejected = client.write(vec![], vec![put("/refused", "")]).await.unwrap();
     assert!(is_no_space(&rejected), "{rejected:?}");
-    let last = client.commit(vec![], vec![delete("/kept/0")]).await.expect("deletes make space");
-    let request =
-        v1::RangeRequest { start: "/".into(), end: "0".into(), linearizable: true, ..v1::RangeRequest::default() };
+    let last = client
+        .commit(vec![], vec![delete("/kept/0")])
+        .await
+        .expect("deletes make space");
+    let request = v1::RangeRequest {
+        start: "/".into(),
+        end: "0".into(),
+        linearizable: true,
+        ..v1::RangeRequest::default()
+    };
     let (revision, kvs, ..) = client.range(0, request).await.unwrap();
     assert_eq!((revision, kvs.len()), (last, 4));
     let mut operator = v1::cluster_client::ClusterClient::new(store.channel());
-    operator.compact(v1::CompactRequest { revision: last }).await.expect("compaction makes space");
+    operator
+        .compact(v1::CompactRequest { revision: last })
+        .await
+        .expect("compaction makes space");
     let status = operator.status(v1::StatusRequest {}).await.unwrap().into_inner();
     let id = status.member.unwrap().id;
     assert_eq!(status.alarms, [format!("{id}:NOSPACE")]);
     assert!(status.errors[0].contains("the disk is full"), "{:?}", status.errors);
 
     store.disk().set(false, 3000, 2000);
-    client.commit(vec![], vec![put("/taken", "")]).await.expect("no restart, no disarming");
+    client
+        .commit(vec![], vec![put("/taken", "")])
+        .await
+        .expect("no restart, no disarming");
     let status = operator.status(v1::StatusRequest {}).await.unwrap().into_inner();
     assert_eq!((status.alarms.len(), status.errors.len()), (0, 0));
     store.shutdown().await;

@@ -18,7 +18,11 @@ use crate::timing::wall_clock_ms;
 const HOUR: Duration = Duration::from_secs(3600);
 
 async fn exists(client: &Client, key: &str) -> bool {
-    let request = v1::RangeRequest { start: key.to_string().into(), linearizable: true, ..Default::default() };
+    let request = v1::RangeRequest {
+        start: key.to_string().into(),
+        linearizable: true,
+        ..Default::default()
+    };
     !client.range(0, request).await.unwrap().1.is_empty()
 }
 
@@ -40,7 +44,10 @@ async fn a_store_with_a_wrong_time_recovers() {
 
     let store = embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
-    client.commit(vec![], vec![put_with_ttl("/front-end", "", 15), put("/kept", "")]).await.unwrap();
+    client
+        .commit(vec![], vec![put_with_ttl("/front-end", "", 15), put("/kept", "")])
+        .await
+        .unwrap();
     store.member.store.clock().advance(Duration::from_secs(16));
     expires(&client, "/front-end").await;
     assert!(exists(&client, "/kept").await);
@@ -52,7 +59,10 @@ async fn store_time_advances_while_idle_and_pauses_while_stopped() {
     let directory = tempfile::tempdir().unwrap();
     let store = embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
-    client.commit(vec![], vec![put_with_ttl("/hour", "", 3600), put_with_ttl("/two", "", 7200)]).await.unwrap();
+    client
+        .commit(vec![], vec![put_with_ttl("/hour", "", 3600), put_with_ttl("/two", "", 7200)])
+        .await
+        .unwrap();
     let written = store.member.store.counters().time_ms;
     store.member.store.clock().advance(HOUR);
     expires(&client, "/hour").await;
@@ -68,7 +78,10 @@ async fn store_time_advances_while_idle_and_pauses_while_stopped() {
 #[tokio::test(start_paused = true)]
 async fn a_member_tells_its_time_and_lists_a_front_end_with_skew() {
     let cluster = Cluster::start(1).await;
-    let after_revision = Client::new(cluster.front_end()).commit(vec![], vec![put("/a", "")]).await.unwrap();
+    let after_revision = Client::new(cluster.front_end())
+        .commit(vec![], vec![put("/a", "")])
+        .await
+        .unwrap();
     let before_ms = wall_clock_ms();
 
     let open = Open { prefix: "/".into(), after_revision, ..Open::default() };
@@ -77,7 +90,11 @@ async fn a_member_tells_its_time_and_lists_a_front_end_with_skew() {
     let requests =
         [Request::Open(open), Request::Fence(fence)].map(|request| v1::SessionRequest { request: Some(request) });
     let mut client = StoreClient::new(cluster.front_end().remove(0));
-    let mut responses = client.session(stream::iter(requests).chain(stream::pending())).await.unwrap().into_inner();
+    let mut responses = client
+        .session(stream::iter(requests).chain(stream::pending()))
+        .await
+        .unwrap()
+        .into_inner();
     let median_ms = loop {
         match responses.message().await.unwrap().unwrap().response {
             Some(Response::MedianTimeMs(time_ms)) => break time_ms,

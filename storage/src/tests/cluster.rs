@@ -43,12 +43,20 @@ impl Cluster {
         run_workers_as_tasks();
         let root = tempfile::tempdir().unwrap();
         let pki = Pki::new(&root.path().join("pki"));
-        let mut cluster = Self { root, pki, configs: BTreeMap::new(), running: BTreeMap::new() };
+        let mut cluster = Self {
+            root,
+            pki,
+            configs: BTreeMap::new(),
+            running: BTreeMap::new(),
+        };
         for i in 1..=members {
             cluster.configure(&format!("m{i}"));
         }
-        let initial: Vec<_> =
-            cluster.configs.values().map(|c| format!("{}={}", c.name, c.listen_peer_urls[0])).collect();
+        let initial: Vec<_> = cluster
+            .configs
+            .values()
+            .map(|c| format!("{}={}", c.name, c.listen_peer_urls[0]))
+            .collect();
         for config in cluster.configs.values_mut() {
             config.initial_cluster = initial.join(",");
             adjust(config);
@@ -114,11 +122,16 @@ impl Cluster {
     /// Channels of a front-end, in the order of names.
     pub fn front_end(&self) -> Vec<Channel> {
         let url = |config: &Config| config.listen_client_urls[0].clone();
-        self.configs.values().map(|c| self.pki.channel(&url(c), "front-end", "kuorum:front-end")).collect()
+        self.configs
+            .values()
+            .map(|c| self.pki.channel(&url(c), "front-end", "kuorum:front-end"))
+            .collect()
     }
 
     pub fn operator(&self, name: &str) -> ClusterClient<Channel> {
-        self.running.get(name).map_or_else(|| self.new_operator(name), |running| running.operator.clone())
+        self.running
+            .get(name)
+            .map_or_else(|| self.new_operator(name), |running| running.operator.clone())
     }
 
     fn new_operator(&self, name: &str) -> ClusterClient<Channel> {
@@ -144,7 +157,14 @@ impl Cluster {
         }
         let mut lists = Vec::new();
         for name in self.running.keys() {
-            lists.push(self.operator(name).member_list(v1::MemberListRequest {}).await.ok()?.into_inner().members);
+            lists.push(
+                self.operator(name)
+                    .member_list(v1::MemberListRequest {})
+                    .await
+                    .ok()?
+                    .into_inner()
+                    .members,
+            );
         }
         let members = lists.first().filter(|first| lists.iter().all(|list| list == *first))?;
         let leader = members.iter().find(|m| m.id == id && self.running.contains_key(&m.name))?;
@@ -157,7 +177,13 @@ impl Cluster {
     /// All running members have the same hash at the newest revision of the leader.
     pub async fn assert_same_hash(&self) {
         let leader = self.leader().await;
-        let newest = self.operator(&leader).status(v1::StatusRequest {}).await.unwrap().into_inner().revision;
+        let newest = self
+            .operator(&leader)
+            .status(v1::StatusRequest {})
+            .await
+            .unwrap()
+            .into_inner()
+            .revision;
         let mut hashes = BTreeMap::new();
         for name in self.running.keys() {
             let request = v1::HashKvRequest { revision: newest };

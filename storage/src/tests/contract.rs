@@ -22,7 +22,10 @@ use crate::transport::listen::Connection;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn on_memory() {
     let directory = tempfile::tempdir().unwrap();
-    let config = Config { data_dir: directory.path().join("data"), ..Config::defaults() };
+    let config = Config {
+        data_dir: directory.path().join("data"),
+        ..Config::defaults()
+    };
     let open_storage = |_: &crate::engine::data_dir::DataDir| Ok((MemoryLog::default(), in_memory()));
     let member = Member::open_on(&config, None, open_storage).await.unwrap();
     let (connections, waiting) = tokio::sync::mpsc::channel(16);
@@ -44,7 +47,11 @@ async fn on_rocksdb_before_and_after_a_restart() {
     store.shutdown().await;
     let store = Embedded::start(directory.path()).await.unwrap();
     let client = Client::new(vec![store.channel()]);
-    let request = v1::RangeRequest { start: "/restart".into(), linearizable: true, ..Default::default() };
+    let request = v1::RangeRequest {
+        start: "/restart".into(),
+        linearizable: true,
+        ..Default::default()
+    };
     let (revision, kvs, ..) = client.range(0, request).await.unwrap();
     assert_eq!((revision, kvs.len()), (last, 1));
     assert!(client.commit(vec![], vec![put("/restart", "")]).await.unwrap() > last);
@@ -62,13 +69,21 @@ async fn on_three_members() {
     let follower = cluster.names().into_iter().find(|n| *n != leader).unwrap();
     let client = Client::new(cluster.front_end());
     let revision = client.commit(vec![], vec![put("/compact", "")]).await.unwrap();
-    let response = cluster.operator(&follower).compact(v1::CompactRequest { revision }).await.unwrap().into_inner();
+    let response = cluster
+        .operator(&follower)
+        .compact(v1::CompactRequest { revision })
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(response.compact_revision, revision);
     for member in 0..3 {
         client.session(member, "/", revision).await.unwrap().fence().await.unwrap();
     }
     contract::compacted(&client, revision).await.unwrap();
-    let beyond = cluster.operator(&follower).compact(v1::CompactRequest { revision: revision + 1000 }).await;
+    let beyond = cluster
+        .operator(&follower)
+        .compact(v1::CompactRequest { revision: revision + 1000 })
+        .await;
     assert_eq!(beyond.unwrap_err().code(), tonic::Code::OutOfRange);
     cluster.assert_same_hash().await;
     cluster.shutdown().await;
@@ -89,7 +104,10 @@ async fn history_is_compacted_by_time() {
     until_true("the first revision is compacted", async || {
         client.commit(vec![], vec![put("/a", "2")]).await.unwrap();
         let request = v1::RangeRequest { start: "/a".into(), revision, ..Default::default() };
-        client.range(0, request).await.is_err_and(|s| s.code() == tonic::Code::OutOfRange)
+        client
+            .range(0, request)
+            .await
+            .is_err_and(|s| s.code() == tonic::Code::OutOfRange)
     })
     .await;
     session.fence().await.expect("a session that follows is not disturbed");

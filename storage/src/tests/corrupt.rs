@@ -14,7 +14,9 @@ use crate::mvcc::{Alarm, key};
 
 /// Flips a bit of a value on a stopped member. The write goes through RocksDB, so block checksums cannot detect it.
 fn damage(cluster: &Cluster, name: &str, user_key: &str) {
-    let engine = StateLocation::Disk(cluster.configs[name].data_dir.join("state")).open().unwrap();
+    let engine = StateLocation::Disk(cluster.configs[name].data_dir.join("state"))
+        .open()
+        .unwrap();
     let row_key = key::current(user_key.as_bytes());
     let mut row = engine.get(&row_key).unwrap().expect("the key is there");
     *row.last_mut().unwrap() ^= 1;
@@ -40,7 +42,10 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     let leader = cluster.leader().await;
     let client = Client::new(cluster.front_end());
     for i in 0..20 {
-        client.commit(vec![], vec![put(&format!("/corrupt/{i}"), "right")]).await.unwrap();
+        client
+            .commit(vec![], vec![put(&format!("/corrupt/{i}"), "right")])
+            .await
+            .unwrap();
     }
     cluster.assert_same_hash().await;
     assert_eq!(alarms(&cluster, &leader).await, []);
@@ -53,7 +58,13 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     damage(&cluster, bad, "/corrupt/7");
     cluster.launch(bad).await;
     let active = wait_for_alarms(&cluster, &leader).await;
-    let members = cluster.operator(&leader).member_list(v1::MemberListRequest {}).await.unwrap().into_inner().members;
+    let members = cluster
+        .operator(&leader)
+        .member_list(v1::MemberListRequest {})
+        .await
+        .unwrap()
+        .into_inner()
+        .members;
     let id = members.iter().find(|member| member.name == bad).unwrap().id;
     assert_eq!(active, [v1::ActiveAlarm { member_id: id, kind: Alarm::CORRUPT.into() }]);
 
@@ -61,7 +72,12 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     let channels = cluster.front_end();
     let mut corrupt_client = StoreClient::new(channels[position].clone());
     let range = || v1::RangeRequest { start: "/corrupt/7".into(), ..Default::default() };
-    let is_rejected = async || corrupt_client.range(range()).await.is_err_and(|status| status.code() == Code::DataLoss);
+    let is_rejected = async || {
+        corrupt_client
+            .range(range())
+            .await
+            .is_err_and(|status| status.code() == Code::DataLoss)
+    };
     until_true("the alarm reaches the member", is_rejected).await;
     let open = v1::SessionRequest { request: None };
     assert_eq!(corrupt_client.session(tokio_stream::iter([open])).await.unwrap_err().code(), Code::DataLoss);
@@ -75,7 +91,10 @@ async fn corrupt_member_is_detected_and_stops_serving() {
     assert_eq!(status.alarms, [format!("{id}:CORRUPT")]);
 
     // The others go on, also with writes.
-    let healthy: Vec<_> = (0..3).filter(|index| *index != position).map(|index| channels[index].clone()).collect();
+    let healthy: Vec<_> = (0..3)
+        .filter(|index| *index != position)
+        .map(|index| channels[index].clone())
+        .collect();
     let client = Client::new(healthy);
     client.commit(vec![], vec![put("/corrupt/other", "right")]).await.unwrap();
     client.commit(vec![], vec![put("/corrupt/new", "")]).await.unwrap();

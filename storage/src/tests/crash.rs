@@ -83,7 +83,11 @@ async fn truncated_or_corrupt_log_fails_startup() {
             _ => bytes[length - 200] ^= 1,
         }
         std::fs::write(&wal, bytes).unwrap();
-        let error = Embedded::start(&crashed).await.err().expect("a damaged log is rejected").to_string();
+        let error = Embedded::start(&crashed)
+            .await
+            .err()
+            .expect("a damaged log is rejected")
+            .to_string();
         assert!(error.contains("corrupt") || error.contains("orruption"), "{name}: {error}");
         assert!(!error.contains('\n'), "one line: {error}");
     }

@@ -20,7 +20,10 @@ const VALUE_BYTES: usize = 100_000;
 async fn write_values(client: &Client) -> Vec<Vec<u8>> {
     let values: Vec<Vec<u8>> = (0..KEYS).map(|_| (0..VALUE_BYTES).map(|_| rand::random()).collect()).collect();
     for (index, value) in values.iter().enumerate() {
-        client.commit(vec![], vec![put(&format!("/value/{index}"), value.clone())]).await.unwrap();
+        client
+            .commit(vec![], vec![put(&format!("/value/{index}"), value.clone())])
+            .await
+            .unwrap();
     }
     values
 }
@@ -31,7 +34,9 @@ fn replace(path: &Path, from: &[u8], to: &[u8]) {
         replace(&entry.path(), from, to);
     }
     // A running member may have deleted the file since.
-    let Ok(mut file) = fs::OpenOptions::new().read(true).write(true).open(path) else { return };
+    let Ok(mut file) = fs::OpenOptions::new().read(true).write(true).open(path) else {
+        return;
+    };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes).unwrap();
     for offset in memchr::memmem::find_iter(&bytes, from) {
@@ -125,7 +130,11 @@ async fn a_write_stops_the_member() {
 #[tokio::test(start_paused = true)]
 async fn a_read_of_history_stops_the_member() {
     let (mut cluster, _) = damaged_member(true).await;
-    let request = v1::HistoryRequest { after_revision: 1, up_to_revision: 1 + KEYS as u64, ..Default::default() };
+    let request = v1::HistoryRequest {
+        after_revision: 1,
+        up_to_revision: 1 + KEYS as u64,
+        ..Default::default()
+    };
     Client::new(cluster.front_end()).history(0, request).await.unwrap_err();
     assert_stops(&mut cluster, "m1").await;
 }
@@ -148,7 +157,12 @@ async fn a_background_compaction_stops_the_member() {
 #[tokio::test(start_paused = true)]
 async fn damaged_history_is_not_saved_in_a_backup() {
     let (mut cluster, _) = damaged_member(true).await;
-    let mut chunks = cluster.operator("m1").snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
+    let mut chunks = cluster
+        .operator("m1")
+        .snapshot(v1::SnapshotRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
     chunks.message().await.unwrap_err();
     assert_stops(&mut cluster, "m1").await;
 }

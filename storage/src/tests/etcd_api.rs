@@ -32,14 +32,23 @@ async fn start(adjust: impl Fn(&mut Config)) -> Cluster {
     })
     .await;
     cluster.leader().await;
-    let has_level =
-        async || cluster.operator("m1").status(v1::StatusRequest {}).await.unwrap().into_inner().feature_level;
+    let has_level = async || {
+        cluster
+            .operator("m1")
+            .status(v1::StatusRequest {})
+            .await
+            .unwrap()
+            .into_inner()
+            .feature_level
+    };
     until_true("the feature level is committed", async || has_level().await > 1).await;
     cluster
 }
 
 fn channel_as(cluster: &Cluster, name: &str, organization: &str) -> Channel {
-    cluster.pki.channel(&cluster.configs[name].listen_client_urls[0], "client", organization)
+    cluster
+        .pki
+        .channel(&cluster.configs[name].listen_client_urls[0], "client", organization)
 }
 
 fn members_api(cluster: &Cluster, name: &str) -> ClusterClient<Channel> {
@@ -52,8 +61,15 @@ fn maintenance(cluster: &Cluster) -> MaintenanceClient<Channel> {
 
 /// Lists the members as a Go client does, which repeats the call while it is unavailable.
 async fn list(cluster: &Cluster, via: &str) -> Vec<Member> {
-    let call = async || members_api(cluster, via).member_list(MemberListRequest { linearizable: true }).await;
-    until_some("the list of members", async || call().await.ok()).await.into_inner().members
+    let call = async || {
+        members_api(cluster, via)
+            .member_list(MemberListRequest { linearizable: true })
+            .await
+    };
+    until_some("the list of members", async || call().await.ok())
+        .await
+        .into_inner()
+        .members
 }
 
 /// Adds a member by its peer URL, and configures it with `others` as the rest of its `--initial-cluster`.
@@ -65,7 +81,9 @@ async fn add(cluster: &mut Cluster, via: &str, name: &str, others: &str, is_lear
     config.initial_cluster = format!("{first},{others},{name}={}", peer_urls[0]);
     config.initial_cluster_state = "existing".into();
     config.election_timeout = ELECTION_TIMEOUT_MS;
-    let added = members_api(cluster, via).member_add(MemberAddRequest { peer_urls, is_learner }).await;
+    let added = members_api(cluster, via)
+        .member_add(MemberAddRequest { peer_urls, is_learner })
+        .await;
     added.unwrap().into_inner().member.unwrap()
 }
 
@@ -146,7 +164,9 @@ async fn a_nameless_member_is_claimed_only_with_its_url_and_a_free_certified_nam
         };
         let channel = cluster.pki.channel(&config.listen_peer_urls[0], certificate, "kuorum:peer");
         let response = v1::bootstrap_client::BootstrapClient::new(channel).meet(request).await;
-        response.map(|response| response.into_inner().place()).map_err(|status| status.code())
+        response
+            .map(|response| response.into_inner().place())
+            .map_err(|status| status.code())
     };
     assert_eq!(meet("a", "a", 7, &["https://127.0.0.1:1".into()]).await, Err(Code::PermissionDenied));
     assert_eq!(meet("a", "b", 7, &added.peer_urls).await, Err(Code::PermissionDenied));
@@ -178,7 +198,9 @@ async fn members_remove_themselves_down_to_one() {
     let mut removed = MaintenanceClient::new(channel_as(&cluster, "m1", "kuorum:operator"));
     let errors = async || removed.clone().status(Empty {}).await.unwrap().into_inner().errors;
     until_true("it has no leader", async || errors().await.contains(&"etcdserver: no leader".into())).await;
-    let listed = members_api(&cluster, "m1").member_list(MemberListRequest { linearizable: true }).await;
+    let listed = members_api(&cluster, "m1")
+        .member_list(MemberListRequest { linearizable: true })
+        .await;
     assert_error(listed, Code::Unavailable, "no leader");
     let mut request = Request::new(Empty {});
     request.metadata_mut().insert("hasleader", "true".parse().unwrap());
@@ -218,7 +240,11 @@ async fn invalid_requests_get_the_errors_of_etcd() {
         let moved = maintenance.move_leader(MemberIdRequest { id }).await;
         assert_error(moved, Code::FailedPrecondition, "bad leader transferee");
     }
-    let replaced = cluster.operator("m1").member_replace(v1::MemberIdRequest { id }).await.unwrap_err();
+    let replaced = cluster
+        .operator("m1")
+        .member_replace(v1::MemberIdRequest { id })
+        .await
+        .unwrap_err();
     assert!(replaced.message().contains("has never started"), "{replaced}");
 
     let client = Client::new(cluster.front_end());
@@ -226,7 +252,15 @@ async fn invalid_requests_get_the_errors_of_etcd() {
     let before = maintenance.hash(Empty {}).await.unwrap().into_inner().hash;
     let revision = client.commit(vec![], vec![put("/a", "2")]).await.unwrap();
     assert_ne!(maintenance.hash(Empty {}).await.unwrap().into_inner().hash, before);
-    assert_eq!(maintenance.hash_kv(HashKvRequest { revision: old }).await.unwrap().into_inner().hash, before);
+    assert_eq!(
+        maintenance
+            .hash_kv(HashKvRequest { revision: old })
+            .await
+            .unwrap()
+            .into_inner()
+            .hash,
+        before
+    );
     cluster.operator("m1").compact(v1::CompactRequest { revision }).await.unwrap();
     for (revision, text) in [(old, "has been compacted"), (i64::MAX, "is a future revision")] {
         let hashed = maintenance.hash_kv(HashKvRequest { revision }).await;
@@ -242,8 +276,14 @@ async fn roles_apply_and_other_methods_are_explained() {
         let mut grpc = tonic::client::Grpc::new(channel_as(&cluster, "m1", organization));
         grpc.ready().await.unwrap();
         let codec = kuorum_proto::codec::Codec::<RangeRequest, Empty>::default();
-        let request = if path.contains(".KV/") { health_read() } else { RangeRequest::default() };
-        let response = grpc.server_streaming(Request::new(request), format!("/{path}").parse().unwrap(), codec).await;
+        let request = if path.contains(".KV/") {
+            health_read()
+        } else {
+            RangeRequest::default()
+        };
+        let response = grpc
+            .server_streaming(Request::new(request), format!("/{path}").parse().unwrap(), codec)
+            .await;
         response.err().unwrap_or(Status::ok(""))
     };
     let anyone = ["front-end", "peer", "operator"];
@@ -255,7 +295,10 @@ async fn roles_apply_and_other_methods_are_explained() {
         (&members, &["Maintenance/Alarm", "Maintenance/Hash", "Maintenance/HashKV", "Maintenance/MoveLeader"]),
         (&operators, &["Maintenance/Snapshot", "Maintenance/Defragment"]),
     ];
-    for (allowed, method) in methods.iter().flat_map(|(roles, methods)| methods.iter().map(move |m| (roles, m))) {
+    for (allowed, method) in methods
+        .iter()
+        .flat_map(|(roles, methods)| methods.iter().map(move |m| (roles, m)))
+    {
         for role in ["front-end", "peer", "operator", "other"] {
             let status = call(&format!("kuorum:{role}"), &format!("etcdserverpb.{method}")).await;
             assert_eq!(status.code() != Code::PermissionDenied, allowed.contains(&role), "{role} {method}: {status}");
@@ -297,7 +340,12 @@ async fn an_alarm_is_listed_and_disarmed() {
 
     let alarms = async |action: Action, kind: AlarmType| {
         let request = AlarmRequest { action: action.into(), member_id, alarm: kind.into() };
-        let alarms = maintenance(&cluster).alarm(request).await.map_err(|status| status.code())?.into_inner().alarms;
+        let alarms = maintenance(&cluster)
+            .alarm(request)
+            .await
+            .map_err(|status| status.code())?
+            .into_inner()
+            .alarms;
         Ok(alarms.iter().map(|alarm| (alarm.member_id, alarm.alarm())).collect::<Vec<_>>())
     };
     let no_space = Ok(vec![(member_id, AlarmType::Nospace)]);
@@ -312,7 +360,11 @@ async fn an_alarm_is_listed_and_disarmed() {
 
 /// Returns the bytes of the database's tables below `directory`, including those of Raft snapshots.
 fn table_bytes(directory: &std::path::Path) -> u64 {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    let entries = std::fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|entry| entry.path());
     let bytes = |path: std::path::PathBuf| match path.extension().is_some_and(|extension| extension == "sst") {
         true => path.metadata().map_or(0, |metadata| metadata.len()),
         false => table_bytes(&path),
@@ -346,7 +398,10 @@ async fn a_snapshot_has_the_trailer_of_etcd() {
     let cluster = start(|_| {}).await;
     let mut value = vec![0; 700_000];
     rand::fill(&mut value[..]);
-    let revision = Client::new(cluster.front_end()).commit(vec![], vec![put("/a", value)]).await.unwrap();
+    let revision = Client::new(cluster.front_end())
+        .commit(vec![], vec![put("/a", value)])
+        .await
+        .unwrap();
     let mut stream = maintenance(&cluster).snapshot(Empty {}).await.unwrap().into_inner();
     let mut bytes = Vec::new();
     let mut announced = Vec::new();

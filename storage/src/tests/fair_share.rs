@@ -17,7 +17,10 @@ use crate::consensus::{Limits, Proposer, Quota, Reply, Submission, TxnReply, cos
 async fn a_write_passes_the_backlog_of_another_tenant() {
     let directory = tempfile::tempdir().unwrap();
     let store = embedded::start(directory.path()).await.unwrap();
-    Client::new(vec![store.channel()]).commit(vec![], vec![put("/has-leader", "")]).await.unwrap();
+    Client::new(vec![store.channel()])
+        .commit(vec![], vec![put("/has-leader", "")])
+        .await
+        .unwrap();
     let node = store.member.node.clone();
     let state = store.member.store.clone();
     let quota = Arc::new(Quota::new(node.clone(), state.clone(), &Config::defaults()));
@@ -25,7 +28,11 @@ async fn a_write_passes_the_backlog_of_another_tenant() {
     let mut seq = 0;
     let mut submit = |flow: &'static str, bytes| {
         seq += 1;
-        let txn = Txn { seq, compares: vec![], ops: vec![put(&format!("{flow}{seq}"), vec![0; bytes])] };
+        let txn = Txn {
+            seq,
+            compares: vec![],
+            ops: vec![put(&format!("{flow}{seq}"), vec![0; bytes])],
+        };
         let (replies, reply) = mpsc::unbounded_channel();
         let client_id = Bytes::from(vec![seq as u8; 16]);
         let cost = cost(&txn);

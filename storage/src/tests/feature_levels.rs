@@ -44,7 +44,11 @@ fn with_unknown_field(message: &impl Message) -> Vec<u8> {
 }
 
 fn txn(seq: u64) -> v1::Txn {
-    v1::Txn { seq, ops: vec![put(&format!("/{seq}"), "value")], ..Default::default() }
+    v1::Txn {
+        seq,
+        ops: vec![put(&format!("/{seq}"), "value")],
+        ..Default::default()
+    }
 }
 
 /// Returns transactions with an unknown field at each depth, and one with an unknown operation.
@@ -69,7 +73,10 @@ fn raise_to(level: u64) -> command::Body {
 }
 
 fn entry(index: u64, command: Vec<u8>) -> LogEntry {
-    LogEntry { id: LogId { term: 1, node_id: 1, index }, payload: Payload::Command(command.into()) }
+    LogEntry {
+        id: LogId { term: 1, node_id: 1, index },
+        payload: Payload::Command(command.into()),
+    }
 }
 
 fn encode(body: command::Body) -> Vec<u8> {
@@ -88,7 +95,12 @@ fn open_machine(directory: &DataDir) -> crate::engine::Result<Machine> {
 
 /// Polls a member's status until `condition` holds.
 async fn wait_for_status(mut member: ClusterClient<Channel>, condition: impl Fn(&v1::StatusResponse) -> bool) {
-    let is_reached = async || member.status(v1::StatusRequest {}).await.is_ok_and(|status| condition(status.get_ref()));
+    let is_reached = async || {
+        member
+            .status(v1::StatusRequest {})
+            .await
+            .is_ok_and(|status| condition(status.get_ref()))
+    };
     until_true("the status", is_reached).await;
 }
 
@@ -126,7 +138,11 @@ fn snapshot_raises_the_format_or_is_refused() {
         directory
     };
     let directory = DataDir::open(&root.path().join("data")).unwrap();
-    let error = open_machine(&directory).unwrap().install(&snapshot_at(99)).unwrap_err().to_string();
+    let error = open_machine(&directory)
+        .unwrap()
+        .install(&snapshot_at(99))
+        .unwrap_err()
+        .to_string();
     assert!(error.starts_with("the leader's snapshot is at feature level 99, which kuorum"), "{error}");
     let mut machine = open_machine(&directory).unwrap();
     assert_eq!((machine.feature_level(), format(directory.root()).as_str()), (1, "kuorum-storage 2\n"));
@@ -135,7 +151,10 @@ fn snapshot_raises_the_format_or_is_refused() {
 
     drop(machine);
     std::fs::write(directory.root().join("FORMAT"), "kuorum-storage 2\n").unwrap();
-    let error = open_machine(&directory).err().expect("only release 0.1 leaves this behind").to_string();
+    let error = open_machine(&directory)
+        .err()
+        .expect("only release 0.1 leaves this behind")
+        .to_string();
     assert!(error.contains("an older release has applied entries of feature level 2"), "{error}");
 }
 
@@ -146,10 +165,14 @@ fn level_is_not_applied_unless_the_format_was_written() {
     let mut machine = open_machine(&directory).unwrap();
     // A directory cannot be replaced with a file.
     let [path, aside] = ["FORMAT", "aside"].map(|name| root.path().join(name));
-    std::fs::rename(&path, &aside).and_then(|()| std::fs::create_dir(&path)).unwrap();
+    std::fs::rename(&path, &aside)
+        .and_then(|()| std::fs::create_dir(&path))
+        .unwrap();
     machine.apply(&[entry(1, encode(raise_to(2)))]).unwrap_err();
     drop(machine);
-    std::fs::remove_dir(&path).and_then(|()| std::fs::rename(&aside, &path)).unwrap();
+    std::fs::remove_dir(&path)
+        .and_then(|()| std::fs::rename(&aside, &path))
+        .unwrap();
     assert_eq!(open_machine(&directory).unwrap().feature_level(), 1);
 }
 
@@ -157,7 +180,10 @@ fn level_is_not_applied_unless_the_format_was_written() {
 async fn member_stops_at_an_unknown_entry_at_every_start() {
     let root = tempfile::tempdir().unwrap();
     let store = embedded::start(root.path()).await.unwrap();
-    Client::new(vec![store.channel()]).commit(vec![], vec![put("/before", "")]).await.unwrap();
+    Client::new(vec![store.channel()])
+        .commit(vec![], vec![put("/before", "")])
+        .await
+        .unwrap();
     let proposal = store.member.node.propose(field(UNKNOWN_TAG, b"new").into()).await.unwrap();
     let mut reasons = vec![store.fatal().await];
     drop(proposal);
@@ -183,7 +209,10 @@ async fn member_stops_at_an_unknown_entry_at_every_start() {
 async fn membership_with_an_unknown_field_is_not_appended() {
     let cluster = Cluster::start(1).await;
     let config = &cluster.configs[&cluster.leader().await];
-    let id = v1::LogEntry { id: Some(v1::LogId { index: 7, ..Default::default() }), payload: None };
+    let id = v1::LogEntry {
+        id: Some(v1::LogId { index: 7, ..Default::default() }),
+        payload: None,
+    };
     let entry = [id.encode_to_vec(), field(4, &with_unknown_field(&v1::Membership::default()))].concat();
     let mut request =
         tonic::Request::new(tokio_stream::once(NewerRequest { parts: vec![entry], ..Default::default() }));
@@ -196,7 +225,10 @@ async fn membership_with_an_unknown_field_is_not_appended() {
     let mut grpc = tonic::client::Grpc::new(cluster.pki.channel(&config.listen_peer_urls[0], "m2", "kuorum:peer"));
     grpc.ready().await.unwrap();
     let codec = Codec::<NewerRequest, v1::AppendResponse>::default();
-    let mut responses = grpc.streaming(request, "/kuorum.v1.Raft/Append".parse().unwrap(), codec).await.unwrap();
+    let mut responses = grpc
+        .streaming(request, "/kuorum.v1.Raft/Append".parse().unwrap(), codec)
+        .await
+        .unwrap();
     let refused = responses.get_mut().message().await.unwrap_err();
     assert_eq!(refused.message(), "log entry 7 holds an unknown field: upgrade the member");
     cluster.shutdown().await;
@@ -224,7 +256,10 @@ async fn transactions_with_unknown_parts_are_rejected() {
     let mut grpc = tonic::client::Grpc::new(store.channel());
     grpc.ready().await.unwrap();
     let codec = Codec::<NewerRequest, v1::WriteResponse>::default();
-    let mut responses = grpc.streaming(request, "/kuorum.v1.Store/Write".parse().unwrap(), codec).await.unwrap();
+    let mut responses = grpc
+        .streaming(request, "/kuorum.v1.Store/Write".parse().unwrap(), codec)
+        .await
+        .unwrap();
     let mut results = Vec::new();
     while let Some(response) = responses.get_mut().message().await.unwrap() {
         results.extend(response.results);
@@ -233,7 +268,9 @@ async fn transactions_with_unknown_parts_are_rejected() {
     assert_eq!(results.pop().unwrap().outcome, Some(Outcome::Committed(revision + 1)), "the known one is applied");
     assert_eq!(results.iter().map(|result| result.seq).collect::<Vec<_>>(), [11, 12, 13, 14]);
     for result in results {
-        let Some(Outcome::Rejected(rejected)) = &result.outcome else { panic!("{result:?}") };
+        let Some(Outcome::Rejected(rejected)) = &result.outcome else {
+            panic!("{result:?}")
+        };
         assert!(rejected.message.starts_with("unknown operation or field"), "{rejected:?}");
     }
     assert_eq!(client.commit(vec![], vec![put("/after", "")]).await.unwrap(), revision + 2);
@@ -250,7 +287,10 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     let after_revision = client.commit(vec![], vec![put("/new", "")]).await.unwrap();
     let refused = propose(&store.member.node, raise_to(SUPPORTED_LEVEL + 1)).await;
     assert!(matches!(refused, Err(ProposeError::FeatureLevel(_))), "{refused:?}");
-    let nameless = v1::MemberAddRequest { peer_urls: vec!["http://127.0.0.1:1".into()], ..Default::default() };
+    let nameless = v1::MemberAddRequest {
+        peer_urls: vec!["http://127.0.0.1:1".into()],
+        ..Default::default()
+    };
     let refused = operator.member_add(nameless).await.unwrap_err();
     assert!(refused.message().contains("needs feature level 2"), "{refused}");
 
@@ -274,7 +314,11 @@ async fn existing_cluster_is_raised_on_request_once_older_front_ends_are_gone() 
     drop(older);
     wait_for_status(operator.clone(), |status| status.front_ends.len() == 1).await;
     for previous_level in [1, 3] {
-        let raised = operator.raise_feature_level(v1::RaiseFeatureLevelRequest {}).await.unwrap().into_inner();
+        let raised = operator
+            .raise_feature_level(v1::RaiseFeatureLevelRequest {})
+            .await
+            .unwrap()
+            .into_inner();
         assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level, level: 3 });
     }
     assert_eq!((levels.next().await, format(&data).as_str()), (Some(3), "kuorum-storage 4\n"));
@@ -301,9 +345,15 @@ async fn confined_front_end_does_not_block_a_raise() {
     let listed = operator.status(v1::StatusRequest {}).await.unwrap().into_inner().front_ends;
     assert_eq!(Vec::from_iter(listed.iter().map(|front_end| front_end.supported_feature_level)), [1]);
     let mut as_leader = tonic::Request::new(v1::StatusRequest {});
-    as_leader.metadata_mut().insert("kuorum-unconfined-only", "true".parse().unwrap());
+    as_leader
+        .metadata_mut()
+        .insert("kuorum-unconfined-only", "true".parse().unwrap());
     assert_eq!(operator.status(as_leader).await.unwrap().into_inner().front_ends, []);
-    let raised = operator.raise_feature_level(v1::RaiseFeatureLevelRequest {}).await.unwrap().into_inner();
+    let raised = operator
+        .raise_feature_level(v1::RaiseFeatureLevelRequest {})
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(raised, v1::RaiseFeatureLevelResponse { previous_level: 1, level: 3 });
     session.fence().await.unwrap();
     cluster.shutdown().await;

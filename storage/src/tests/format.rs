@@ -37,12 +37,26 @@ fn value(i: usize, version: u64) -> Vec<u8> {
 
 /// Returns a transaction whose outcome is recorded in the client table.
 fn recorded_txn() -> WriteRequest {
-    let txn = v1::Txn { seq: 7, compares: vec![], ops: vec![put("/remembered", "once")] };
-    WriteRequest { client_id: Bytes::from_static(CLIENT_ID), acked_below: 0, txns: vec![txn], position: None }
+    let txn = v1::Txn {
+        seq: 7,
+        compares: vec![],
+        ops: vec![put("/remembered", "once")],
+    };
+    WriteRequest {
+        client_id: Bytes::from_static(CLIENT_ID),
+        acked_below: 0,
+        txns: vec![txn],
+        position: None,
+    }
 }
 
 async fn send_recorded_txn(client: &Client) -> Option<Outcome> {
-    let mut responses = client.member(0).write(tokio_stream::once(recorded_txn())).await.unwrap().into_inner();
+    let mut responses = client
+        .member(0)
+        .write(tokio_stream::once(recorded_txn()))
+        .await
+        .unwrap()
+        .into_inner();
     responses.message().await.unwrap().unwrap().results.pop()?.outcome
 }
 
@@ -63,7 +77,11 @@ async fn fill(client: &Client, cluster: &mut ClusterClient<Channel>) {
 
 fn run(command: &str, arguments: &[&Path]) {
     let mut words = command.split(' ');
-    let status = Command::new(words.next().unwrap()).args(words).args(arguments).status().unwrap();
+    let status = Command::new(words.next().unwrap())
+        .args(words)
+        .args(arguments)
+        .status()
+        .unwrap();
     assert!(status.success(), "{command}");
 }
 
@@ -76,7 +94,12 @@ async fn write_an_archive() {
     std::fs::create_dir(&kept).unwrap();
     let (store, client, mut cluster) = open(live.clone()).await;
     fill(&client, &mut cluster).await;
-    let hash = cluster.hash_kv(v1::HashKvRequest { revision: LAST }).await.unwrap().into_inner().hash;
+    let hash = cluster
+        .hash_kv(v1::HashKvRequest { revision: LAST })
+        .await
+        .unwrap()
+        .into_inner()
+        .hash;
     let mut chunks = cluster.snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
     let file = root.path().join("snapshot");
     let mut bytes = Vec::new();
@@ -116,7 +139,11 @@ pub(super) fn unpack(format: u32, into: &Path) -> PathBuf {
 
 async fn open(directory: PathBuf) -> (Embedded, Client, ClusterClient<Channel>) {
     // Snapshot often enough that the directory contains one.
-    let config = Config { data_dir: directory, snapshot_count: 100, ..Config::defaults() };
+    let config = Config {
+        data_dir: directory,
+        snapshot_count: 100,
+        ..Config::defaults()
+    };
     let store = Embedded::with_config(config).await.unwrap();
     let client = Client::new(vec![store.channel()]);
     let cluster = ClusterClient::new(store.channel());
@@ -135,9 +162,13 @@ async fn check_keys(client: &Client, revision: u64) {
     let (_, actual, ..) = client.range(0, request).await.unwrap();
     let changed = revision == 0 || revision >= LAST;
     let expected = (0..KEYS).filter(|i| !changed || i % 3 != 1);
-    let expected: Vec<_> = expected.map(|i| (key(i), value(i, if changed && i % 3 == 0 { 2 } else { 1 }))).collect();
-    let actual: Vec<_> =
-        actual.into_iter().map(|kv| (String::from_utf8(kv.key.to_vec()).unwrap(), kv.value.to_vec())).collect();
+    let expected: Vec<_> = expected
+        .map(|i| (key(i), value(i, if changed && i % 3 == 0 { 2 } else { 1 })))
+        .collect();
+    let actual: Vec<_> = actual
+        .into_iter()
+        .map(|kv| (String::from_utf8(kv.key.to_vec()).unwrap(), kv.value.to_vec()))
+        .collect();
     assert_eq!(actual, expected);
 }
 
@@ -152,7 +183,11 @@ async fn format_2_directory_opens_intact() {
         let (store, client, mut cluster) = open(data.clone()).await;
         check_keys(&client, 0).await;
         check_keys(&client, COMPACTED).await;
-        let hash = cluster.hash_kv(v1::HashKvRequest { revision: LAST }).await.unwrap().into_inner();
+        let hash = cluster
+            .hash_kv(v1::HashKvRequest { revision: LAST })
+            .await
+            .unwrap()
+            .into_inner();
         assert_eq!((hash.hash, hash.compact_revision), (original_hash, COMPACTED));
         let request = v1::HistoryRequest {
             prefix: "/".into(),

@@ -25,12 +25,20 @@ async fn start() -> (Cluster, [String; 3]) {
 }
 
 fn client(cluster: &Cluster, member: &str, organization: &str) -> Client {
-    Client::new(vec![cluster.pki.channel(&cluster.configs[member].listen_client_urls[0], "client", organization)])
+    Client::new(vec![
+        cluster
+            .pki
+            .channel(&cluster.configs[member].listen_client_urls[0], "client", organization),
+    ])
 }
 
 fn create(client: &Client, key: &str) -> WriteRequest {
     let ops: Vec<Op> = vec![put(key, "compressible ".repeat(1000))];
-    WriteRequest { client_id: client.id(), txns: vec![client.txn(vec![compare(key, 0)], ops)], ..Default::default() }
+    WriteRequest {
+        client_id: client.id(),
+        txns: vec![client.txn(vec![compare(key, 0)], ops)],
+        ..Default::default()
+    }
 }
 
 /// Opens a stream that stays open after `request`.
@@ -88,12 +96,21 @@ async fn only_members_may_forward_and_only_to_the_leader() {
     let cluster_id = kuorum_raft::cluster_id(&cluster.configs[&leader].initial_cluster_token);
     let write = ForwardedWrite::new(&create(&client(&cluster, &leader, TRUSTED), "/key"));
     let forward = async |to: &str, (name, organization): (&str, &str), from: &str, cluster_header: u64| {
-        let channel = cluster.pki.channel(&cluster.configs[to].listen_peer_urls[0], name, organization);
+        let channel = cluster
+            .pki
+            .channel(&cluster.configs[to].listen_peer_urls[0], name, organization);
         let mut request = Request::new(stream::iter([write.clone()]));
         request.metadata_mut().insert(header::CLUSTER, cluster_header.into());
-        request.metadata_mut().insert(header::FROM, kuorum_raft::member_id(cluster_id, from, 0).into());
+        request
+            .metadata_mut()
+            .insert(header::FROM, kuorum_raft::member_id(cluster_id, from, 0).into());
         request.metadata_mut().insert(FORWARD_KEY, 1.into());
-        ForwardingClient::new(channel).forward(request).await?.into_inner().message().await
+        ForwardingClient::new(channel)
+            .forward(request)
+            .await?
+            .into_inner()
+            .message()
+            .await
     };
     let peer = (follower.as_str(), "kuorum:peer");
     for (certificate, from, cluster_header) in [
@@ -106,8 +123,23 @@ async fn only_members_may_forward_and_only_to_the_leader() {
         let denied = forward(&leader, certificate, from, cluster_header).await.unwrap_err();
         assert_eq!(denied.code(), Code::PermissionDenied, "{certificate:?} as {from}");
     }
-    assert!(forward(&other, peer, &follower, cluster_id).await.unwrap().unwrap().not_leader.is_some());
-    assert_eq!(forward(&leader, peer, &follower, cluster_id).await.unwrap().unwrap().results.len(), 1);
+    assert!(
+        forward(&other, peer, &follower, cluster_id)
+            .await
+            .unwrap()
+            .unwrap()
+            .not_leader
+            .is_some()
+    );
+    assert_eq!(
+        forward(&leader, peer, &follower, cluster_id)
+            .await
+            .unwrap()
+            .unwrap()
+            .results
+            .len(),
+        1
+    );
 }
 
 #[tokio::test(start_paused = true)]

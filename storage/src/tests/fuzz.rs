@@ -171,15 +171,32 @@ fn client_methods() -> Vec<(&'static str, Vec<u8>)> {
     let open = v1::SessionRequest {
         request: Some(Request::Open(Open { prefix: "/".into(), after_revision: 1, ..Open::default() })),
     };
-    let fence = v1::SessionRequest { request: Some(Request::Fence(Fence { id: 7, ..Fence::default() })) };
+    let fence = v1::SessionRequest {
+        request: Some(Request::Fence(Fence { id: 7, ..Fence::default() })),
+    };
     let txn = v1::Txn {
         seq: 1,
         compares: vec![v1::Compare { key: "/fuzz/a".into(), mod_revision: 0 }],
         ops: vec![put("/fuzz/a", "value"), v1::Op { op: Some(v1::op::Op::Delete("/fuzz/b".into())) }],
     };
-    let write = v1::WriteRequest { client_id: vec![7; 16].into(), acked_below: 1, txns: vec![txn], position: None };
-    let range = v1::RangeRequest { start: "/".into(), end: "0".into(), limit: 3, ..Default::default() };
-    let history = v1::HistoryRequest { prefix: "/".into(), after_revision: 1, up_to_revision: 3, ..Default::default() };
+    let write = v1::WriteRequest {
+        client_id: vec![7; 16].into(),
+        acked_below: 1,
+        txns: vec![txn],
+        position: None,
+    };
+    let range = v1::RangeRequest {
+        start: "/".into(),
+        end: "0".into(),
+        limit: 3,
+        ..Default::default()
+    };
+    let history = v1::HistoryRequest {
+        prefix: "/".into(),
+        after_revision: 1,
+        up_to_revision: 3,
+        ..Default::default()
+    };
     let add = v1::MemberAddRequest {
         name: "ghost".into(),
         peer_urls: vec!["https://127.0.0.1:1".into()],
@@ -214,7 +231,12 @@ fn peer_methods(from: u64) -> Vec<(&'static str, Vec<u8>)> {
     let vote = || Some(v1::VoteState { term: 0, node_id: from, committed: false });
     let log_id = || Some(v1::LogId { term: 0, node_id: from, index: 1 });
     let entry = v1::LogEntry { id: log_id(), ..Default::default() };
-    let append = v1::AppendRequest { vote: vote(), prev: log_id(), entries: vec![entry], ..Default::default() };
+    let append = v1::AppendRequest {
+        vote: vote(),
+        prev: log_id(),
+        entries: vec![entry],
+        ..Default::default()
+    };
     let vote_request = v1::VoteRequest { vote: vote(), ..Default::default() };
     vec![
         ("/kuorum.v1.Raft/Append", message(append)),
@@ -242,7 +264,10 @@ struct Fixture {
 impl Fixture {
     async fn start() -> Self {
         let directory = tempfile::tempdir().unwrap();
-        let config = Config { data_dir: directory.path().join("data"), ..Config::defaults() };
+        let config = Config {
+            data_dir: directory.path().join("data"),
+            ..Config::defaults()
+        };
         let member = Member::open(&config, None).await.unwrap();
         let serve = |router: tonic::transport::server::Router| {
             let (connections, waiting) = tokio::sync::mpsc::channel(16);
@@ -252,14 +277,24 @@ impl Fixture {
         };
         let connector = serve(member.client_router());
         let peers = serve(member.peer_router()).channel();
-        Self { channel: connector.channel(), peers, connector, member, _directory: directory }
+        Self {
+            channel: connector.channel(),
+            peers,
+            connector,
+            member,
+            _directory: directory,
+        }
     }
 
     /// Asserts that the member still serves writes and reads.
     async fn assert_serving(&self) {
         let client = Client::new(vec![self.channel.clone()]);
         let written = client.commit(vec![], vec![put("/alive", "")]).await.unwrap();
-        let request = v1::RangeRequest { start: "/alive".into(), linearizable: true, ..Default::default() };
+        let request = v1::RangeRequest {
+            start: "/alive".into(),
+            linearizable: true,
+            ..Default::default()
+        };
         assert!(client.range(0, request).await.unwrap().0 >= written);
     }
 
@@ -316,7 +351,9 @@ async fn oversized_messages_are_rejected() {
         [("/kuorum.v1.Store/Write", kuorum_proto::MESSAGE_BYTES_MAX), ("/kuorum.v1.Cluster/MemberAdd", 4 << 20)]
     {
         let large = Bytes::from(vec![0; limit + 1]);
-        let status = call(&fixture.channel, path, &to, vec![large]).await.expect("the call ends with a status");
+        let status = call(&fixture.channel, path, &to, vec![large])
+            .await
+            .expect("the call ends with a status");
         // A stream without a good message ends as if it had none.
         assert!(matches!(status.code(), Code::OutOfRange | Code::ResourceExhausted | Code::Ok), "{path}: {status:?}");
     }
@@ -331,7 +368,11 @@ async fn non_grpc_connections_do_not_affect_the_server() {
     let mut rng = SplitMix64(rand::random());
     for _ in 0..50 {
         let mut pipe = fixture.connector.connect().await.unwrap();
-        let mut noise = if rng.below(2) == 0 { b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec() } else { Vec::new() };
+        let mut noise = if rng.below(2) == 0 {
+            b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec()
+        } else {
+            Vec::new()
+        };
         noise.extend(rng.bytes(500));
         // The server may disconnect before everything is written.
         let _ = pipe.write_all(&noise).await;
@@ -339,7 +380,9 @@ async fn non_grpc_connections_do_not_affect_the_server() {
     }
     // An idle connection does not block other clients.
     let _silent = fixture.connector.connect().await.unwrap();
-    tokio::time::timeout(Duration::from_secs(30), fixture.assert_serving()).await.expect("others are served");
+    tokio::time::timeout(Duration::from_secs(30), fixture.assert_serving())
+        .await
+        .expect("others are served");
     assert_eq!(panics(), before);
     fixture.member.shutdown().await;
 }

@@ -23,26 +23,50 @@ async fn wait_for_status(
     name: &str,
     condition: impl Fn(&v1::StatusResponse) -> bool,
 ) -> v1::StatusResponse {
-    let status = async || cluster.operator(name).status(v1::StatusRequest {}).await.map(tonic::Response::into_inner);
+    let status = async || {
+        cluster
+            .operator(name)
+            .status(v1::StatusRequest {})
+            .await
+            .map(tonic::Response::into_inner)
+    };
     until_some("the status", async || status().await.ok().filter(&condition)).await
 }
 
 async fn identity(cluster: &Cluster, name: &str) -> HistoryIdentity {
-    wait_for_status(cluster, name, |status| status.history.unwrap().id != 0).await.history.unwrap()
+    wait_for_status(cluster, name, |status| status.history.unwrap().id != 0)
+        .await
+        .history
+        .unwrap()
 }
 
 /// Returns the code with which a member responds to a range at `position`.
 async fn read_at(channel: &Channel, position: &Position) -> Code {
-    let request = v1::RangeRequest { start: "/a".into(), position: Some(position.clone()), ..Default::default() };
-    StoreClient::new(channel.clone()).range(request).await.map_or_else(|status| status.code(), |_| Code::Ok)
+    let request = v1::RangeRequest {
+        start: "/a".into(),
+        position: Some(position.clone()),
+        ..Default::default()
+    };
+    StoreClient::new(channel.clone())
+        .range(request)
+        .await
+        .map_or_else(|status| status.code(), |_| Code::Ok)
 }
 
 /// Returns whether the leader evaluates a transaction at `position`.
 async fn writes_at(channel: &Channel, position: &Position) -> bool {
     let txns = vec![v1::Txn { seq: 1, compares: Vec::new(), ops: vec![put("/written", "")] }];
-    let request =
-        v1::WriteRequest { client_id: vec![9; 16].into(), acked_below: 0, txns, position: Some(position.clone()) };
-    let mut responses = StoreClient::new(channel.clone()).write(stream::iter([request])).await.unwrap().into_inner();
+    let request = v1::WriteRequest {
+        client_id: vec![9; 16].into(),
+        acked_below: 0,
+        txns,
+        position: Some(position.clone()),
+    };
+    let mut responses = StoreClient::new(channel.clone())
+        .write(stream::iter([request]))
+        .await
+        .unwrap()
+        .into_inner();
     !responses.message().await.unwrap().unwrap().results.is_empty()
 }
 
@@ -73,7 +97,11 @@ async fn only_a_prefix_of_the_own_history_is_served() {
     assert_eq!((status.history, status.revision), (Some(history), revision), "nothing has changed");
 
     assert!(writes_at(&channel, &seen).await);
-    cluster.operator("m1").compact(v1::CompactRequest { revision: revision + 1 }).await.unwrap();
+    cluster
+        .operator("m1")
+        .compact(v1::CompactRequest { revision: revision + 1 })
+        .await
+        .unwrap();
     assert_eq!(read_at(&channel, &seen).await, Code::Ok, "compacted events are no rollback");
     cluster.shutdown().await;
 }
@@ -104,9 +132,15 @@ async fn lagging_member_is_no_rollback() {
     let mut cluster = Cluster::start(3).await;
     let history = identity(&cluster, "m3").await;
     cluster.stop("m3").await;
-    let revision = Client::new(cluster.front_end()).commit(vec![], vec![put("/a", "1")]).await.unwrap();
-    let seen =
-        Position { history: Some(history), revision, fingerprints: vec![Fingerprint::new(revision, b"/a", b"1")] };
+    let revision = Client::new(cluster.front_end())
+        .commit(vec![], vec![put("/a", "1")])
+        .await
+        .unwrap();
+    let seen = Position {
+        history: Some(history),
+        revision,
+        fingerprints: vec![Fingerprint::new(revision, b"/a", b"1")],
+    };
     cluster.stop("m1").await;
     cluster.stop("m2").await;
     cluster.launch("m3").await;
@@ -153,7 +187,10 @@ async fn stopped_with_snapshot() -> (Cluster, PathBuf) {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let file = cluster.root.path().join("snapshot");
-    Client::new(cluster.front_end()).commit(vec![], vec![put("/saved", "")]).await.unwrap();
+    Client::new(cluster.front_end())
+        .commit(vec![], vec![put("/saved", "")])
+        .await
+        .unwrap();
     save(&cluster, &leader, &file).await;
     for name in cluster.names() {
         cluster.stop(&name).await;
@@ -179,7 +216,10 @@ async fn member_left_over_from_an_equal_restore_does_not_undo_the_next_one() {
     for is_running_meanwhile in [true, false] {
         let (mut cluster, file) = stopped_with_snapshot().await;
         restore_and_launch(&mut cluster, &file, &["m1", "m2", "m3"]).await;
-        Client::new(cluster.front_end()).commit(vec![], vec![put("/undone", "")]).await.unwrap();
+        Client::new(cluster.front_end())
+            .commit(vec![], vec![put("/undone", "")])
+            .await
+            .unwrap();
         let first = identity(&cluster, "m3").await;
         cluster.stop("m1").await;
         cluster.stop("m2").await;
@@ -210,7 +250,10 @@ async fn members_whose_clocks_were_ahead_at_the_restore_form_a_quorum() {
         cluster.launch(name).await;
     }
     assert_eq!(identity(&cluster, "m1").await, identity(&cluster, "m2").await);
-    Client::new(cluster.front_end()).commit(vec![], vec![put("/after", "")]).await.unwrap();
+    Client::new(cluster.front_end())
+        .commit(vec![], vec![put("/after", "")])
+        .await
+        .unwrap();
     cluster.shutdown().await;
 }
 
@@ -230,7 +273,14 @@ async fn member_that_is_restored_late_joins_once() {
 
     cluster.stop("m3").await;
     restore_and_launch(&mut cluster, &file, &["m3"]).await;
-    assert_eq!(wait_for_error(&cluster, "m3", "was restored after the history").await.history.unwrap().id, 0);
+    assert_eq!(
+        wait_for_error(&cluster, "m3", "was restored after the history")
+            .await
+            .history
+            .unwrap()
+            .id,
+        0
+    );
     cluster.shutdown().await;
 }
 
@@ -249,7 +299,11 @@ async fn upgraded_store_gets_an_id_and_keeps_its_revision_until_the_level_is_rai
         assert_eq!((status.feature_level, status.history.unwrap().first_revision), (1, 0));
         ids.push(status.history);
 
-        let ahead = Position { history: status.history, revision: status.revision + 100, fingerprints: Vec::new() };
+        let ahead = Position {
+            history: status.history,
+            revision: status.revision + 100,
+            fingerprints: Vec::new(),
+        };
         assert_eq!(read_at(&store.channel(), &ahead).await, Code::Aborted);
         assert!(!writes_at(&store.channel(), &ahead).await);
         if is_last {

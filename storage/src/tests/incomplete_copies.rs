@@ -115,7 +115,9 @@ async fn an_incomplete_raft_snapshot_stops_its_sender_and_not_its_receiver() {
 fn a_snapshot_is_written_beside_apply_and_says_how_far_it_reaches() {
     let root = tempfile::tempdir().unwrap();
     let [state, snapshot] = ["state", "snapshot"].map(|name| root.path().join(name));
-    [&state, &snapshot].into_iter().for_each(|directory| fs::create_dir(directory).unwrap());
+    [&state, &snapshot]
+        .into_iter()
+        .for_each(|directory| fs::create_dir(directory).unwrap());
     let (mut machine, _) = Machine::open(StateLocation::Disk(state)).unwrap();
     let build = machine.snapshot(&snapshot).unwrap();
     assert_eq!(fs::read_dir(&snapshot).unwrap().count(), 0, "apply has not waited for the disk");
@@ -161,7 +163,9 @@ async fn a_stopped_directory_that_is_older_than_its_raft_snapshot_is_not_saved()
     fs::remove_dir_all(database(&cluster, "m1")).unwrap();
     copy_files(&earlier, &database(&cluster, "m1"));
     for skip_log in [false, true] {
-        let error = LocalSnapshot::of_directory(&data_dir, temporary.path(), skip_log).err().unwrap();
+        let error = LocalSnapshot::of_directory(&data_dir, temporary.path(), skip_log)
+            .err()
+            .unwrap();
         assert!(matches!(&error, Error::Corrupt(problem) if problem.contains("is older than log entry")), "{error}");
     }
     let (_, loss) = LocalSnapshot::salvage(&data_dir, temporary.path(), true).unwrap();
@@ -190,7 +194,9 @@ async fn member_without_a_key() -> Cluster {
 async fn a_missing_key_fails_a_save_a_base_and_a_hash() {
     for copy in ["save", "base", "hash"] {
         let mut cluster = member_without_a_key().await;
-        let channel = cluster.pki.channel(&cluster.configs["m1"].listen_client_urls[0], "backup", "kuorum:backup");
+        let channel = cluster
+            .pki
+            .channel(&cluster.configs["m1"].listen_client_urls[0], "backup", "kuorum:backup");
         let outcome = match copy {
             "save" => save(&cluster, false).await,
             "base" => drain(BackupClient::new(channel).base(v1::BaseRequest {}).await).await,

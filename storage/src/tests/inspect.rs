@@ -19,7 +19,9 @@ async fn start() -> (Cluster, Client) {
 }
 
 fn channel(cluster: &Cluster, organization: &str) -> Channel {
-    cluster.pki.channel(&cluster.configs["m1"].listen_client_urls[0], "client", organization)
+    cluster
+        .pki
+        .channel(&cluster.configs["m1"].listen_client_urls[0], "client", organization)
 }
 
 async fn usage(cluster: &Cluster, organization: &str, prefix: &str) -> Result<UsageReport, Code> {
@@ -33,12 +35,24 @@ async fn usage(cluster: &Cluster, organization: &str, prefix: &str) -> Result<Us
 
 async fn deletions(cluster: &Cluster, organization: &str, revision: u64) -> Result<Vec<bytes::Bytes>, Code> {
     let mut client = InspectClient::new(channel(cluster, organization));
-    let response = client.deletions(DeletionsRequest { prefix: "/a/".into(), revision }).await.map_err(|s| s.code())?;
-    Ok(response.into_inner().message().await.map_err(|status| status.code())?.unwrap().keys)
+    let response = client
+        .deletions(DeletionsRequest { prefix: "/a/".into(), revision })
+        .await
+        .map_err(|s| s.code())?;
+    Ok(response
+        .into_inner()
+        .message()
+        .await
+        .map_err(|status| status.code())?
+        .unwrap()
+        .keys)
 }
 
 async fn compact(cluster: &Cluster, revision: u64) {
-    ClusterClient::new(channel(cluster, OPERATOR)).compact(CompactRequest { revision }).await.unwrap();
+    ClusterClient::new(channel(cluster, OPERATOR))
+        .compact(CompactRequest { revision })
+        .await
+        .unwrap();
 }
 
 #[tokio::test(start_paused = true)]
@@ -85,9 +99,18 @@ async fn usage_is_of_one_cluster_and_for_those_who_may_read_it() {
 #[tokio::test(start_paused = true)]
 async fn deletions_are_of_keys_that_existed_at_the_revision() {
     let (cluster, client) = start().await;
-    let before = client.commit(vec![], vec![put("/a/kept", ""), put("/a/old", ""), put("/b/old", "")]).await.unwrap();
-    client.commit(vec![], vec![put("/a/new", ""), put("/a/kept", "2")]).await.unwrap();
-    let after = client.commit(vec![], ["/a/old", "/a/new", "/b/old"].map(delete).into()).await.unwrap();
+    let before = client
+        .commit(vec![], vec![put("/a/kept", ""), put("/a/old", ""), put("/b/old", "")])
+        .await
+        .unwrap();
+    client
+        .commit(vec![], vec![put("/a/new", ""), put("/a/kept", "2")])
+        .await
+        .unwrap();
+    let after = client
+        .commit(vec![], ["/a/old", "/a/new", "/b/old"].map(delete).into())
+        .await
+        .unwrap();
     assert_eq!(deletions(&cluster, OPERATOR, before).await.unwrap(), ["/a/old"]);
     for revision in [after, u64::MAX] {
         assert_eq!(deletions(&cluster, OPERATOR, revision).await, Ok(vec![]));

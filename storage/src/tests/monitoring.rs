@@ -21,7 +21,8 @@ async fn get(address: std::net::SocketAddr, path: &str) -> String {
 }
 
 fn value(text: &str, name: &str) -> Option<f64> {
-    text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    text.lines()
+        .find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -49,7 +50,9 @@ async fn metrics_include_etcd_alert_series() {
     crate::metrics::install();
     let member = tokio::spawn(serve(Arc::new(Os), config, sockets, async { drop(stopped.await) }, Box::new(|_| {})));
 
-    let channel = tonic::transport::Endpoint::from_shared(format!("http://{client_address}")).unwrap().connect_lazy();
+    let channel = tonic::transport::Endpoint::from_shared(format!("http://{client_address}"))
+        .unwrap()
+        .connect_lazy();
     let client = Client::new(vec![channel]);
     client.commit(vec![], vec![put("/a", "1"), put("/b", "2")]).await.unwrap();
     let revision = client.commit(vec![], vec![put("/a", "3")]).await.unwrap();
@@ -106,7 +109,11 @@ async fn metrics_include_etcd_alert_series() {
     client.commit(vec![], vec![put("/large", vec![0; 95_000])]).await.unwrap();
     client.write(vec![], vec![put("/more", vec![0; 10_000])]).await.unwrap();
     assert!(get(address, "/health?serializable=true").await.contains("alarm NOSPACE"));
-    assert!(get(address, "/health?serializable=true&exclude=NOSPACE").await.starts_with("HTTP/1.1 200"));
+    assert!(
+        get(address, "/health?serializable=true&exclude=NOSPACE")
+            .await
+            .starts_with("HTTP/1.1 200")
+    );
     drop(stop);
     member.await.unwrap().unwrap();
 }
@@ -118,10 +125,15 @@ async fn both_members_count_the_bytes_between_them() {
     let _guard = metrics::set_default_local_recorder(&recorder);
     let cluster = super::cluster::Cluster::start(2).await;
     cluster.leader().await;
-    Client::new(cluster.front_end()).commit(vec![], vec![put("/a", "1".repeat(100_000))]).await.unwrap();
+    Client::new(cluster.front_end())
+        .commit(vec![], vec![put("/a", "1".repeat(100_000))])
+        .await
+        .unwrap();
     let text = recorder.handle().render();
     for name in ["etcd_network_peer_sent_bytes_total{To=", "etcd_network_peer_received_bytes_total{From="] {
-        let series = text.lines().filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());
+        let series = text
+            .lines()
+            .filter_map(|line| line.strip_prefix(name)?.rsplit(' ').next()?.parse().ok());
         let mut bytes: Vec<u64> = series.collect();
         bytes.sort_unstable();
         assert!(matches!(bytes[..], [1..100_000, 100_000..=u64::MAX]), "{name} in\n{text}");

@@ -24,7 +24,10 @@ impl Pki {
         let key = KeyPair::generate().unwrap();
         let certificate = params.self_signed(&key).unwrap();
         std::fs::write(directory.join("ca.crt"), certificate.pem()).unwrap();
-        Self { issuer: Issuer::new(params, key), directory: directory.to_path_buf() }
+        Self {
+            issuer: Issuer::new(params, key),
+            directory: directory.to_path_buf(),
+        }
     }
 
     /// Issues a certificate with the role in `organization`, and returns the certificate and key paths.

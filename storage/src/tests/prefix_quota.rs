@@ -16,7 +16,10 @@ const VALUE_BYTES: usize = 20_000;
 async fn start(members: usize) -> Cluster {
     let rules = vec![format!("/*={QUOTA}").parse().unwrap()];
     let cluster = Cluster::start_with(members, |config| config.prefix_quota_bytes.clone_from(&rules)).await;
-    client(&cluster).commit(vec![], vec![put("/a/core/namespaces/kube-system", "")]).await.unwrap();
+    client(&cluster)
+        .commit(vec![], vec![put("/a/core/namespaces/kube-system", "")])
+        .await
+        .unwrap();
     cluster
 }
 
@@ -27,8 +30,10 @@ fn client(cluster: &Cluster) -> Client {
 /// Writes to `key(0)`, `key(1)` and so on. Returns how many puts were accepted, and why the next one was not.
 async fn fill(client: &Client, key: impl Fn(usize) -> String) -> (usize, String) {
     for written in 0..100 {
-        if let Outcome::Rejected(rejected) =
-            client.write(vec![], vec![put(&key(written), vec![0; VALUE_BYTES])]).await.unwrap()
+        if let Outcome::Rejected(rejected) = client
+            .write(vec![], vec![put(&key(written), vec![0; VALUE_BYTES])])
+            .await
+            .unwrap()
         {
             assert_eq!(rejected.code(), Code::NoSpace);
             return (written, rejected.message);
@@ -39,8 +44,16 @@ async fn fill(client: &Client, key: impl Fn(usize) -> String) -> (usize, String)
 
 /// Returns what a member reports for `/a`.
 async fn quota(cluster: &Cluster, name: &str) -> Option<PrefixQuota> {
-    let channel = cluster.pki.channel(&cluster.configs[name].listen_client_urls[0], "operator", "kuorum:operator");
-    PrefixesClient::new(channel).list(ListPrefixesRequest {}).await.ok()?.into_inner().prefixes[0].quota
+    let channel = cluster
+        .pki
+        .channel(&cluster.configs[name].listen_client_urls[0], "operator", "kuorum:operator");
+    PrefixesClient::new(channel)
+        .list(ListPrefixesRequest {})
+        .await
+        .ok()?
+        .into_inner()
+        .prefixes[0]
+        .quota
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,7 +96,11 @@ async fn history_of_one_key_is_limited_until_it_is_compacted() {
             cluster.launch("m1").await;
             assert_eq!(fill(&client, |_| "/a/one".into()).await.0, 0);
         }
-        cluster.operator("m1").compact(CompactRequest { revision: compacted }).await.unwrap();
+        cluster
+            .operator("m1")
+            .compact(CompactRequest { revision: compacted })
+            .await
+            .unwrap();
         assert_eq!(fill(&client, |_| "/a/one".into()).await.0, 5);
     }
     cluster.shutdown().await;

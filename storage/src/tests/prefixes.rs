@@ -39,7 +39,9 @@ impl Fixture {
     }
 
     pub fn channel(&self, organization: &str) -> Channel {
-        self.cluster.pki.channel(&self.cluster.configs["m1"].listen_client_urls[0], "client", organization)
+        self.cluster
+            .pki
+            .channel(&self.cluster.configs["m1"].listen_client_urls[0], "client", organization)
     }
 
     pub fn confined(&self, prefix: &str) -> Client {
@@ -51,11 +53,18 @@ impl Fixture {
     }
 
     pub async fn status(&self, organization: &str) -> v1::StatusResponse {
-        ClusterClient::new(self.channel(organization)).status(v1::StatusRequest {}).await.unwrap().into_inner()
+        ClusterClient::new(self.channel(organization))
+            .status(v1::StatusRequest {})
+            .await
+            .unwrap()
+            .into_inner()
     }
 
     async fn put(&self, keys: impl IntoIterator<Item = String>) -> u64 {
-        self.all.commit(vec![], keys.into_iter().map(|key| put(&key, "value")).collect()).await.unwrap()
+        self.all
+            .commit(vec![], keys.into_iter().map(|key| put(&key, "value")).collect())
+            .await
+            .unwrap()
     }
 
     async fn keys(&self) -> Vec<String> {
@@ -65,12 +74,25 @@ impl Fixture {
 
     /// Returns each cluster's prefix, its number of keys, and whether it is incomplete.
     async fn list(&self) -> Vec<(String, u64, bool)> {
-        let listed = self.prefixes().list(v1::ListPrefixesRequest {}).await.unwrap().into_inner().prefixes;
-        listed.into_iter().map(|usage| (usage.prefix, usage.keys, usage.incomplete)).collect()
+        let listed = self
+            .prefixes()
+            .list(v1::ListPrefixesRequest {})
+            .await
+            .unwrap()
+            .into_inner()
+            .prefixes;
+        listed
+            .into_iter()
+            .map(|usage| (usage.prefix, usage.keys, usage.incomplete))
+            .collect()
     }
 
     async fn save(&self, prefix: &str) -> Result<Vec<Record>, Status> {
-        let mut chunks = self.prefixes().save(v1::PrefixRequest { prefix: prefix.into() }).await?.into_inner();
+        let mut chunks = self
+            .prefixes()
+            .save(v1::PrefixRequest { prefix: prefix.into() })
+            .await?
+            .into_inner();
         let mut records = Vec::new();
         while let Some(chunk) = chunks.message().await? {
             records.extend(chunk.records);
@@ -84,7 +106,11 @@ impl Fixture {
     }
 
     async fn remove(&self, prefix: &str) -> Result<u64, Status> {
-        let mut reports = self.prefixes().remove(v1::PrefixRequest { prefix: prefix.into() }).await?.into_inner();
+        let mut reports = self
+            .prefixes()
+            .remove(v1::PrefixRequest { prefix: prefix.into() })
+            .await?
+            .into_inner();
         let mut keys = 0;
         while let Some(report) = reports.message().await? {
             keys = report.keys;
@@ -94,7 +120,11 @@ impl Fixture {
 }
 
 pub fn range(start: &str, end: &str) -> RangeRequest {
-    RangeRequest { start: start.to_owned().into(), end: end.to_owned().into(), ..Default::default() }
+    RangeRequest {
+        start: start.to_owned().into(),
+        end: end.to_owned().into(),
+        ..Default::default()
+    }
 }
 
 fn begin(prefix: &str, overwrite: bool) -> Step {
@@ -122,7 +152,11 @@ async fn confined_certificate_reaches_only_its_prefix() {
             up_to_revision: revision,
             ..Default::default()
         };
-        let events = a.history(0, request).await.map(|events| events.len()).map_err(|status| status.code());
+        let events = a
+            .history(0, request)
+            .await
+            .map(|events| events.len())
+            .map_err(|status| status.code());
         assert_eq!(events, if is_allowed { Ok(1) } else { Err(Code::PermissionDenied) }, "{prefix}");
         let mut session = a.session(0, prefix, revision - 3).await.unwrap();
         assert_eq!(session.fence().await.is_ok(), is_allowed, "{prefix}");
@@ -134,16 +168,22 @@ async fn confined_certificate_reaches_only_its_prefix() {
         (vec![], vec![delete("/b/x")]),
     ];
     for (compares, ops) in strays {
-        let Outcome::Rejected(rejected) = a.write(compares, ops).await.unwrap() else { panic!("not rejected") };
+        let Outcome::Rejected(rejected) = a.write(compares, ops).await.unwrap() else {
+            panic!("not rejected")
+        };
         assert_eq!(rejected.message, "the certificate is confined to the prefix /a");
     }
-    a.commit(vec![compare("/a/x", revision - 2)], vec![delete("/a/x")]).await.unwrap();
+    a.commit(vec![compare("/a/x", revision - 2)], vec![delete("/a/x")])
+        .await
+        .unwrap();
     assert_eq!(fixture.keys().await, ["/ab/x", "/b/x"]);
 
     // Certificates without a role would have all permissions on this member.
     for organization in ["kuorum:front-end:/a", "kuorum:front-end:", "kuorum:frontend:/a"] {
         let channel = fixture.channel(organization);
-        let snapshot = ClusterClient::new(channel.clone()).snapshot(v1::SnapshotRequest::default()).await;
+        let snapshot = ClusterClient::new(channel.clone())
+            .snapshot(v1::SnapshotRequest::default())
+            .await;
         assert_eq!(snapshot.unwrap_err().code(), Code::PermissionDenied, "{organization}");
         let list = PrefixesClient::new(channel.clone()).list(v1::ListPrefixesRequest {}).await;
         assert_eq!(list.unwrap_err().code(), Code::PermissionDenied, "{organization}");
@@ -169,8 +209,10 @@ async fn confined_claims_do_not_affect_other_prefixes() {
     // A right guess of another prefix's event is refused like a revision that does not exist.
     let claim = async |revision, key: &str| {
         let fingerprints = vec![Fingerprint::new(revision, key.as_bytes(), b"value")];
-        let request =
-            RangeRequest { position: Some(Position { history, revision, fingerprints }), ..range("/a/x", "") };
+        let request = RangeRequest {
+            position: Some(Position { history, revision, fingerprints }),
+            ..range("/a/x", "")
+        };
         a.range(0, request).await.map(drop).map_err(|status| status.code())
     };
     assert_eq!(claim(revision - 1, "/a/x").await, Ok(()));
@@ -180,7 +222,12 @@ async fn confined_claims_do_not_affect_other_prefixes() {
 
     // With the id of another client, this would make all its transactions stale.
     let txns = vec![v1::Txn { seq: 1000, compares: vec![], ops: vec![put("/a/y", "")] }];
-    let request = v1::WriteRequest { client_id: fixture.all.id(), acked_below: 1000, txns, position: None };
+    let request = v1::WriteRequest {
+        client_id: fixture.all.id(),
+        acked_below: 1000,
+        txns,
+        position: None,
+    };
     let mut results = a.member(0).write(tokio_stream::once(request)).await.unwrap().into_inner();
     assert_eq!(results.message().await.unwrap().unwrap().results[0].outcome, Some(Outcome::Committed(revision + 1)));
     assert_eq!(fixture.put(["/b/y".to_owned()]).await, revision + 2);
@@ -193,8 +240,12 @@ async fn nested_clusters_are_listed_saved_and_dropped_apart() {
     let others = [format!("/a/inner/{NAMESPACE}"), format!("/ab/{NAMESPACE}")];
     fixture.put(others.clone()).await;
     // The second key is a custom resource that looks like a cluster.
-    fixture.put([format!("/a/{NAMESPACE}"), format!("/a/example.com/{NAMESPACE}")]).await;
-    fixture.put((0..TXN_OPS_MAX).map(|number| format!("/a/core/pods/default/{number}"))).await;
+    fixture
+        .put([format!("/a/{NAMESPACE}"), format!("/a/example.com/{NAMESPACE}")])
+        .await;
+    fixture
+        .put((0..TXN_OPS_MAX).map(|number| format!("/a/core/pods/default/{number}")))
+        .await;
     let keys = TXN_OPS_MAX as u64 + 2;
     assert_eq!(
         fixture.list().await,
@@ -216,7 +267,11 @@ async fn nested_clusters_are_listed_saved_and_dropped_apart() {
 async fn interrupted_restore_is_marked_and_can_be_repeated() {
     let fixture = Fixture::start(1 << 30).await;
     let start = fixture.put([format!("/a/{NAMESPACE}"), format!("/b/{NAMESPACE}")]).await;
-    fixture.all.commit(vec![], vec![put_with_ttl("/a/core/events/default/e", "value", 3600)]).await.unwrap();
+    fixture
+        .all
+        .commit(vec![], vec![put_with_ttl("/a/core/events/default/e", "value", 3600)])
+        .await
+        .unwrap();
     let mut other = fixture.all.session(0, "/b/", start).await.unwrap();
     let saved = fixture.save("/a").await.unwrap();
     fixture.put(["/a/core/pods/default/later".to_owned()]).await;
@@ -231,9 +286,17 @@ async fn interrupted_restore_is_marked_and_can_be_repeated() {
         assert_eq!(fixture.save("/a").await.unwrap_err().code(), Code::FailedPrecondition);
     }
 
-    let done = fixture.restore(vec![begin("/a", false), chunk(&saved), Step::End(End {})]).await.unwrap();
+    let done = fixture
+        .restore(vec![begin("/a", false), chunk(&saved), Step::End(End {})])
+        .await
+        .unwrap();
     let restored = fixture.save("/a").await.unwrap();
-    assert!(restored.iter().map(|r| (&r.key, &r.value)).eq(saved.iter().map(|r| (&r.key, &r.value))));
+    assert!(
+        restored
+            .iter()
+            .map(|r| (&r.key, &r.value))
+            .eq(saved.iter().map(|r| (&r.key, &r.value)))
+    );
     assert!(restored.iter().all(|record| record.mod_revision > 1 << 40), "above the revisions of the source");
     assert!((1..=3600).contains(&restored[0].ttl_seconds) && restored[1].ttl_seconds == 0, "{restored:?}");
     let (_, floor, ..) = fixture.all.range(0, range(&format!("/a/{RESTORED_KEY}"), "")).await.unwrap();
@@ -265,7 +328,11 @@ async fn drop_makes_room_in_a_full_store() {
     for (prefix, alarms) in [("/small", 1), ("/a", 0)] {
         let after_revision = fixture.status("kuorum:operator").await.revision;
         fixture.remove(prefix).await.unwrap();
-        let request = v1::HistoryRequest { after_revision, up_to_revision: after_revision + 1, ..Default::default() };
+        let request = v1::HistoryRequest {
+            after_revision,
+            up_to_revision: after_revision + 1,
+            ..Default::default()
+        };
         let first = fixture.all.history(0, request).await.unwrap().remove(0);
         assert_eq!(first.key, format!("{prefix}/{INCOMPLETE_KEY}"), "the mark precedes the deletes");
         let has_alarms = async || fixture.status("kuorum:operator").await.alarms.len() == alarms;
@@ -279,15 +346,22 @@ async fn drop_makes_room_in_a_full_store() {
 #[tokio::test(start_paused = true)]
 async fn nested_clusters_of_a_confined_certificate_belong_to_its_prefix() {
     let fixture = Fixture::start(1 << 30).await;
-    fixture.put([format!("/ab/{NAMESPACE}"), format!("/ab/inner/{NAMESPACE}")]).await;
+    fixture
+        .put([format!("/ab/{NAMESPACE}"), format!("/ab/inner/{NAMESPACE}")])
+        .await;
     let a = fixture.confined("/a");
-    a.commit(vec![], (0..300).map(|number| put(&format!("/a/{number}/{NAMESPACE}"), "")).collect()).await.unwrap();
+    a.commit(vec![], (0..300).map(|number| put(&format!("/a/{number}/{NAMESPACE}"), "")).collect())
+        .await
+        .unwrap();
     let disowned = a.write(vec![], vec![delete(&format!("/a/{OWNS_NESTED_KEY}"))]).await.unwrap();
     assert!(matches!(disowned, Outcome::Rejected(_)));
 
     let usage = async |prefix: &str, recursive| {
         let request = v1::UsageRequest { prefix: prefix.into(), limit: 1, recursive };
-        let mut responses = InspectClient::new(fixture.channel("kuorum:operator")).usage(request).await.unwrap();
+        let mut responses = InspectClient::new(fixture.channel("kuorum:operator"))
+            .usage(request)
+            .await
+            .unwrap();
         let report = responses.get_mut().message().await.unwrap().unwrap().report.unwrap();
         let nested = report.nested.unwrap();
         (report.total.unwrap().objects, nested.count, nested.prefixes.concat())
@@ -298,7 +372,11 @@ async fn nested_clusters_of_a_confined_certificate_belong_to_its_prefix() {
     let listed = fixture.list().await;
     assert_eq!((listed.len(), &listed[0]), (103, &("/a".into(), 200, false)), "the list stays short");
 
-    let mut reports = fixture.prefixes().remove_all(v1::PrefixRequest { prefix: "/a".into() }).await.unwrap();
+    let mut reports = fixture
+        .prefixes()
+        .remove_all(v1::PrefixRequest { prefix: "/a".into() })
+        .await
+        .unwrap();
     while reports.get_mut().message().await.unwrap().is_some() {}
     assert_eq!(fixture.keys().await, [format!("/ab/{NAMESPACE}"), format!("/ab/inner/{NAMESPACE}")]);
     fixture.cluster.shutdown().await;
@@ -308,7 +386,11 @@ async fn nested_clusters_of_a_confined_certificate_belong_to_its_prefix() {
 async fn overwrite_deletes_only_the_nested_clusters_that_the_prefix_owns() {
     let fixture = Fixture::start(1 << 30).await;
     let keys = |prefix| [format!("{prefix}/{NAMESPACE}"), format!("{prefix}/inner/{NAMESPACE}")];
-    fixture.confined("/a").commit(vec![], keys("/a").map(|key| put(&key, "")).to_vec()).await.unwrap();
+    fixture
+        .confined("/a")
+        .commit(vec![], keys("/a").map(|key| put(&key, "")).to_vec())
+        .await
+        .unwrap();
     fixture.put(keys("/b")).await;
     for prefix in ["/a", "/b"] {
         fixture.restore(vec![begin(prefix, true), Step::End(End {})]).await.unwrap();

@@ -33,11 +33,19 @@ impl Fixture {
             ..Config::defaults()
         };
         let store = embedded::with_config(config).await.unwrap();
-        Self { client: Client::new(vec![store.channel()]), store, _directory: directory }
+        Self {
+            client: Client::new(vec![store.channel()]),
+            store,
+            _directory: directory,
+        }
     }
 
     async fn status(&self) -> v1::StatusResponse {
-        ClusterClient::new(self.store.channel()).status(v1::StatusRequest {}).await.unwrap().into_inner()
+        ClusterClient::new(self.store.channel())
+            .status(v1::StatusRequest {})
+            .await
+            .unwrap()
+            .into_inner()
     }
 
     /// Returns false if the put is rejected for lack of space.
@@ -99,7 +107,11 @@ async fn the_alarm_stays_until_deletes_have_freed_a_tenth() {
     let fixture = Fixture::start(HOUR).await;
     assert_eq!(fixture.fill(|i| format!("/quota/{i}")).await, 20);
     assert_eq!(fixture.status().await.alarms.len(), 1);
-    let range = v1::RangeRequest { start: "/quota/".into(), end: "/quota0".into(), ..Default::default() };
+    let range = v1::RangeRequest {
+        start: "/quota/".into(),
+        end: "/quota0".into(),
+        ..Default::default()
+    };
     assert_eq!(fixture.client.range(0, range).await.unwrap().1.len(), 20);
 
     fixture.client.commit(vec![], vec![delete("/quota/0")]).await.unwrap();
@@ -108,7 +120,11 @@ async fn the_alarm_stays_until_deletes_have_freed_a_tenth() {
     fixture.wait_for_no_alarm().await;
     assert_eq!(fixture.fill(|i| format!("/again/{i}")).await, 2);
 
-    fixture.client.commit(vec![], vec![delete("/again/0"), delete("/again/1")]).await.unwrap();
+    fixture
+        .client
+        .commit(vec![], vec![delete("/again/0"), delete("/again/1")])
+        .await
+        .unwrap();
     assert!(fixture.put("/at-once", VALUE_BYTES).await);
     fixture.store.shutdown().await;
 }
@@ -129,7 +145,10 @@ async fn without_automatic_compaction_only_the_operator_discards_history() {
     let status = fixture.status().await;
     assert_eq!((status.compact_revision, status.alarms.len()), (0, 1));
     let mut operator = ClusterClient::new(fixture.store.channel());
-    operator.compact(v1::CompactRequest { revision: status.revision }).await.unwrap();
+    operator
+        .compact(v1::CompactRequest { revision: status.revision })
+        .await
+        .unwrap();
     fixture.wait_for_no_alarm().await;
     assert!(fixture.put("/one", VALUE_BYTES).await);
     fixture.store.shutdown().await;

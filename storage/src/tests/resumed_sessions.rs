@@ -40,7 +40,10 @@ async fn after_puts_deletes_and_expiry_from_memory_and_from_disk() {
     })
     .await;
     let start = client.commit(vec![], vec![put("/start", "")]).await.unwrap();
-    client.commit(vec![], vec![put("/resumed/a", ""), put("/other", ""), put("/resumed/b", "")]).await.unwrap();
+    client
+        .commit(vec![], vec![put("/resumed/a", ""), put("/other", ""), put("/resumed/b", "")])
+        .await
+        .unwrap();
     let deletes = ["/resumed/a", "/resumed/absent", "/resumed/b"].map(delete);
     assert_eq!(client.commit(vec![], deletes.into()).await, Ok(start + 5));
     write_three_that_expire(&client).await;

@@ -51,10 +51,17 @@ async fn calls_are_authorized_by_role() {
     assert_eq!(admin.compact(v1::CompactRequest { revision: 1 }).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(admin.snapshot(v1::SnapshotRequest::default()).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(
-        admin.member_remove(v1::MemberIdRequest { id: member_id }).await.unwrap_err().code(),
+        admin
+            .member_remove(v1::MemberIdRequest { id: member_id })
+            .await
+            .unwrap_err()
+            .code(),
         Code::PermissionDenied
     );
-    admin.status(v1::StatusRequest {}).await.expect("front-ends may read the status");
+    admin
+        .status(v1::StatusRequest {})
+        .await
+        .expect("front-ends may read the status");
     for organization in ["kuorum:operator", "kuorum:peer", "kuorum:backup", ""] {
         let mut store = StoreClient::new(cluster.pki.channel(client_url, "o", organization));
         let denied = store.write(tokio_stream::empty()).await.unwrap_err();
@@ -63,9 +70,15 @@ async fn calls_are_authorized_by_role() {
 
     // A backup reads everything and administrates nothing. Nobody below an operator reads as a backup.
     let channel = cluster.pki.channel(client_url, "b", "kuorum:backup");
-    BackupClient::new(channel.clone()).base(v1::BaseRequest {}).await.expect("backups may read");
+    BackupClient::new(channel.clone())
+        .base(v1::BaseRequest {})
+        .await
+        .expect("backups may read");
     let mut admin = ClusterClient::new(channel);
-    admin.member_list(v1::MemberListRequest {}).await.expect("backups must find the leader");
+    admin
+        .member_list(v1::MemberListRequest {})
+        .await
+        .expect("backups must find the leader");
     assert_eq!(admin.compact(v1::CompactRequest { revision: 1 }).await.unwrap_err().code(), Code::PermissionDenied);
     for organization in ["kuorum:front-end", "kuorum:front-end:/a", "kuorum:peer", ""] {
         let mut backup = BackupClient::new(cluster.pki.channel(client_url, "f", organization));
@@ -89,14 +102,19 @@ async fn a_new_certificate_is_used_without_a_restart() {
     // Rotate the CA: trust both, then replace the certificate.
     let next = Pki::new(&cluster.root.path().join("next"));
     let (crt, key) = next.issue("m1", "kuorum:peer");
-    let both = [cluster.pki.ca_file(), next.ca_file()].map(|p| std::fs::read_to_string(p).unwrap()).concat();
+    let both = [cluster.pki.ca_file(), next.ca_file()]
+        .map(|p| std::fs::read_to_string(p).unwrap())
+        .concat();
     std::fs::write(cluster.pki.ca_file(), &both).unwrap();
     std::fs::copy(&crt, cluster.configs["m1"].cert_file.as_ref().unwrap()).unwrap();
     std::fs::copy(&key, cluster.configs["m1"].key_file.as_ref().unwrap()).unwrap();
     let url = &cluster.configs["m1"].listen_client_urls[0];
     until_true("clients of the new CA are accepted", async || {
         let client = Client::new(vec![next.channel(url, "f", "kuorum:front-end")]);
-        client.range(0, v1::RangeRequest { start: "/".into(), ..Default::default() }).await.is_ok()
+        client
+            .range(0, v1::RangeRequest { start: "/".into(), ..Default::default() })
+            .await
+            .is_ok()
     })
     .await;
     cluster.shutdown().await;
@@ -109,7 +127,9 @@ async fn idle_connections_do_not_block_handshakes() {
     let cluster = Cluster::start(1).await;
     let url = &cluster.configs["m1"].listen_client_urls[0];
     let status = async || {
-        ClusterClient::new(cluster.pki.channel(url, "o", "kuorum:operator")).status(v1::StatusRequest {}).await
+        ClusterClient::new(cluster.pki.channel(url, "o", "kuorum:operator"))
+            .status(v1::StatusRequest {})
+            .await
     };
     cluster.leader().await;
     let port = Address::parse("listen-client-urls", url).unwrap().port;

@@ -23,10 +23,22 @@ async fn added_member_receives_snapshot_and_can_be_removed() {
     session.fence().await.unwrap();
     assert_eq!(session.events.len(), 10);
 
-    let id = cluster.operator("m1").member_list(v1::MemberListRequest {}).await.unwrap().into_inner().members;
+    let id = cluster
+        .operator("m1")
+        .member_list(v1::MemberListRequest {})
+        .await
+        .unwrap()
+        .into_inner()
+        .members;
     let id = id.iter().find(|m| m.name == "m4").unwrap().id;
     cluster.stop("m4").await;
-    let left = cluster.operator("m1").member_remove(v1::MemberIdRequest { id }).await.unwrap().into_inner().members;
+    let left = cluster
+        .operator("m1")
+        .member_remove(v1::MemberIdRequest { id })
+        .await
+        .unwrap()
+        .into_inner()
+        .members;
     assert_eq!(left.len(), 3);
     write(&client, "last", 3).await;
     cluster.shutdown().await;
@@ -38,9 +50,19 @@ async fn leadership_moves_on_request_and_at_shutdown() {
     let first = cluster.leader().await;
     let client = Client::new(cluster.front_end());
     write(&client, "move", 3).await;
-    let members = cluster.operator(&first).member_list(v1::MemberListRequest {}).await.unwrap().into_inner().members;
+    let members = cluster
+        .operator(&first)
+        .member_list(v1::MemberListRequest {})
+        .await
+        .unwrap()
+        .into_inner()
+        .members;
     let other = members.iter().find(|m| m.name != first).unwrap();
-    cluster.operator(&first).move_leader(v1::MemberIdRequest { id: other.id }).await.unwrap();
+    cluster
+        .operator(&first)
+        .move_leader(v1::MemberIdRequest { id: other.id })
+        .await
+        .unwrap();
     let new_leader = cluster.leader().await;
     assert_eq!(new_leader, other.name);
     write(&client, "move", 3).await;
@@ -58,8 +80,15 @@ pub(super) async fn cluster_to_restore() -> (Cluster, Vec<RestoreOptions>) {
     for name in ["m1", "m2", "m3"] {
         cluster.configure(name);
     }
-    let peers: Vec<_> = cluster.configs.values().map(|c| format!("{}={}", c.name, c.listen_peer_urls[0])).collect();
-    cluster.configs.values_mut().for_each(|config| config.initial_cluster = peers.join(","));
+    let peers: Vec<_> = cluster
+        .configs
+        .values()
+        .map(|c| format!("{}={}", c.name, c.listen_peer_urls[0]))
+        .collect();
+    cluster
+        .configs
+        .values_mut()
+        .for_each(|config| config.initial_cluster = peers.join(","));
     let members = cluster.configs.values().map(restore_options).collect();
     (cluster, members)
 }
@@ -74,7 +103,12 @@ pub(super) fn restore_options(config: &Config) -> RestoreOptions {
 }
 
 pub(super) async fn save(cluster: &Cluster, name: &str, file: &std::path::Path) {
-    let mut chunks = cluster.operator(name).snapshot(v1::SnapshotRequest::default()).await.unwrap().into_inner();
+    let mut chunks = cluster
+        .operator(name)
+        .snapshot(v1::SnapshotRequest::default())
+        .await
+        .unwrap()
+        .into_inner();
     let mut bytes = Vec::new();
     let mut digest = None;
     while let Some(chunk) = chunks.message().await.unwrap() {
@@ -99,7 +133,12 @@ async fn snapshot_restores_into_new_cluster() {
     save(&cluster, &leader, &file).await;
     let info = snapshot::status(&file).unwrap();
     assert_eq!((info.revision, info.keys), (last, 50));
-    let hash = cluster.operator(&leader).hash_kv(v1::HashKvRequest { revision: last }).await.unwrap().into_inner();
+    let hash = cluster
+        .operator(&leader)
+        .hash_kv(v1::HashKvRequest { revision: last })
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(info.hash, hash.hash);
     cluster.shutdown().await;
 
@@ -126,8 +165,12 @@ async fn snapshot_restores_into_new_cluster() {
     restored.leader().await;
     restored.assert_same_hash().await;
     let client = Client::new(restored.front_end());
-    let request =
-        v1::RangeRequest { start: "/saved/".into(), end: "/saved0".into(), linearizable: true, ..Default::default() };
+    let request = v1::RangeRequest {
+        start: "/saved/".into(),
+        end: "/saved0".into(),
+        linearizable: true,
+        ..Default::default()
+    };
     let (revision, kvs, ..) = client.range(1, request).await.unwrap();
     assert!(revision > last + (1 << 40), "{revision} is not above the restores of the previous release");
     assert_eq!(kvs.len(), 50);

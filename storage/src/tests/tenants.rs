@@ -50,7 +50,10 @@ async fn invalid_transactions_do_not_reach_the_log() {
             assert!(is_too_large(&client.write(compares, ops).await.unwrap()));
         }
         let full = Txn { ops: vec![Op::default(); TXN_OPS_MAX], ..Txn::default() };
-        let position = Some(v1::Position { fingerprints: vec![Default::default(); 5_000], ..Default::default() });
+        let position = Some(v1::Position {
+            fingerprints: vec![Default::default(); 5_000],
+            ..Default::default()
+        });
         for request in [
             request(client, vec![Txn::default(); 5_000]),
             request(client, vec![full; 200]),
@@ -95,7 +98,10 @@ async fn stored_values_count_towards_messages_transactions_and_expiry() {
     ] {
         assert!(is_too_large(&confined.write(compares, ops).await.unwrap()));
     }
-    confined.commit(vec![compare(keys[0], u64::MAX)], vec![put(keys[0], vec![0; 6 * MIB])]).await.unwrap();
+    confined
+        .commit(vec![compare(keys[0], u64::MAX)], vec![put(keys[0], vec![0; 6 * MIB])])
+        .await
+        .unwrap();
 
     let expiring = ["/a/x", "/a/y", "/a/z"].map(|key| put_with_ttl(key, vec![0; MIB], 1));
     let revision = confined.commit(vec![], expiring.to_vec()).await.unwrap();
@@ -112,7 +118,12 @@ async fn unread_results_stop_only_their_own_prefix() {
     a.commit(vec![], vec![put("/a/big", vec![0; 4 * MIB])]).await.unwrap();
     let mut txns: Vec<_> = (0..400).map(|_| a.txn(vec![compare("/a/big", 0)], vec![])).collect();
     txns.push(a.txn(vec![], vec![put("/a/last", "")]));
-    let mut unread = a.member(0).write(tokio_stream::once(request(&a, txns))).await.unwrap().into_inner();
+    let mut unread = a
+        .member(0)
+        .write(tokio_stream::once(request(&a, txns)))
+        .await
+        .unwrap()
+        .into_inner();
     assert_eq!(unread.message().await.unwrap().unwrap().results.len(), 1);
     for _ in 0..20 {
         b.commit(vec![], vec![put("/b/x", "")]).await.unwrap();
@@ -127,14 +138,28 @@ async fn unread_results_stop_only_their_own_prefix() {
 async fn unread_ranges_stop_only_their_own_prefix() {
     let fixture = Fixture::start(1 << 30).await;
     for number in 0..16 {
-        fixture.all.commit(vec![], vec![put(&format!("/a/a/a/a/{number}"), vec![0; MIB])]).await.unwrap();
+        fixture
+            .all
+            .commit(vec![], vec![put(&format!("/a/a/a/a/{number}"), vec![0; MIB])])
+            .await
+            .unwrap();
     }
     let mut unread = Vec::new();
     for prefix in ["/a", "/a/a", "/a/a/a", "/a/a/a/a"].repeat(2) {
-        unread.push(fixture.confined(prefix).member(0).range(range("/a/a/a/a/", "/a/a/a/a0")).await.unwrap());
+        unread.push(
+            fixture
+                .confined(prefix)
+                .member(0)
+                .range(range("/a/a/a/a/", "/a/a/a/a0"))
+                .await
+                .unwrap(),
+        );
     }
     for client in [&fixture.confined("/b"), &fixture.all] {
-        tokio::time::timeout(TIMEOUT, client.range(0, range("/b/", "/b0"))).await.unwrap().unwrap();
+        tokio::time::timeout(TIMEOUT, client.range(0, range("/b/", "/b0")))
+            .await
+            .unwrap()
+            .unwrap();
     }
     drop(unread);
     fixture.cluster.shutdown().await;
@@ -145,7 +170,9 @@ async fn an_entry_has_few_confined_puts_with_a_ttl() {
     let fixture = Fixture::start(1 << 30).await;
     let a = fixture.confined("/a");
     let before = fixture.status("kuorum:operator").await;
-    let txns = (0..1024).map(|number| a.txn(vec![], vec![put_with_ttl(&format!("/a/{number}"), "", 3600)])).collect();
+    let txns = (0..1024)
+        .map(|number| a.txn(vec![], vec![put_with_ttl(&format!("/a/{number}"), "", 3600)]))
+        .collect();
     send(&a, request(&a, txns)).await.unwrap();
     // The largest transaction must fit into the prefix's budget with that cost.
     let largest = (0..TXN_OPS_MAX).map(|number| put_with_ttl(&format!("/a/large/{number}"), vec![0; 15_000], 3600));

@@ -42,16 +42,33 @@ async fn the_guard_key_ends_and_refuses_only_the_sessions_of_older_front_ends_of
     };
     let mut older = open(&client, request("/a/", 0, before)).await.unwrap();
     let mut newer = open(&client, request("/a/", 37, before)).await.unwrap();
-    let status = ClusterClient::new(store.channel()).status(v1::StatusRequest {}).await.unwrap().into_inner();
+    let status = ClusterClient::new(store.channel())
+        .status(v1::StatusRequest {})
+        .await
+        .unwrap()
+        .into_inner();
     assert!(status.guards_kubernetes_version);
-    assert_eq!(status.front_ends.iter().map(|front_end| front_end.kubernetes_minor).collect::<Vec<_>>(), [0, 37]);
+    assert_eq!(
+        status
+            .front_ends
+            .iter()
+            .map(|front_end| front_end.kubernetes_minor)
+            .collect::<Vec<_>>(),
+        [0, 37]
+    );
 
     let guard = format!("/a/{VERSION_GUARD_KEY}");
     let after = client.commit(vec![], vec![put(&guard, "")]).await.unwrap();
     assert_eq!(next_key(&mut older).await.unwrap_err().code(), Code::PermissionDenied);
     assert_eq!(next_key(&mut newer).await.unwrap(), guard.as_str());
 
-    assert!(open(&client, request("/a/", 0, after)).await.unwrap_err().message().ends_with("upgrade it"));
+    assert!(
+        open(&client, request("/a/", 0, after))
+            .await
+            .unwrap_err()
+            .message()
+            .ends_with("upgrade it")
+    );
     open(&client, request("/a/", 37, after)).await.unwrap();
     open(&client, request("/b/", 0, after)).await.unwrap();
     drop((older, newer));

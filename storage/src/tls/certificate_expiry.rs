@@ -28,14 +28,20 @@ impl Certificates {
             ("peer", self.peer.as_deref().and_then(Tls::own_expiry)),
             ("peer-ca", self.peer.as_deref().and_then(Tls::ca_expiry)),
         ];
-        expiries.into_iter().filter_map(|(label, expiry)| Some((label, expiry?))).collect()
+        expiries
+            .into_iter()
+            .filter_map(|(label, expiry)| Some((label, expiry?)))
+            .collect()
     }
 
     /// Returns a line for each expired certificate. A CA does not count, because a bundle may still hold the old CA
     /// after a rotation.
     pub fn problems(&self) -> Vec<String> {
         let now = unix_now();
-        let own = [&self.client, &self.peer].into_iter().flatten().filter_map(|tls| tls.own_expiry());
+        let own = [&self.client, &self.peer]
+            .into_iter()
+            .flatten()
+            .filter_map(|tls| tls.own_expiry());
         let mut problems: Vec<_> = own.filter(|own| own.has_passed(now)).map(|own| own.describe(now)).collect();
         problems.dedup();
         problems

@@ -90,7 +90,12 @@ impl Identity {
 }
 
 fn common_name<'a>(certificate: &'a X509Certificate<'_>) -> &'a str {
-    certificate.subject().iter_common_name().next().and_then(|a| a.as_str().ok()).unwrap_or_default()
+    certificate
+        .subject()
+        .iter_common_name()
+        .next()
+        .and_then(|a| a.as_str().ok())
+        .unwrap_or_default()
 }
 
 #[cfg(test)]
@@ -115,8 +120,9 @@ mod tests {
         let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
 
         let roots = Roots::from_pem(certificate.pem().as_bytes()).unwrap();
-        let mut path =
-            roots.verify(certificate.der(), &[], Purpose::Client, params.not_before.unix_timestamp()).unwrap();
+        let mut path = roots
+            .verify(certificate.der(), &[], Purpose::Client, params.not_before.unix_timestamp())
+            .unwrap();
         change(&mut path);
         let identity = Identity::from_certificate(certificate.der(), &path, default_role);
         identity.map(|identity| identity.role).map_err(|error| error.to_string())
@@ -127,7 +133,11 @@ mod tests {
         assert_eq!(role(IsCa::NoCa, "kuorum:operator", None, |_| {}), Ok(Some(Role::Operator)));
         for organization in ["kuorum:operator", "kuorum:front-end:/a"] {
             for default_role in [None, Some(Role::Client)] {
-                assert!(role(CA, organization, default_role, |_| {}).unwrap_err().contains("belongs to a CA"));
+                assert!(
+                    role(CA, organization, default_role, |_| {})
+                        .unwrap_err()
+                        .contains("belongs to a CA")
+                );
             }
         }
     }

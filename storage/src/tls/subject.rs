@@ -17,20 +17,32 @@ pub struct Malformed;
 pub fn restricted_prefix<'a>(organizations: impl Iterator<Item = &'a [u8]>) -> Result<Option<Prefix>, Malformed> {
     // The zero bytes of a BMPString must not hide a restriction.
     let looks_like_role = |encoded: &&[u8]| {
-        let visible = encoded.iter().filter(|byte| byte.is_ascii_graphic()).map(u8::to_ascii_lowercase);
+        let visible = encoded
+            .iter()
+            .filter(|byte| byte.is_ascii_graphic())
+            .map(u8::to_ascii_lowercase);
         visible.take("kuorum:".len()).eq(*b"kuorum:")
     };
     let roles: Vec<&[u8]> = organizations.filter(looks_like_role).collect();
-    if roles.iter().all(|role| UNCONFINED.iter().any(|known| known.as_bytes() == *role)) {
+    if roles
+        .iter()
+        .all(|role| UNCONFINED.iter().any(|known| known.as_bytes() == *role))
+    {
         return Ok(None);
     }
     let [role] = roles[..] else { return Err(Malformed) };
-    let text =
-        std::str::from_utf8(role).ok().and_then(|role| role.strip_prefix(PREFIX_ORGANIZATION)).ok_or(Malformed)?;
+    let text = std::str::from_utf8(role)
+        .ok()
+        .and_then(|role| role.strip_prefix(PREFIX_ORGANIZATION))
+        .ok_or(Malformed)?;
     let prefix: Prefix = text.parse().map_err(|_| Malformed)?;
     // Neither an empty variable in a template nor `..` may widen the prefix.
     let is_literal = text.strip_prefix('/').unwrap_or(text) == prefix.as_str().trim_matches('/');
-    if is_literal && prefix.as_str() != "/" { Ok(Some(prefix)) } else { Err(Malformed) }
+    if is_literal && prefix.as_str() != "/" {
+        Ok(Some(prefix))
+    } else {
+        Err(Malformed)
+    }
 }
 
 #[cfg(test)]

@@ -27,7 +27,10 @@ enum Deferral {
 
 impl<S: AsyncWrite> Coalesced<S> {
     pub fn new(stream: S) -> Self {
-        Self { stream: BufWriter::with_capacity(BUFFER_BYTES, stream), deferral: None }
+        Self {
+            stream: BufWriter::with_capacity(BUFFER_BYTES, stream),
+            deferral: None,
+        }
     }
 }
 

@@ -44,7 +44,9 @@ impl PeerConnector {
             .map(|url| url.parse().map_err(|e| io::Error::other(format!("peer URL {url:?}: {e}"))))
             .collect::<io::Result<_>>()?;
         let first = targets.first().ok_or_else(|| io::Error::other("member without a peer URL"))?;
-        let authority = first.authority().ok_or_else(|| io::Error::other(format!("peer URL {first} has no host")))?;
+        let authority = first
+            .authority()
+            .ok_or_else(|| io::Error::other(format!("peer URL {first} has no host")))?;
         // The connector handles TLS, so the endpoint uses `http` to disable tonic's own.
         let endpoint = tune(Endpoint::from_shared(format!("http://{authority}")).map_err(io::Error::other)?);
         let platform = self.platform.clone();
@@ -55,7 +57,11 @@ impl PeerConnector {
             let tls = tls.clone();
             let name = name.clone();
             let targets = targets.clone();
-            async move { connect_any(platform.as_ref(), &targets, tls.as_deref(), name.as_deref()).await.map(TokioIo::new) }
+            async move {
+                connect_any(platform.as_ref(), &targets, tls.as_deref(), name.as_deref())
+                    .await
+                    .map(TokioIo::new)
+            }
         });
         Ok(channel::lazy(&endpoint, dialer))
     }
@@ -100,7 +106,9 @@ async fn connect(
 ) -> io::Result<Box<dyn Stream>> {
     let host = target.host().ok_or_else(|| io::Error::other(format!("{target} has no host")))?;
     let host = host.trim_start_matches('[').trim_end_matches(']');
-    let port = target.port_u16().ok_or_else(|| io::Error::other(format!("{target} has no port")))?;
+    let port = target
+        .port_u16()
+        .ok_or_else(|| io::Error::other(format!("{target} has no port")))?;
     let (stream, address) = platform.connect(host, port).await?;
     let Some(tls) = tls else {
         if !address.ip().is_loopback() {

@@ -123,7 +123,11 @@ impl Socket {
                 tracing::warn!("every local user has full access on the plaintext client port {address}");
             }
             let failed = |source| Error::Listen { address: address.to_string(), flag: serves.flag(), source };
-            sockets.push(Self { listener: platform.listen(host, port).await.map_err(failed)?, serves, secure });
+            sockets.push(Self {
+                listener: platform.listen(host, port).await.map_err(failed)?,
+                serves,
+                secure,
+            });
         }
         for (serves, Address { secure, port, .. }) in listeners {
             if !secure && config.ipv6_loopback_ports.contains(&port) {
@@ -138,7 +142,11 @@ impl Socket {
 
     /// Accepts connections until the returned stream is dropped.
     pub fn accept(&self, certificates: &Certificates) -> ReceiverStream<io::Result<Connection>> {
-        let tls = if self.serves == Serves::Peers { &certificates.peer } else { &certificates.client };
+        let tls = if self.serves == Serves::Peers {
+            &certificates.peer
+        } else {
+            &certificates.client
+        };
         let tls = self.secure.then(|| tls.clone().expect("a secure listener has certificates"));
         let (sender, receiver) = mpsc::channel(ACCEPTED_MAX);
         kuorum_raft::threads::spawn(accept_loop(self.listener.clone(), tls, sender));

@@ -39,7 +39,11 @@ pub fn put(key: &str, value: impl Into<Bytes>) -> Op {
 }
 
 pub fn put_with_ttl(key: &str, value: impl Into<Bytes>, ttl_seconds: u64) -> Op {
-    let put = op::Put { key: key.to_string().into(), value: value.into(), ttl_seconds };
+    let put = op::Put {
+        key: key.to_string().into(),
+        value: value.into(),
+        ttl_seconds,
+    };
     Op { op: Some(op::Op::Put(put)) }
 }
 
@@ -58,7 +62,12 @@ impl Client {
         let mut id = [0; 16];
         id[..8].copy_from_slice(&rand::random::<u64>().to_be_bytes());
         id[8..].copy_from_slice(&NUMBER.fetch_add(1, Ordering::Relaxed).to_be_bytes());
-        Self { members, id: Bytes::copy_from_slice(&id), seq: AtomicU64::new(1), leader: AtomicUsize::new(0) }
+        Self {
+            members,
+            id: Bytes::copy_from_slice(&id),
+            seq: AtomicU64::new(1),
+            leader: AtomicUsize::new(0),
+        }
     }
 
     pub fn id(&self) -> Bytes {
@@ -102,11 +111,18 @@ impl Client {
             }
             unreachable!("the range is unbounded")
         };
-        tokio::time::timeout(TIMEOUT, attempts).await.map_err(|_| "timed out waiting for a leader".to_string())
+        tokio::time::timeout(TIMEOUT, attempts)
+            .await
+            .map_err(|_| "timed out waiting for a leader".to_string())
     }
 
     async fn try_write(&self, member: usize, txn: Txn) -> Option<Outcome> {
-        let request = WriteRequest { client_id: self.id.clone(), acked_below: 0, txns: vec![txn], position: None };
+        let request = WriteRequest {
+            client_id: self.id.clone(),
+            acked_below: 0,
+            txns: vec![txn],
+            position: None,
+        };
         let mut responses = self.member(member).write(tokio_stream::once(request)).await.ok()?.into_inner();
         let WriteResponse { mut results, .. } = responses.message().await.ok()??;
         let outcome = results.pop()?.outcome?;
@@ -154,11 +170,24 @@ impl Client {
 
     pub async fn session(&self, member: usize, prefix: &str, after_revision: u64) -> Result<Session, String> {
         let (requests, receiver) = mpsc::channel(REQUESTS_AHEAD);
-        let open = Open { prefix: prefix.to_string().into(), after_revision, ..Open::default() };
+        let open = Open {
+            prefix: prefix.to_string().into(),
+            after_revision,
+            ..Open::default()
+        };
         let open = SessionRequest { request: Some(RequestKind::Open(open)) };
         requests.send(open).await.map_err(|e| e.to_string())?;
-        let responses = self.member(member).session(ReceiverStream::new(receiver)).await.map_err(|s| s.to_string())?;
-        Ok(Session { requests, responses: responses.into_inner(), events: Vec::new(), fence: 0 })
+        let responses = self
+            .member(member)
+            .session(ReceiverStream::new(receiver))
+            .await
+            .map_err(|s| s.to_string())?;
+        Ok(Session {
+            requests,
+            responses: responses.into_inner(),
+            events: Vec::new(),
+            fence: 0,
+        })
     }
 }
 
@@ -214,8 +243,9 @@ impl Session {
         let started = Instant::now();
         loop {
             self.fence += 1;
-            let fence =
-                SessionRequest { request: Some(RequestKind::Fence(Fence { id: self.fence, ..Fence::default() })) };
+            let fence = SessionRequest {
+                request: Some(RequestKind::Fence(Fence { id: self.fence, ..Fence::default() })),
+            };
             self.requests.send(fence).await.map_err(|e| e.to_string())?;
             match self.next().await? {
                 SessionMessage::Ack(ack) if ack.id == self.fence => return Ok(ack.revision),

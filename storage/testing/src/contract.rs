@@ -56,8 +56,9 @@ fn prefix_range(prefix: &str, revision: u64) -> RangeRequest {
 
 /// A transaction happens as a whole or not at all, and its result is the revision of its last change.
 async fn atomic(client: &Client) -> CheckResult {
-    let first =
-        client.commit(vec![compare("/atomic/a", 0)], vec![put("/atomic/b", "1"), put("/atomic/a", "1")]).await?;
+    let first = client
+        .commit(vec![compare("/atomic/a", 0)], vec![put("/atomic/b", "1"), put("/atomic/a", "1")])
+        .await?;
     match client.write(vec![compare("/atomic/a", 0)], vec![put("/atomic/c", "1")]).await? {
         Outcome::Failed(failed) => {
             let current = failed.current.ok_or("the current object is missing")?;
@@ -75,8 +76,10 @@ async fn atomic(client: &Client) -> CheckResult {
     let nothing = client.commit(vec![], vec![delete("/atomic/none")]).await?;
     ensure(nothing >= second, "a transaction without effect went back")?;
     for member in 0..client.members() {
-        let (_, kvs, count, more) =
-            client.range(member, prefix_range("/atomic/", 0)).await.map_err(|s| s.to_string())?;
+        let (_, kvs, count, more) = client
+            .range(member, prefix_range("/atomic/", 0))
+            .await
+            .map_err(|s| s.to_string())?;
         ensure(count == 1 && !more && kvs.len() == 1, format!("member {member} has {kvs:?}"))?;
         let kv = &kvs[0];
         let actual = (kv.create_revision, kv.mod_revision, kv.version);
@@ -133,12 +136,18 @@ async fn resumable(client: &Client) -> CheckResult {
     let mut expected = Vec::new();
     for round in 0..100 {
         let key = format!("/resume/{}", round % 7);
-        let ops =
-            if round % 5 == 4 { vec![delete(&key)] } else { vec![put("/other", ""), put(&key, format!("{round}"))] };
+        let ops = if round % 5 == 4 {
+            vec![delete(&key)]
+        } else {
+            vec![put("/other", ""), put(&key, format!("{round}"))]
+        };
         let revision = client.commit(vec![], ops).await?;
         let deleted = round % 5 == 4;
-        let existed =
-            expected.iter().rev().find(|(k, ..): &&(String, bool, u64)| *k == key).is_some_and(|(_, put, _)| *put);
+        let existed = expected
+            .iter()
+            .rev()
+            .find(|(k, ..): &&(String, bool, u64)| *k == key)
+            .is_some_and(|(_, put, _)| *put);
         if !deleted || existed {
             expected.push((key, !deleted, revision));
         }
@@ -150,8 +159,11 @@ async fn resumable(client: &Client) -> CheckResult {
             session.fence().await?;
             check_order(&session.events, after)?;
             let text = |e: &Event| String::from_utf8_lossy(&e.key).into_owned();
-            let actual: Vec<_> =
-                session.events.iter().map(|e| (text(e), e.kind() == event::Kind::Put, e.revision)).collect();
+            let actual: Vec<_> = session
+                .events
+                .iter()
+                .map(|e| (text(e), e.kind() == event::Kind::Put, e.revision))
+                .collect();
             ensure(actual == expected[skip..], format!("member {member} after {after}: {actual:?}"))?;
         }
     }
@@ -175,7 +187,10 @@ async fn old_revisions(client: &Client) -> CheckResult {
     }
     for (revision, expected) in states {
         let member = revision as usize % client.members();
-        let (read, kvs, ..) = client.range(member, prefix_range("/old/", revision)).await.map_err(|s| s.to_string())?;
+        let (read, kvs, ..) = client
+            .range(member, prefix_range("/old/", revision))
+            .await
+            .map_err(|s| s.to_string())?;
         let text = |b: &[u8]| String::from_utf8_lossy(b).into_owned();
         let actual: BTreeMap<_, _> = kvs.iter().map(|kv| (text(&kv.key), text(&kv.value))).collect();
         ensure(read == revision && actual == expected, format!("at {revision}: {actual:?}, expected {expected:?}"))?;
@@ -196,13 +211,21 @@ async fn history(client: &Client) -> CheckResult {
     };
     for member in 0..client.members() {
         let events = client.history(member, request(first, third)).await.map_err(|s| s.to_string())?;
-        let actual: Vec<_> =
-            events.iter().map(|e| (e.revision, e.prev_revision, e.value.clone(), e.prev_value.clone())).collect();
+        let actual: Vec<_> = events
+            .iter()
+            .map(|e| (e.revision, e.prev_revision, e.value.clone(), e.prev_value.clone()))
+            .collect();
         let expected = vec![(second, first, "2".into(), "1".into()), (third, second, bytes::Bytes::new(), "2".into())];
         ensure(actual == expected, format!("member {member}: {actual:?}"))?;
-        let events = client.history(member, request(first - 1, first)).await.map_err(|s| s.to_string())?;
+        let events = client
+            .history(member, request(first - 1, first))
+            .await
+            .map_err(|s| s.to_string())?;
         ensure(events.len() == 1 && events[0].prev_revision == 0, format!("the create: {events:?}"))?;
-        let limited = HistoryRequest { bytes_max: events[0].data_bytes() + 1, ..request(first - 1, third) };
+        let limited = HistoryRequest {
+            bytes_max: events[0].data_bytes() + 1,
+            ..request(first - 1, third)
+        };
         let events = client.history(member, limited).await.map_err(|s| s.to_string())?;
         ensure(events.len() == 2, format!("with a limit: {events:?}"))?;
     }
@@ -253,7 +276,10 @@ async fn big_values(client: &Client) -> CheckResult {
         Outcome::Rejected(_) => {}
         other => return Err(format!("7 MiB gave {other:?}")),
     }
-    client.commit(vec![], (0..4).map(|i| delete(&format!("/big/{i}"))).collect()).await.map(|_| ())
+    client
+        .commit(vec![], (0..4).map(|i| delete(&format!("/big/{i}"))).collect())
+        .await
+        .map(|_| ())
 }
 
 /// Writers that race with compares lose no update, and a watcher sees every one in order.
@@ -305,12 +331,16 @@ async fn counters(client: &Client) -> CheckResult {
 }
 
 fn number(value: &[u8]) -> Result<u64, String> {
-    String::from_utf8_lossy(value).parse().map_err(|_| format!("{value:?} is not a number"))
+    String::from_utf8_lossy(value)
+        .parse()
+        .map_err(|_| format!("{value:?} is not a number"))
 }
 
 /// A key with a TTL expires, and watchers see the deletion.
 async fn expiry(client: &Client) -> CheckResult {
-    let start = client.commit(vec![], vec![put_with_ttl("/expiry/a", "", 1), put("/expiry/b", "")]).await?;
+    let start = client
+        .commit(vec![], vec![put_with_ttl("/expiry/a", "", 1), put("/expiry/b", "")])
+        .await?;
     let mut session = client.session(0, "/expiry/", start).await?;
     let started = Instant::now();
     while session.events.is_empty() {
@@ -356,7 +386,10 @@ pub async fn compacted(client: &Client, revision: u64) -> CheckResult {
         };
         let code = client.history(member, request).await.err().map(|s| s.code());
         ensure(code == Some(tonic::Code::OutOfRange), format!("member {member}: history gave {code:?}"))?;
-        client.range(member, prefix_range("/", revision)).await.map_err(|s| s.to_string())?;
+        client
+            .range(member, prefix_range("/", revision))
+            .await
+            .map_err(|s| s.to_string())?;
         let mut session = client.session(member, "/", revision).await?;
         session.fence().await?;
         check_order(&session.events, revision)?;

@@ -82,7 +82,10 @@ fn minimize<M: Model>(initial: &M::State, history: Vec<Span<M::Op>>) -> Vec<Span
 fn prefix_until<Op: Clone>(history: &[Span<Op>], end: u64) -> Vec<Span<Op>> {
     let called_before_end = history.iter().filter(|span| span.called <= end);
     called_before_end
-        .map(|span| Span { returned: span.returned.filter(|returned| *returned <= end), ..span.clone() })
+        .map(|span| Span {
+            returned: span.returned.filter(|returned| *returned <= end),
+            ..span.clone()
+        })
         .collect()
 }
 
@@ -111,7 +114,11 @@ fn search<M: Model>(initial: &M::State, history: &[Span<M::Op>]) -> SearchResult
         // A read that is valid now can be linearized here in any valid order, so no alternative needs to be tried.
         let fits = |op: &M::Op| !M::writes(op) && M::step(&state, op).is_some();
         let read = candidates.iter().copied().find(|index| fits(&history[*index].op));
-        Frame { state, candidates: read.map_or(candidates, |read| vec![read]), next: 0 }
+        Frame {
+            state,
+            candidates: read.map_or(candidates, |read| vec![read]),
+            next: 0,
+        }
     };
     let mut path = vec![frame(initial.clone(), &pending)];
     while let Some(top) = path.last_mut() {
@@ -125,7 +132,9 @@ fn search<M: Model>(initial: &M::State, history: &[Span<M::Op>]) -> SearchResult
             continue;
         };
         top.next += 1;
-        let Some(state) = M::step(&top.state, &history[chosen].op) else { continue };
+        let Some(state) = M::step(&top.state, &history[chosen].op) else {
+            continue;
+        };
         pending.take(chosen);
         if !tried.insert((pending.taken.clone(), state.clone())) {
             pending.put_back(chosen);
@@ -297,7 +306,9 @@ mod tests {
 
     /// Brute-force reference implementation that tries every order.
     fn is_linearizable(state: u8, pending: &[Span<Op>]) -> bool {
-        let Some(first_return) = pending.iter().filter_map(|span| span.returned).min() else { return true };
+        let Some(first_return) = pending.iter().filter_map(|span| span.returned).min() else {
+            return true;
+        };
         (0..pending.len()).any(|next| {
             let mut rest = pending.to_vec();
             let span = rest.remove(next);
@@ -315,8 +326,12 @@ mod tests {
             returned: duration.map(|duration| called + duration),
         });
         // A read without a response carries no information.
-        prop::collection::vec(span, 0..7)
-            .prop_map(|spans| spans.into_iter().filter(|s| s.returned.is_some() || Number::writes(&s.op)).collect())
+        prop::collection::vec(span, 0..7).prop_map(|spans| {
+            spans
+                .into_iter()
+                .filter(|s| s.returned.is_some() || Number::writes(&s.op))
+                .collect()
+        })
     }
 
     proptest! {

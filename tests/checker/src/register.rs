@@ -124,7 +124,9 @@ pub fn format_excerpt(counterexample: &[Span<Op>]) -> String {
     }
     for span in &counterexample[hidden..] {
         let ms = |nanoseconds: u64| nanoseconds as f64 / 1e6;
-        let returned = span.returned.map_or("        …".to_owned(), |returned| format!("{:9.1}", ms(returned)));
+        let returned = span
+            .returned
+            .map_or("        …".to_owned(), |returned| format!("{:9.1}", ms(returned)));
         text.push_str(&format!("\n    {:9.1} – {returned} ms  {}", ms(span.called), span.op));
     }
     text

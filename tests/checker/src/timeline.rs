@@ -87,7 +87,10 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
             observations: BTreeMap::new(),
             initial: (0, BTreeMap::new()),
         };
-        let items = begin.items.into_iter().map(|(name, revision, value)| (timeline.id(&name), (revision, value)));
+        let items = begin
+            .items
+            .into_iter()
+            .map(|(name, revision, value)| (timeline.id(&name), (revision, value)));
         let items = items.collect();
         timeline.initial = (begin.revision, items);
         timeline
@@ -110,7 +113,9 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
 
     /// Returns the last revision with a known change.
     pub fn last(&self) -> u64 {
-        self.observations.last_key_value().map_or(self.initial.0, |(revision, _)| *revision)
+        self.observations
+            .last_key_value()
+            .map_or(self.initial.0, |(revision, _)| *revision)
     }
 
     /// Visits each revision with the collection's contents at that revision.
@@ -158,7 +163,11 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
         if is_shared || existing.value != new.value || !same_change || deleted {
             let one = self.describe(revision);
             let other = self.describe_observation(&new);
-            let effect = if is_shared { "; a watch that resumes after one misses the other" } else { "" };
+            let effect = if is_shared {
+                "; a watch that resumes after one misses the other"
+            } else {
+                ""
+            };
             return Err(format!("revision {revision} was assigned twice: {one}, and {other}{effect}"));
         }
         existing.change = existing.change.or(new.change);
@@ -166,7 +175,9 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
     }
 
     fn describe_observation(&self, observation: &Observation<V>) -> String {
-        let change = observation.change.map_or("written".to_owned(), |change| format!("{change:?}").to_lowercase());
+        let change = observation
+            .change
+            .map_or("written".to_owned(), |change| format!("{change:?}").to_lowercase());
         format!("{} {change} with {:?}", self.names[observation.name as usize], observation.value)
     }
 
@@ -221,8 +232,11 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
     }
 
     fn check_list(&self, list: &ListResult<V>, contents: &BTreeMap<u32, (u64, V)>) -> Option<String> {
-        let listed: HashMap<&str, (u64, &V)> =
-            list.items.iter().map(|(name, revision, value)| (name.as_str(), (*revision, value))).collect();
+        let listed: HashMap<&str, (u64, &V)> = list
+            .items
+            .iter()
+            .map(|(name, revision, value)| (name.as_str(), (*revision, value)))
+            .collect();
         let mut differences = Vec::new();
         if listed.len() != list.items.len() {
             differences.push("an object is there twice".to_owned());
@@ -235,7 +249,12 @@ impl<V: Clone + Debug + PartialEq> Timeline<V> {
             }
         }
         let holds = |name: &str| self.ids.get(name).is_some_and(|id| contents.contains_key(id));
-        differences.extend(listed.keys().filter(|name| !holds(name)).map(|name| format!("{name} was not there")));
+        differences.extend(
+            listed
+                .keys()
+                .filter(|name| !holds(name))
+                .map(|name| format!("{name} was not there")),
+        );
         let first = differences.first()?;
         Some(format!("{} at {}: {} differences, {first}", list.source, list.revision, differences.len()))
     }
@@ -269,12 +288,19 @@ mod tests {
     use super::*;
 
     fn listed(revision: u64, items: &[(&str, u64, u32)]) -> ListResult<u32> {
-        let items = items.iter().map(|(name, revision, value)| ((*name).to_owned(), *revision, *value)).collect();
+        let items = items
+            .iter()
+            .map(|(name, revision, value)| ((*name).to_owned(), *revision, *value))
+            .collect();
         ListResult { source: "a list".to_owned(), revision, items }
     }
 
     fn watched(revisions: &[u64], spans: &[(u64, u64)]) -> WatchLog {
-        WatchLog { source: "a watcher".to_owned(), revisions: revisions.to_vec(), spans: spans.to_vec() }
+        WatchLog {
+            source: "a watcher".to_owned(),
+            revisions: revisions.to_vec(),
+            spans: spans.to_vec(),
+        }
     }
 
     /// a and b are added, a is modified, b is deleted and c is added. Only the writer observes revision 12.

@@ -11,13 +11,20 @@ fuzz_target!(init: add_recorded_seeds("apply", |step| step.patch("application/ap
 
 fn run(input: &[u8]) {
     let Some((kind, mut object, config)) = object(input) else { return };
-    let has_owners = kind.schema.field("metadata").is_some_and(|meta| meta.schema().go_type() == "v1.ObjectMeta");
-    let Some(config) = yaml::to_json(config).ok().filter(|_| has_owners) else { return };
+    let has_owners = kind
+        .schema
+        .field("metadata")
+        .is_some_and(|meta| meta.schema().go_type() == "v1.ObjectMeta");
+    let Some(config) = yaml::to_json(config).ok().filter(|_| has_owners) else {
+        return;
+    };
     // Stored objects always have a name.
     object["metadata"]["name"] = "a".into();
     at("2026-01-01T00:00:01Z", &kind).update(None, &mut object, "other");
     let apply = |now, object, force| at(now, &kind).apply(Some(object), &config.value, "me", force);
-    let Ok(once) = apply("2026-01-01T00:00:02Z", &object, true) else { return };
+    let Ok(once) = apply("2026-01-01T00:00:02Z", &object, true) else {
+        return;
+    };
     check_decoded(&once, &kind.schema);
     let mut twice = apply("2026-01-01T00:00:03Z", &once, false).expect("the manager owns its fields");
     // As upstream, a value that decoding drops, such as a null, renews the timestamp, and the server then restores it.

@@ -76,7 +76,9 @@ fn expression(body: &Json) -> Option<Vec<u8>> {
 fn evaluate(source: &str) -> Option<Result<Option<Json>, Error>> {
     let program = Program::parse_rule(source, &SCHEMA, false).ok()?;
     let variables = ["self", "oldSelf", "object"].map(|name| (name, Value::from_json(&OBJECT, &SCHEMA)));
-    let result = program.evaluate(&variables, &Budget::new(COST_MAX)).map(|value| value.to_json().ok());
+    let result = program
+        .evaluate(&variables, &Budget::new(COST_MAX))
+        .map(|value| value.to_json().ok());
     Some(result).filter(|result| *result != Err(Error::OverBudget))
 }
 

@@ -44,7 +44,10 @@ fn revoked() -> Result<Revoked, rcgen::Error> {
         key_identifier_method: KeyIdMethod::Sha256,
     };
     let list = list.signed_by(&Issuer::from_params(&params, &key))?;
-    Ok(Revoked { certificate, encodings: [list.pem()?.into_bytes(), list.der().to_vec()] })
+    Ok(Revoked {
+        certificate,
+        encodings: [list.pem()?.into_bytes(), list.der().to_vec()],
+    })
 }
 
 fn assert_enforced_or_refused(first: &[u8], second: &[u8]) {

@@ -12,7 +12,10 @@ use libfuzzer_sys::fuzz_target;
 
 static DEFINITION: LazyLock<Arc<Kind>> = LazyLock::new(|| {
     let registry = Registry::builtin().expect("every kind has a type");
-    registry.kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition").expect("it is built in").clone()
+    registry
+        .kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition")
+        .expect("it is built in")
+        .clone()
 });
 
 fuzz_target!(init: seeds(), |input| run(input));
@@ -30,8 +33,12 @@ fn seeds() {
 }
 
 fn run(input: &[u8]) {
-    let Some(end) = input.iter().position(|&byte| byte == 0) else { return };
-    let Some(mut definition) = rules::create(&DEFINITION, &input[..end]) else { return };
+    let Some(end) = input.iter().position(|&byte| byte == 0) else {
+        return;
+    };
+    let Some(mut definition) = rules::create(&DEFINITION, &input[..end]) else {
+        return;
+    };
     definition["status"]["acceptedNames"] = definition["spec"]["names"].clone();
     for kind in custom::build_kinds(&definition, definition.to_string().into(), None) {
         if let Some(object) = rules::create(&kind, &input[end + 1..]) {

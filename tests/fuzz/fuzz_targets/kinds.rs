@@ -18,7 +18,10 @@ fn seed(step: &Step) -> Option<Vec<u8>> {
 fn run(input: &[u8]) {
     let Some((kind, old, new)) = object(input) else { return };
     let (group, version) = kind.api_version.split_once('/').unwrap_or(("", &kind.api_version));
-    let Some(kind) = REGISTRY.kind(group, version, kind.name).filter(|kind| kind.descriptor.is_stored()) else {
+    let Some(kind) = REGISTRY
+        .kind(group, version, kind.name)
+        .filter(|kind| kind.descriptor.is_stored())
+    else {
         return;
     };
     if let Some(old) = rules::create(kind, old.to_string().as_bytes()) {

@@ -34,7 +34,9 @@ fn read(method: &str, uri: &str) -> Option<RequestHead> {
 }
 
 fn run(input: &[u8]) {
-    let Some((method, uri)) = std::str::from_utf8(input).ok().and_then(|line| line.split_once(' ')) else { return };
+    let Some((method, uri)) = std::str::from_utf8(input).ok().and_then(|line| line.split_once(' ')) else {
+        return;
+    };
     let Some(head) = read(method, uri) else { return };
     let info = head.info();
     if let Some(again) = read(method, &(encode_path(info.path) + &head.query().encode())) {
@@ -51,7 +53,10 @@ fn run(input: &[u8]) {
             if !asked.name.is_empty() {
                 assert!(matches!(info.verb, Verb::List | Verb::Watch));
                 let selector = FieldSelector::parse(&selectors.fields).expect("the name came from this selector");
-                let mut required = selector.terms().iter().filter(|term| term.equal && term.field == "metadata.name");
+                let mut required = selector
+                    .terms()
+                    .iter()
+                    .filter(|term| term.equal && term.field == "metadata.name");
                 assert!(required.any(|term| term.value == asked.name));
             }
             ""
@@ -73,8 +78,16 @@ fn run(input: &[u8]) {
 /// Reconstructs the path from a request's authorization attributes.
 fn rebuilt(info: &RequestInfo<'_>, asked: &Attributes<'_>, namespace: &str, name: &str) -> String {
     let Attributes { group, version, resource, subresource, .. } = asked;
-    let api = if group.is_empty() { "api".to_owned() } else { format!("apis/{group}") };
-    let verb = if info.legacy_watch || info.verb == Verb::Proxy { format!("{}/", asked.verb) } else { String::new() };
+    let api = if group.is_empty() {
+        "api".to_owned()
+    } else {
+        format!("apis/{group}")
+    };
+    let verb = if info.legacy_watch || info.verb == Verb::Proxy {
+        format!("{}/", asked.verb)
+    } else {
+        String::new()
+    };
     let path = format!("{api}/{version}/{verb}{namespace}{resource}/{name}/{subresource}/{}", info.rest());
     path.trim_end_matches('/').to_owned()
 }

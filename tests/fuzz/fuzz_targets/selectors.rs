@@ -9,7 +9,14 @@ fuzz_target!(init: add_recorded_seeds("selectors", seed), |input| run(input));
 
 fn seed(step: &Step) -> Option<Vec<u8>> {
     let selector = step.query.split('&').find_map(|pair| pair.split_once("Selector="))?.1;
-    Some(selector.replace("%3D", "=").replace("%2C", ",").replace("%20", " ").replace('+', " ").into_bytes())
+    Some(
+        selector
+            .replace("%3D", "=")
+            .replace("%2C", ",")
+            .replace("%20", " ")
+            .replace('+', " ")
+            .into_bytes(),
+    )
 }
 
 fn run(input: &[u8]) {

@@ -22,7 +22,9 @@ fn read(bytes: &mut &[u8]) -> Option<Frame> {
 
 fn run(mut input: &[u8]) {
     loop {
-        let declared = input.first_chunk::<HEADER_BYTES>().map(|[.., a, b, c]| u32::from_be_bytes([0, *a, *b, *c]));
+        let declared = input
+            .first_chunk::<HEADER_BYTES>()
+            .map(|[.., a, b, c]| u32::from_be_bytes([0, *a, *b, *c]));
         let rest = declared.and_then(|length| input.get(HEADER_BYTES + length as usize..));
         let frame = read(&mut input);
         assert_eq!(frame.is_some().then_some(input), rest);

@@ -10,7 +10,9 @@ fuzz_target!(init: add_recorded_seeds("strategic_patch", |step| step.patch("appl
 fn run(input: &[u8]) {
     let Some((kind, object, patch)) = object(input) else { return };
     let Ok(patch) = StrategicPatch::decode(patch) else { return };
-    let Ok(patched) = patch.apply(object.clone(), &kind.schema) else { return };
+    let Ok(patched) = patch.apply(object.clone(), &kind.schema) else {
+        return;
+    };
     if patch.is_empty() {
         assert_eq!(patched, object);
     }

@@ -69,7 +69,11 @@ fn chain(key: &KeyPair) -> [Vec<u8>; 3] {
     ];
     leaf.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
     [(&leaf, &intermediate), (&intermediate, &root), (&root, &root)].map(|(subject, issuer)| {
-        subject.signed_by(key, &Issuer::from_params(issuer, key)).expect("the test keys can sign").der().to_vec()
+        subject
+            .signed_by(key, &Issuer::from_params(issuer, key))
+            .expect("the test keys can sign")
+            .der()
+            .to_vec()
     })
 }
 
@@ -90,7 +94,11 @@ fn signed_part(certificate: &[u8]) -> Option<(&[u8], &[u8])> {
 fn signed_again(certificate: &[u8]) -> Option<Vec<u8>> {
     let encode = |tag: u8, content: &[u8]| {
         let length = u16::try_from(content.len()).ok()?.to_be_bytes();
-        let length = if content.len() < 0x80 { &length[1..] } else { &[0x82, length[0], length[1]] };
+        let length = if content.len() < 0x80 {
+            &length[1..]
+        } else {
+            &[0x82, length[0], length[1]]
+        };
         Some([&[tag], length, content].concat())
     };
     let (signed, algorithm) = signed_part(certificate)?;
@@ -101,7 +109,10 @@ fn signed_again(certificate: &[u8]) -> Option<Vec<u8>> {
 fn verifies(roots: &Roots, chain: &[Vec<u8>]) -> bool {
     let chain: Vec<_> = chain.iter().map(|certificate| certificate.as_slice().into()).collect();
     let Some((leaf, others)) = chain.split_first() else { return false };
-    roots.verify(leaf, others, Purpose::Client, NOW).inspect_err(|why| assert!(!why.to_string().is_empty())).is_ok()
+    roots
+        .verify(leaf, others, Purpose::Client, NOW)
+        .inspect_err(|why| assert!(!why.to_string().is_empty()))
+        .is_ok()
 }
 
 fn run(input: &[u8]) {
@@ -117,5 +128,11 @@ fn run(input: &[u8]) {
     }
     let Some((root, below)) = chain.split_last() else { return };
     let Ok(roots) = Roots::from_der(&[root[..].into()]) else { return };
-    verifies(&roots, &below.iter().filter_map(|certificate| signed_again(certificate)).collect::<Vec<_>>());
+    verifies(
+        &roots,
+        &below
+            .iter()
+            .filter_map(|certificate| signed_again(certificate))
+            .collect::<Vec<_>>(),
+    );
 }

@@ -16,7 +16,10 @@ fn run(input: &[u8]) {
         // A document start marker disables the JSON fast path.
         let again = read(&[&b"--- "[..], input].concat());
         // YAML does not allow keys longer than 1024 characters, or a colon on a different line from its key.
-        if !again.as_ref().is_err_and(|why| why.to_string().contains("did not find expected ','")) {
+        if !again
+            .as_ref()
+            .is_err_and(|why| why.to_string().contains("did not find expected ','"))
+        {
             assert_eq!(document, again);
         }
     }

@@ -44,7 +44,14 @@ pub fn kind(input: &[u8]) -> Option<(Kind, &[u8])> {
     let (group, version) = group_version.split_once('/')?;
     let schema = catalog().kind(group, version, name)?;
     // The core group's `apiVersion` has no group and no slash.
-    Some((Kind { api_version: group_version.trim_start_matches('/').to_owned(), name, schema }, rest))
+    Some((
+        Kind {
+            api_version: group_version.trim_start_matches('/').to_owned(),
+            name,
+            schema,
+        },
+        rest,
+    ))
 }
 
 /// Splits an input into its kind, an object of that kind, and the trailing document.
@@ -74,7 +81,9 @@ pub fn with_object(object: &Value, document: &[u8]) -> Option<Vec<u8>> {
 
 /// Asserts that a decoded object survives both printing and encoding.
 pub fn check_decoded(object: &Value, schema: &Schema) {
-    let Some(again) = decode_again(print(object).as_bytes(), schema) else { return };
+    let Some(again) = decode_again(print(object).as_bytes(), schema) else {
+        return;
+    };
     assert_eq!(print(&again), print(object));
     let encoded = to_json(object, schema);
     let again = decode_again(encoded.as_bytes(), schema).expect("the same times could be read before");

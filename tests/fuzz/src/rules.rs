@@ -41,13 +41,23 @@ pub fn update(kind: &Kind, old: &Value, json: &[u8]) {
 }
 
 fn context(subresource: &str) -> Context<'_> {
-    Context { subresource, user: "me", uid: "1", now: NOW, ..Context::default() }
+    Context {
+        subresource,
+        user: "me",
+        uid: "1",
+        now: NOW,
+        ..Context::default()
+    }
 }
 
 /// Decodes the object, sets the server-populated fields and applies defaults, asserting that defaulting is idempotent.
 fn decode(kind: &Kind, json: &[u8]) -> Option<Value> {
     let mut object = codec::decode_json(json, &kind.schema).ok()?.value;
-    let metadata = object.as_object_mut()?.entry("metadata").or_insert_with(|| json!({})).as_object_mut()?;
+    let metadata = object
+        .as_object_mut()?
+        .entry("metadata")
+        .or_insert_with(|| json!({}))
+        .as_object_mut()?;
     metadata.insert("creationTimestamp".to_owned(), NOW.into());
     metadata.insert("uid".to_owned(), "01234567-89ab-cdef-0123-456789abcdef".into());
     kind.default(&mut object);

@@ -93,5 +93,11 @@ fn step(text: &str, object: &Value) -> Option<Step> {
         other => other.to_string().into_bytes(),
     };
     let content_type = request["headers"]["Content-Type"].as_str().unwrap_or_default().to_owned();
-    Some(Step { query: query.to_owned(), content_type, body, object: object.clone(), text })
+    Some(Step {
+        query: query.to_owned(),
+        content_type,
+        body,
+        object: object.clone(),
+        text,
+    })
 }

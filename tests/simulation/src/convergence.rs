@@ -44,7 +44,11 @@ async fn has_converged(world: &Arc<World>) -> Result<()> {
     ensure!(unfinished.is_empty(), "front-ends are still {unfinished:?}");
     ensure!(!world.consensus.lock().is_joint(), "the membership is still a joint one");
     let queries = world.scenario.final_members().into_iter().map(async |member| {
-        timeout(QUERY_TIMEOUT, query(world, member)).await.map_err(Into::into).flatten().context(member_name(member))
+        timeout(QUERY_TIMEOUT, query(world, member))
+            .await
+            .map_err(Into::into)
+            .flatten()
+            .context(member_name(member))
     });
     let views = try_join_all(queries).await?;
     let agree = |field: fn(&View) -> u64| views.iter().all(|view| field(view) == field(&views[0]));
@@ -66,9 +70,18 @@ async fn query(world: &Arc<World>, member: usize) -> Result<View> {
     let members = client.member_list(MemberListRequest::default()).await?.into_inner().members;
     let mut listed: Vec<_> = members.into_iter().map(|member| (member.name, member.learner)).collect();
     listed.sort();
-    let voters: Vec<_> = world.scenario.final_members().into_iter().map(|voter| (member_name(voter), false)).collect();
+    let voters: Vec<_> = world
+        .scenario
+        .final_members()
+        .into_iter()
+        .map(|voter| (member_name(voter), false))
+        .collect();
     ensure!(listed == voters, "lists these members, and whether they are learners: {listed:?}");
 
     let hashed = client.hash_kv(HashKvRequest::default()).await?.into_inner();
-    Ok(View { leader: status.leader_id, revision: hashed.revision, hash: hashed.hash })
+    Ok(View {
+        leader: status.leader_id,
+        revision: hashed.revision,
+        hash: hashed.hash,
+    })
 }

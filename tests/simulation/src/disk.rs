@@ -41,7 +41,13 @@ pub struct Contents {
 
 impl Disk {
     pub fn new(world: Arc<World>, member: usize) -> Self {
-        Self { world, member, contents: Mutex::default(), hung: watch::Sender::new(false), latency: Mutex::default() }
+        Self {
+            world,
+            member,
+            contents: Mutex::default(),
+            hung: watch::Sender::new(false),
+            latency: Mutex::default(),
+        }
     }
 
     pub fn open(self: &Arc<Self>) -> (Box<dyn LogDisk>, StateLocation) {
@@ -60,7 +66,11 @@ impl Disk {
     /// Returns what a power failure would leave.
     pub fn copy(&self) -> Contents {
         let Contents { log, flushed_state, vote } = &*self.contents.lock();
-        Contents { log: log.after_power_loss(), flushed_state: flushed_state.fork(), vote: *vote }
+        Contents {
+            log: log.after_power_loss(),
+            flushed_state: flushed_state.fork(),
+            vote: *vote,
+        }
     }
 
     pub fn revert(&self, copy: Contents) {
@@ -144,7 +154,10 @@ impl fmt::Debug for Volume {
 
 impl StateVolume for Volume {
     fn open(&self) -> Box<dyn Engine> {
-        Box::new(State { disk: self.0.clone(), rows: self.0.contents.lock().flushed_state.fork() })
+        Box::new(State {
+            disk: self.0.clone(),
+            rows: self.0.contents.lock().flushed_state.fork(),
+        })
     }
 
     fn install(
@@ -182,11 +195,20 @@ impl Engine for State {
         }
         let before = MvccState::load_counters(&self.rows)?.revision;
         self.rows.write(batch)?;
-        self.disk.world.history.lock().observe_applied(&self.rows, before).expect("the history is readable");
+        self.disk
+            .world
+            .history
+            .lock()
+            .observe_applied(&self.rows, before)
+            .expect("the history is readable");
         if let Some(applied) = self.rows.get(key::CONSENSUS)?.as_deref().and_then(engine::decode_applied) {
             self.disk.world.consensus.lock().observe_applied(applied.membership);
         }
-        if rand::random_ratio(1, WRITES_PER_FLUSH) { self.flush() } else { Ok(()) }
+        if rand::random_ratio(1, WRITES_PER_FLUSH) {
+            self.flush()
+        } else {
+            Ok(())
+        }
     }
 
     fn view(&self) -> Box<dyn Read + '_> {

@@ -97,7 +97,16 @@ impl Faults {
     ) -> Self {
         let next_at = Duration::ZERO;
         let repairs = Vec::new();
-        Self { world, rng, members, front_ends, operator, next_at, repairs, has_begun_changes: false }
+        Self {
+            world,
+            rng,
+            members,
+            front_ends,
+            operator,
+            next_at,
+            repairs,
+            has_begun_changes: false,
+        }
     }
 
     /// Injects the plan's faults, ends them, and runs until the operator has checked the cluster.
@@ -133,7 +142,11 @@ impl Faults {
             true
         });
         report::set_now(sim.elapsed());
-        if is_finished || report::has_violation(Check::Crash) { Err(Over) } else { Ok(()) }
+        if is_finished || report::has_violation(Check::Crash) {
+            Err(Over)
+        } else {
+            Ok(())
+        }
     }
 
     fn run_until(&mut self, sim: &mut Sim, end: Duration) -> Result<(), Over> {
@@ -170,14 +183,19 @@ impl Faults {
         self.repair(sim, Duration::MAX);
         self.world.connections.widen();
         self.members.iter().for_each(|member| member.disk().set_latency(Duration::ZERO));
-        self.processes().filter(|process| process.down_until != Duration::MAX).for_each(|process| {
-            process.down_until = Duration::ZERO;
-        });
+        self.processes()
+            .filter(|process| process.down_until != Duration::MAX)
+            .for_each(|process| {
+                process.down_until = Duration::ZERO;
+            });
         self.world.healed.cancel();
     }
 
     fn processes(&mut self) -> impl Iterator<Item = &mut Process> {
-        self.members.iter_mut().map(|member| &mut member.process).chain(&mut self.front_ends)
+        self.members
+            .iter_mut()
+            .map(|member| &mut member.process)
+            .chain(&mut self.front_ends)
     }
 
     fn hurt(&mut self, sim: &mut Sim) {
@@ -194,7 +212,9 @@ impl Faults {
             self.next_at = sim.elapsed() + self.milliseconds(50, 200);
         } else if sim.elapsed() >= self.next_at {
             self.next_at = sim.elapsed() + self.milliseconds(20, 450);
-            let (fault, _) = *WEIGHTS.choose_weighted(&mut self.rng, |(_, weight)| *weight).expect("weights are valid");
+            let (fault, _) = *WEIGHTS
+                .choose_weighted(&mut self.rng, |(_, weight)| *weight)
+                .expect("weights are valid");
             let member = leader.filter(|_| self.rng.random()).unwrap_or_else(|| self.any_member());
             self.inject(sim, fault, member);
         }
@@ -293,14 +313,22 @@ impl Faults {
     }
 
     fn cut_one_way(&mut self, sim: &Sim, host: IpAddr, others: &[IpAddr], until: Duration) {
-        let links = if self.rng.random() { links(&[host], others) } else { links(others, &[host]) };
+        let links = if self.rng.random() {
+            links(&[host], others)
+        } else {
+            links(others, &[host])
+        };
         links.iter().for_each(|(from, to)| sim.partition_oneway(*from, *to));
         self.repair_lossy(links, until);
     }
 
     /// Sometimes leaves the stalled connections for the keepalives to find, which takes seconds.
     fn repair_lossy(&mut self, links: Vec<Link>, at: Duration) {
-        let repair = if self.rng.random_ratio(1, 32) { Repair::Release(links) } else { Repair::Reconnect(links) };
+        let repair = if self.rng.random_ratio(1, 32) {
+            Repair::Release(links)
+        } else {
+            Repair::Reconnect(links)
+        };
         self.repairs.push((at, repair));
     }
 
@@ -318,7 +346,9 @@ impl Faults {
     }
 
     fn have_all_joined(&self) -> bool {
-        self.members[..self.world.scenario.members].iter().all(|member| member.disk().has_joined())
+        self.members[..self.world.scenario.members]
+            .iter()
+            .all(|member| member.disk().has_joined())
     }
 
     fn begin_changes(&mut self, sim: &mut Sim) {
@@ -369,5 +399,8 @@ impl Faults {
 }
 
 fn links(from: &[IpAddr], to: &[IpAddr]) -> Vec<Link> {
-    from.iter().flat_map(|from| to.iter().map(move |to| (*from, *to))).filter(|(from, to)| from != to).collect()
+    from.iter()
+        .flat_map(|from| to.iter().map(move |to| (*from, *to)))
+        .filter(|(from, to)| from != to)
+        .collect()
 }

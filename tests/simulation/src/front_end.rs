@@ -90,7 +90,14 @@ impl FrontEnd {
         let [registers, _] = [REGISTERS, LEASES].map(|prefix| {
             let spec = ResourceSpec { prefix: prefix.into(), namespaced: false, fields: Vec::new() };
             let evicts = prefix == REGISTERS && number == EVICTING;
-            store.register_with(spec, if evicts { CachePolicy::IfRoom(Evictable::Bodies) } else { CachePolicy::Always })
+            store.register_with(
+                spec,
+                if evicts {
+                    CachePolicy::IfRoom(Evictable::Bodies)
+                } else {
+                    CachePolicy::Always
+                },
+            )
         });
         store.start();
         store.wait_ready().await;
@@ -111,8 +118,18 @@ impl FrontEnd {
 
     /// Adds a snapshot to the history, and returns whether its bodies could be read.
     async fn observe_list(&self, snapshot: &Snapshot) -> bool {
-        let objects = self.registers.load_bodies(snapshot, snapshot.iter().cloned().collect(), self.deadline()).await;
-        objects.map(|objects| self.world.history.lock().observe_list(&self.name, snapshot.revision(), &objects)).is_ok()
+        let objects = self
+            .registers
+            .load_bodies(snapshot, snapshot.iter().cloned().collect(), self.deadline())
+            .await;
+        objects
+            .map(|objects| {
+                self.world
+                    .history
+                    .lock()
+                    .observe_list(&self.name, snapshot.revision(), &objects)
+            })
+            .is_ok()
     }
 
     /// Returns a deadline that may or may not outlast an election.

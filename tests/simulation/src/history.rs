@@ -36,7 +36,9 @@ pub fn decode(json: &[u8]) -> Value {
     struct Contents {
         value: Value,
     }
-    serde_json::from_slice::<Contents>(json).expect("an object is as a client wrote it").value
+    serde_json::from_slice::<Contents>(json)
+        .expect("an object is as a client wrote it")
+        .value
 }
 
 /// Identifies a request that has begun.
@@ -66,7 +68,11 @@ impl History {
             requests: BTreeMap::new(),
             rejected: BTreeSet::new(),
             applied: BTreeMap::new(),
-            timeline: Timeline::new(ListResult { source: "the empty store".into(), revision: 0, items: Vec::new() }),
+            timeline: Timeline::new(ListResult {
+                source: "the empty store".into(),
+                revision: 0,
+                items: Vec::new(),
+            }),
             lists: Vec::new(),
             watches: Vec::new(),
         }
@@ -91,8 +97,17 @@ impl History {
     /// Records a call. Its outcome stays unknown if the front-end crashes.
     pub fn begin(&mut self, key: &'static str, call: Call) -> RequestId {
         let called = self.timestamp();
-        self.requests
-            .insert(called, (key, Span { op: Op { call, outcome: Outcome::Unknown }, called, returned: None }));
+        self.requests.insert(
+            called,
+            (
+                key,
+                Span {
+                    op: Op { call, outcome: Outcome::Unknown },
+                    called,
+                    returned: None,
+                },
+            ),
+        );
         RequestId(called)
     }
 
@@ -135,8 +150,11 @@ impl History {
     }
 
     pub fn observe_list(&mut self, source: &str, revision: u64, objects: &[Arc<Object>]) {
-        let items = objects.iter().map(|object| (object.name().to_owned(), object.revision(), decode(&object.json())));
-        self.lists.push(ListResult { source: source.to_owned(), revision, items: items.collect() });
+        let items = objects
+            .iter()
+            .map(|object| (object.name().to_owned(), object.revision(), decode(&object.json())));
+        self.lists
+            .push(ListResult { source: source.to_owned(), revision, items: items.collect() });
         report::event("operation, list", revision);
     }
 

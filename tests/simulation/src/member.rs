@@ -51,7 +51,12 @@ impl Machine {
     pub fn new(sim: &mut Sim, world: &Arc<World>, number: usize) -> Self {
         let is_added = number > world.scenario.members;
         let disk = Arc::new(Disk::new(world.clone(), number));
-        let host = Arc::new(Host { world: world.clone(), number, disk, joins: AtomicBool::new(is_added) });
+        let host = Arc::new(Host {
+            world: world.clone(),
+            number,
+            disk,
+            joins: AtomicBool::new(is_added),
+        });
         let shared = host.clone();
         let mut process = Process::new(sim, member_name(number), move |terminate| shared.clone().run(terminate));
         if is_added {

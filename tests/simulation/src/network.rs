@@ -51,7 +51,11 @@ pub async fn channel(connections: Arc<Connections>, url: String) -> Result<Chann
         let connections = connections.clone();
         async move {
             let address = uri.host().unwrap_or_default().parse().map_err(io::Error::other)?;
-            connections.connect(address, CLIENT_PORT).await.map(kuorum_cache::until_silent).map(TokioIo::new)
+            connections
+                .connect(address, CLIENT_PORT)
+                .await
+                .map(kuorum_cache::until_silent)
+                .map(TokioIo::new)
         }
     });
     let connected = kuorum_cache::endpoint(&url)?.connect_with_connector(connector).await;
@@ -107,15 +111,27 @@ impl Connections {
     pub fn register(&self, stream: TcpStream) -> io::Result<Connection> {
         let local = stream.local_addr()?.ip();
         let remote = stream.peer_addr()?.ip();
-        let end = Arc::new(End { local, remote, is_reset: AtomicBool::new(false), reader: AtomicWaker::new() });
+        let end = Arc::new(End {
+            local,
+            remote,
+            is_reset: AtomicBool::new(false),
+            reader: AtomicWaker::new(),
+        });
         self.ends.lock().push(Arc::downgrade(&end));
-        Ok(Connection { stream, end, narrow_links: self.narrow_links.clone(), transmission: None })
+        Ok(Connection {
+            stream,
+            end,
+            narrow_links: self.narrow_links.clone(),
+            transmission: None,
+        })
     }
 
     /// Limits the bandwidth of these links.
     pub fn narrow(&self, links: Vec<Link>, bytes_per_second: u32) {
-        let narrow =
-            || NarrowLink { time_per_byte: Duration::from_secs(1) / bytes_per_second, busy_until: report::now() };
+        let narrow = || NarrowLink {
+            time_per_byte: Duration::from_secs(1) / bytes_per_second,
+            busy_until: report::now(),
+        };
         *self.narrow_links.lock() = links.into_iter().map(|link| (link, narrow())).collect();
     }
 
@@ -175,7 +191,11 @@ impl AsyncRead for Connection {
         self.end.reader.register(cx.waker());
         let link = (self.end.remote, self.end.local);
         let is_narrow = self.narrow_links.lock().contains_key(&link);
-        if is_narrow { self.poll_packet(cx, buf, link) } else { self.stream()?.poll_read(cx, buf) }
+        if is_narrow {
+            self.poll_packet(cx, buf, link)
+        } else {
+            self.stream()?.poll_read(cx, buf)
+        }
     }
 }
 

@@ -75,8 +75,11 @@ async fn change_membership(mut client: ClusterClient<Channel>, change: Change, i
     let is_listed = members.iter().any(|member| member.id == id);
     match change {
         Change::Add(new) if members.iter().all(|member| member.name != member_name(new)) => {
-            let request =
-                MemberAddRequest { name: member_name(new), peer_urls: vec![peer_url(new)], ..Default::default() };
+            let request = MemberAddRequest {
+                name: member_name(new),
+                peer_urls: vec![peer_url(new)],
+                ..Default::default()
+            };
             client.member_add(request).await?;
         }
         Change::Remove(_) if is_listed => drop(client.member_remove(id_request(id)).await?),

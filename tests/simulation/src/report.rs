@@ -62,7 +62,11 @@ struct Recorder {
 
 static RECORDER: Mutex<Recorder> = Mutex::new(Recorder {
     now: Duration::ZERO,
-    report: Report { digest: 0, counts: Counts(BTreeMap::new()), violations: Vec::new() },
+    report: Report {
+        digest: 0,
+        counts: Counts(BTreeMap::new()),
+        violations: Vec::new(),
+    },
 });
 
 /// Returns the simulated time at the start of the current step. Unlike the clocks, it also works outside a host.
@@ -117,7 +121,11 @@ impl Report {
     pub fn describe(&self, seed: u64, flags: impl Iterator<Item = String>) -> String {
         let verdict = if self.passed() { "passed" } else { "FAILED" };
         let mut text = format!("seed {seed} {verdict}, digest {:016x}\n", self.digest);
-        text.extend(self.violations.iter().map(|(check, message)| format!("  {check:?}: {message}\n")));
+        text.extend(
+            self.violations
+                .iter()
+                .map(|(check, message)| format!("  {check:?}: {message}\n")),
+        );
         if !self.passed() {
             let flags: String = flags.map(|flag| format!(" {flag}")).collect();
             text += &format!("  repeat with: make simulate SEED={seed} ARGS='--trace{flags}'\n");

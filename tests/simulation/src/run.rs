@@ -51,9 +51,14 @@ pub fn run(seed: u64, Options { plan, defect }: Options) {
         // The convergence check has the deadline.
         .simulation_duration(Duration::MAX)
         .build();
-    let members = world.scenario.all_members().map(|number| member::Machine::new(&mut sim, &world, number)).collect();
-    let front_ends: Vec<Process> =
-        (1..=world.scenario.front_ends).map(|number| front_end::register(&mut sim, &world, number)).collect();
+    let members = world
+        .scenario
+        .all_members()
+        .map(|number| member::Machine::new(&mut sim, &world, number))
+        .collect();
+    let front_ends: Vec<Process> = (1..=world.scenario.front_ends)
+        .map(|number| front_end::register(&mut sim, &world, number))
+        .collect();
     let (commands, inbox) = mpsc::unbounded_channel();
     sim.client(operator::HOST, operator::run(world.clone(), inbox));
     let mut faults = Faults::new(world.clone(), rng, members, front_ends, commands);

@@ -143,6 +143,8 @@ impl Scenario {
 
     /// Returns the members after all changes.
     pub fn final_members(&self) -> Vec<usize> {
-        self.all_members().filter(|member| !self.changes.contains(&Change::Remove(*member))).collect()
+        self.all_members()
+            .filter(|member| !self.changes.contains(&Change::Remove(*member)))
+            .collect()
     }
 }

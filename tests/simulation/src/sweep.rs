@@ -24,7 +24,12 @@ struct Sweep {
 
 /// Returns whether all seeds passed.
 pub fn run(seeds: Range<u64>, options: Options) -> Result<bool> {
-    let sweep = Mutex::new(Sweep { remaining: seeds, finished: 0, failed: Vec::new(), counts: Counts::default() });
+    let sweep = Mutex::new(Sweep {
+        remaining: seeds,
+        finished: 0,
+        failed: Vec::new(),
+        counts: Counts::default(),
+    });
     let next = || sweep.lock().remaining.next();
     let work = || -> Result<()> {
         while let Some(seed) = next() {
@@ -35,7 +40,9 @@ pub fn run(seeds: Range<u64>, options: Options) -> Result<bool> {
     };
     thread::scope(|scope| {
         let workers: Vec<_> = (0..thread::available_parallelism()?.get()).map(|_| scope.spawn(work)).collect();
-        workers.into_iter().try_for_each(|worker| worker.join().expect("a worker panicked"))
+        workers
+            .into_iter()
+            .try_for_each(|worker| worker.join().expect("a worker panicked"))
     })?;
     let Sweep { finished, mut failed, counts, .. } = sweep.into_inner();
     failed.sort_unstable();
@@ -63,12 +70,19 @@ impl Sweep {
 fn run_child(seed: u64, options: Options) -> Result<Report> {
     let mut command = Command::new(std::env::current_exe()?);
     command.args(["--json", "--seed", &seed.to_string()]).args(options.flags());
-    let child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().context("cannot start a seed")?;
+    let child = command
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .context("cannot start a seed")?;
     let directory = sandbox::scratch_directory(child.id());
     let output = child.wait_with_output()?;
     Ok(serde_json::from_slice(&output.stdout).unwrap_or_else(|_| {
         let _ = std::fs::remove_dir_all(directory);
         let message = format!("no report ({}): {}", output.status, String::from_utf8_lossy(&output.stderr));
-        Report { violations: vec![(Check::Crash, message)], ..Report::default() }
+        Report {
+            violations: vec![(Check::Crash, message)],
+            ..Report::default()
+        }
     }))
 }

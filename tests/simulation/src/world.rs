@@ -132,5 +132,6 @@ impl Consensus {
 
 /// Majorities of two sets overlap if the sets differ by at most one voter. A joint membership needs one of each set.
 fn quorums_overlap(one: &[BTreeSet<NodeId>], other: &[BTreeSet<NodeId>]) -> bool {
-    one.iter().any(|one| other.iter().any(|other| one.symmetric_difference(other).count() <= 1))
+    one.iter()
+        .any(|one| other.iter().any(|other| one.symmetric_difference(other).count() <= 1))
 }

@@ -11,7 +11,10 @@ fn simulate(arguments: &[&str]) -> (bool, String) {
 
 /// Returns the line with a seed's verdict and digest.
 fn verdict(output: &str) -> &str {
-    output.lines().find(|line| line.starts_with("seed ")).unwrap_or_else(|| panic!("no verdict in {output}"))
+    output
+        .lines()
+        .find(|line| line.starts_with("seed "))
+        .unwrap_or_else(|| panic!("no verdict in {output}"))
 }
 
 #[test]
@@ -19,7 +22,9 @@ fn seeds_pass_and_exercise_the_cluster() {
     let (passed, output) = simulate(&["--seeds", "36", "--plan", "crashes"]);
     assert!(passed, "{output}");
     let count = |kind: &str| {
-        let count = output.lines().find_map(|line| line.strip_suffix(kind)?.trim().parse::<u64>().ok());
+        let count = output
+            .lines()
+            .find_map(|line| line.strip_suffix(kind)?.trim().parse::<u64>().ok());
         count.unwrap_or_default()
     };
     for (kind, least) in [
@@ -68,8 +73,9 @@ fn a_seed_repeats_exactly_and_other_seeds_differ() {
 /// Runs seeds until `check` finds the defect, and then that seed again.
 fn assert_found(defect: &str, check: &str) {
     let run = |seed: u32| simulate(&["--defect", defect, "--seed", &seed.to_string()]);
-    let finding =
-        (1..=200).map(|seed| (seed, run(seed))).find(|(_, (_, output))| output.contains(&format!("  {check}: ")));
+    let finding = (1..=200)
+        .map(|seed| (seed, run(seed)))
+        .find(|(_, (_, output))| output.contains(&format!("  {check}: ")));
     let (seed, (passed, output)) = finding.unwrap_or_else(|| panic!("the check {check} did not find {defect}"));
     assert!(!passed, "{output}");
     assert_eq!(run(seed), (false, output));

@@ -139,7 +139,9 @@ fn report_run(arguments: &Arguments, seed: u64, recorder: &Recorder) -> Result<(
 fn skipped_faults(arguments: &Arguments) -> Vec<String> {
     let Arguments { only, skip, .. } = arguments;
     let kinds = faults::KINDS.map(str::to_owned).into_iter();
-    kinds.filter(|kind| skip.contains(kind) || !(only.is_empty() || only.contains(kind))).collect()
+    kinds
+        .filter(|kind| skip.contains(kind) || !(only.is_empty() || only.contains(kind)))
+        .collect()
 }
 
 fn check_each_defect(names: &[&str]) -> Result<()> {

@@ -31,7 +31,9 @@ impl Cluster {
         let statuses = self.statuses();
         let Some(own) = statuses.get(name) else { return false };
         let leads = |status: &&Value| status["member"]["ID"] == own["leader"] && status["leader"] == own["leader"];
-        let Some(leader) = statuses.values().find(leads) else { return false };
+        let Some(leader) = statuses.values().find(leads) else {
+            return false;
+        };
         *target = target.or(leader["raftIndex"].as_u64());
         own["raftAppliedIndex"].as_u64() >= *target
     }
@@ -49,7 +51,9 @@ impl Cluster {
         wait::until("a leader", || {
             let status = self.ctl(&["status"]).unwrap_or_default();
             let members: Vec<&Value> = status.as_array().into_iter().flatten().map(|entry| &entry["Status"]).collect();
-            let Some(leader) = members.first().map(|member| &member["leader"]) else { return Ok(None) };
+            let Some(leader) = members.first().map(|member| &member["leader"]) else {
+                return Ok(None);
+            };
             if leader == 0 || members.iter().any(|member| &member["leader"] != leader) {
                 return Ok(None);
             }
@@ -66,7 +70,9 @@ impl Cluster {
                 return Ok(None);
             };
             // A lagging or compacting member briefly has no hash for that revision.
-            let Ok(responses) = self.ctl(&["hashkv", "--rev", &newest.to_string()]) else { return Ok(None) };
+            let Ok(responses) = self.ctl(&["hashkv", "--rev", &newest.to_string()]) else {
+                return Ok(None);
+            };
             let hash = |entry: &Value| (entry["HashKV"]["hash"].as_u64(), entry["HashKV"]["compact_revision"].as_u64());
             let hashes: Vec<_> = responses.as_array().into_iter().flatten().map(hash).collect();
             let equal = hashes.len() == self.stores && hashes.windows(2).all(|pair| pair[0] == pair[1]);
@@ -77,7 +83,10 @@ impl Cluster {
     /// Waits for a line of a process's log that contains `text`, and returns the last such line.
     pub fn wait_for_log(&self, name: &str, text: &str) -> Result<String> {
         let line = wait::until(format!("{text:?} in the log of {name}"), || {
-            Ok(fs::read_to_string(self.log(name))?.lines().rfind(|line| line.contains(text)).map(str::to_owned))
+            Ok(fs::read_to_string(self.log(name))?
+                .lines()
+                .rfind(|line| line.contains(text))
+                .map(str::to_owned))
         });
         line.with_context(|| self.log_tail(name))
     }
@@ -92,7 +101,9 @@ impl Cluster {
 /// Returns whether a process still holds its ports and locks. A zombie has released them, but only once all its
 /// other threads have exited.
 fn holds_files(pid: u32) -> bool {
-    let Ok(state) = fs::read_to_string(format!("/proc/{pid}/stat")) else { return false };
+    let Ok(state) = fs::read_to_string(format!("/proc/{pid}/stat")) else {
+        return false;
+    };
     let threads = fs::read_dir(format!("/proc/{pid}/task")).map_or(0, Iterator::count);
     !state.contains(") Z ") || threads > 1
 }

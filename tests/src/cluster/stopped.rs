@@ -66,12 +66,17 @@ impl Stopped<'_> {
     /// Returns the value of a flag as `deploy/local/up` has passed it.
     pub fn flag(&self, flag: &str) -> Result<&str> {
         let value = self.arguments.iter().skip_while(|argument| *argument != flag).nth(1);
-        value.map(String::as_str).with_context(|| format!("{} has no flag {flag}", self.name))
+        value
+            .map(String::as_str)
+            .with_context(|| format!("{} has no flag {flag}", self.name))
     }
 
     /// Replaces text in the command line. A space in `old` or `new` separates two arguments.
     pub fn replace_in_arguments(&mut self, old: &str, new: &str) {
-        let line = self.arguments.join("\0").replace(&old.replace(' ', "\0"), &new.replace(' ', "\0"));
+        let line = self
+            .arguments
+            .join("\0")
+            .replace(&old.replace(' ', "\0"), &new.replace(' ', "\0"));
         self.arguments = line.split('\0').map(str::to_owned).collect();
     }
 
@@ -93,7 +98,10 @@ impl Stopped<'_> {
 
     /// Like [`Stopped::spawn`], but through a wrapper `command`, which must `exec` its arguments.
     pub fn spawn_under(&self, command: &[String]) -> Result<()> {
-        let log = fs::OpenOptions::new().append(true).create(true).open(self.cluster.log(&self.name))?;
+        let log = fs::OpenOptions::new()
+            .append(true)
+            .create(true)
+            .open(self.cluster.log(&self.name))?;
         let mut arguments = command.iter().chain(&self.arguments);
         let child = Command::new(arguments.next().context("an empty command line")?)
             .args(arguments)

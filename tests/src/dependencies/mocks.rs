@@ -75,7 +75,16 @@ impl Mocks {
             }
         });
         set_responses(&server.responses, &format!("https://{host}:{port}"));
-        Ok(Mocks { dir, server, host: host.to_owned(), port, fault, audit_lock: None, _kms: kms, _runtime: runtime })
+        Ok(Mocks {
+            dir,
+            server,
+            host: host.to_owned(),
+            port,
+            fault,
+            audit_lock: None,
+            _kms: kms,
+            _runtime: runtime,
+        })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -173,7 +182,12 @@ impl Mocks {
     }
 
     pub fn key_fetches(&self) -> usize {
-        self.server.responses.requests().iter().filter(|request| request.path == "/keys").count()
+        self.server
+            .responses
+            .requests()
+            .iter()
+            .filter(|request| request.path == "/keys")
+            .count()
     }
 
     pub fn fail(&mut self, fault: Fault) -> Result<()> {
@@ -186,7 +200,10 @@ impl Mocks {
 
     /// Removes the followed files, or replaces them with pipes, whose readers wait.
     pub fn block_files(&self, fault: Fault) -> Result<()> {
-        for path in FOLLOWED.iter().map(|name| self.path(name)).filter(|_| matches!(fault, Fault::Refuse | Fault::Hang))
+        for path in FOLLOWED
+            .iter()
+            .map(|name| self.path(name))
+            .filter(|_| matches!(fault, Fault::Refuse | Fault::Hang))
         {
             fs::rename(&path, path.with_extension("saved"))?;
             if fault == Fault::Hang {
@@ -198,7 +215,9 @@ impl Mocks {
 
     pub fn repair(&mut self) -> Result<()> {
         for path in FOLLOWED.map(|name| self.path(name)) {
-            let Ok(content) = fs::read(path.with_extension("saved")) else { continue };
+            let Ok(content) = fs::read(path.with_extension("saved")) else {
+                continue;
+            };
             let pipe = OpenOptions::new().read(true).write(true).open(&path);
             fs::rename(path.with_extension("saved"), &path)?;
             pipe.map_or(Ok(()), |mut pipe| pipe.write_all(&content))?;
@@ -220,7 +239,9 @@ fn set_responses(responses: &MockResponses, url: &str) {
         });
     };
     review("/authenticate", "status", |review| {
-        let is_valid = review["spec"]["token"].as_str().is_some_and(|token| token.starts_with(NAME_PREFIX));
+        let is_valid = review["spec"]["token"]
+            .as_str()
+            .is_some_and(|token| token.starts_with(NAME_PREFIX));
         json!({"authenticated": is_valid, "user": {"username": "u"}})
     });
     review("/authorize", "status", |_| json!({"allowed": true}));

@@ -66,7 +66,10 @@ impl Ledger {
     }
 
     pub(super) fn report(&self, violation: String) {
-        self.violation.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert(violation);
+        self.violation
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .get_or_insert(violation);
     }
 
     /// Records a put acknowledged at `revision`. `newest_before` is the highest revision acknowledged before it was
@@ -109,7 +112,10 @@ impl Ledger {
 
     /// Returns, for each object, the puts and the deletion that every watch must deliver.
     pub(super) fn expected_events(&self) -> BTreeMap<String, (Vec<(u64, u64)>, bool)> {
-        self.objects().iter().map(|(name, history)| (name.clone(), (history.puts.clone(), history.deleted))).collect()
+        self.objects()
+            .iter()
+            .map(|(name, history)| (name.clone(), (history.puts.clone(), history.deleted)))
+            .collect()
     }
 
     /// Compares a front-end's list with the acknowledged writes.
@@ -137,7 +143,10 @@ impl Ledger {
                 (Some(AckedWrite::Deleted) | None, None) => true,
                 _ => false,
             };
-            let as_possible = history.possible.iter().any(|possible| *possible == found.map(|(value, _)| *value));
+            let as_possible = history
+                .possible
+                .iter()
+                .any(|possible| *possible == found.map(|(value, _)| *value));
             if !as_acknowledged && !as_possible {
                 lost.push(format!(
                     "{name}: want {:?} (or {:?}), found {found:?}",
@@ -159,7 +168,11 @@ impl Ledger {
 
 /// Returns the number that a writer stored in the object.
 pub(super) fn value_of(object: &ConfigMap) -> Result<u64> {
-    let text = object.data.as_ref().and_then(|data| data.get("value")).with_context(|| object.name_any())?;
+    let text = object
+        .data
+        .as_ref()
+        .and_then(|data| data.get("value"))
+        .with_context(|| object.name_any())?;
     Ok(text.parse()?)
 }
 

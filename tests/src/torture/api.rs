@@ -119,8 +119,11 @@ impl Api {
             stream
         });
         let tcp = Connector::new(ServiceExt::<Uri>::map_err(tcp, BoxError::from));
-        let connector =
-            HttpsConnectorBuilder::new().with_tls_config(tls).https_only().enable_http1().wrap_connector(tcp);
+        let connector = HttpsConnectorBuilder::new()
+            .with_tls_config(tls)
+            .https_only()
+            .enable_http1()
+            .wrap_connector(tcp);
         let http = Client::builder(TokioExecutor::new())
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -139,7 +142,11 @@ impl Api {
         let buffered = async {
             let response = self.request(server, method, path, body.into()).await?;
             let code = response.status().as_u16();
-            let body = response.into_body().collect().await.map_err(|error| (Cause::Reset, error.to_string()))?;
+            let body = response
+                .into_body()
+                .collect()
+                .await
+                .map_err(|error| (Cause::Reset, error.to_string()))?;
             Ok(BufferedResponse { code, body: body.to_bytes() })
         };
         match self.attempt(server, called, buffered).await {
@@ -182,10 +189,17 @@ impl Api {
         request: impl Future<Output = Result<T, Failure>>,
     ) -> Result<T, SendOutcome> {
         let timed_out = |_| Err((Cause::TimedOut, format!("no response within {REQUEST_TIMEOUT:?}")));
-        timeout(REQUEST_TIMEOUT, request).await.unwrap_or_else(timed_out).map_err(|(cause, message)| {
-            self.recorder.record_failure(server, called, cause, &message);
-            if cause == Cause::Unsent { SendOutcome::NotSent } else { SendOutcome::Lost(message) }
-        })
+        timeout(REQUEST_TIMEOUT, request)
+            .await
+            .unwrap_or_else(timed_out)
+            .map_err(|(cause, message)| {
+                self.recorder.record_failure(server, called, cause, &message);
+                if cause == Cause::Unsent {
+                    SendOutcome::NotSent
+                } else {
+                    SendOutcome::Lost(message)
+                }
+            })
     }
 
     /// Other codes, such as 404 and 409, are answers that the workload expects.
@@ -202,7 +216,11 @@ impl Api {
         path: &str,
         body: Bytes,
     ) -> Result<http::Response<Incoming>, Failure> {
-        let kind = if method == Method::PATCH { "application/merge-patch+json" } else { "application/json" };
+        let kind = if method == Method::PATCH {
+            "application/merge-patch+json"
+        } else {
+            "application/json"
+        };
         let request = Request::builder()
             .method(method)
             .uri(format!("https://{}{path}", self.servers[server]))
@@ -256,7 +274,10 @@ impl Api {
     ) -> Result<BufferedResponse> {
         let mut last = String::new();
         for attempt in 0..RETRY_ATTEMPTS {
-            match self.send(server.unwrap_or(attempt % self.server_count()), method.clone(), path, body.clone()).await {
+            match self
+                .send(server.unwrap_or(attempt % self.server_count()), method.clone(), path, body.clone())
+                .await
+            {
                 SendOutcome::Response(response) if (200..300).contains(&response.code) => return Ok(response),
                 // An earlier attempt succeeded, but its response was lost.
                 SendOutcome::Response(response) if response.code == 409 && method == Method::POST => {

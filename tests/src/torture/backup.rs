@@ -89,7 +89,10 @@ impl<'a> Backup<'a> {
             }
         }
         self.recorder.add(Counter::Restores, lists.len() as u64);
-        timeline.check(&[], &lists).into_iter().for_each(|violation| self.recorder.report_violation(violation));
+        timeline
+            .check(&[], &lists)
+            .into_iter()
+            .for_each(|violation| self.recorder.report_violation(violation));
         Ok(())
     }
 
@@ -123,7 +126,11 @@ impl<'a> Backup<'a> {
         let is_near = |reached: u64| reached <= revision && revision - reached < TXN_OPS_MAX as u64;
         let reached = restored["revision"].as_u64();
         ensure!(reached.is_some_and(is_near), "a restore of revision {revision} has reached {restored}");
-        Ok(ListResult { source: "the restored backup".into(), revision, items: read_registers(directory.path())? })
+        Ok(ListResult {
+            source: "the restored backup".into(),
+            revision,
+            items: read_registers(directory.path())?,
+        })
     }
 
     /// Runs `backup verify`.
@@ -143,7 +150,9 @@ fn read_registers(data_dir: &Path) -> Result<Vec<(String, u64, u32)>> {
     let mut registers = Vec::new();
     for entry in database.iterator(rocksdb::IteratorMode::Start) {
         let (key, row) = entry?;
-        let Some(name) = key.strip_prefix(prefix.as_bytes()) else { continue };
+        let Some(name) = key.strip_prefix(prefix.as_bytes()) else {
+            continue;
+        };
         let object: Value = serde_json::from_slice(&row[JSON_OFFSET..])?;
         if let Some(value) = object["data"]["value"].as_str() {
             let mod_revision = u64::from_le_bytes(row[8..16].try_into()?);

@@ -24,7 +24,9 @@ impl Clocks {
         let source = directory.join("clock.c");
         fs::write(&source, include_str!("clock.c"))?;
         let library = directory.join("clock.so");
-        let compiler = find_program("cc").or_else(|| find_program("clang")).context("no C compiler (cc, clang)")?;
+        let compiler = find_program("cc")
+            .or_else(|| find_program("clang"))
+            .context("no C compiler (cc, clang)")?;
         let output = Command::new(compiler)
             .args(["-O2", "-shared", "-fPIC", "-o"])
             .args([&library, &source])
@@ -64,7 +66,8 @@ impl Clocks {
         use std::os::unix::fs::FileExt;
         // Write in place, because the servers have the file memory-mapped.
         let file = fs::OpenOptions::new().write(true).open(self.file(name))?;
-        file.write_all_at(&ahead_seconds.to_ne_bytes(), 0).with_context(|| format!("the clock of {name}"))
+        file.write_all_at(&ahead_seconds.to_ne_bytes(), 0)
+            .with_context(|| format!("the clock of {name}"))
     }
 
     fn file(&self, name: &str) -> PathBuf {
@@ -83,7 +86,11 @@ mod tests {
         let seconds = || {
             let mut date = Command::new("date");
             clocks.attach("wall", date.arg("+%s")).unwrap();
-            String::from_utf8(date.output().unwrap().stdout).unwrap().trim().parse::<i64>().unwrap()
+            String::from_utf8(date.output().unwrap().stdout)
+                .unwrap()
+                .trim()
+                .parse::<i64>()
+                .unwrap()
         };
         let now = seconds();
         clocks.set("wall", 10_800).unwrap();

@@ -100,7 +100,9 @@ impl Cluster {
         } else {
             Some(tempfile::Builder::new().prefix("kuorum-torture-").tempdir()?)
         };
-        let dir = temporary.as_ref().map_or(PathBuf::from("/run/torture"), |dir| dir.path().to_path_buf());
+        let dir = temporary
+            .as_ref()
+            .map_or(PathBuf::from("/run/torture"), |dir| dir.path().to_path_buf());
         fs::create_dir_all(&dir)?;
         // One spare member, for the fault that adds and removes a member.
         let members: Vec<String> = (1..=size.members + 1).map(|number| format!("storage-{number}")).collect();
@@ -110,14 +112,24 @@ impl Cluster {
         let network = Network::new(&hosts)?;
         let clocks = Clocks::build(&dir);
         let node = |name: &String| {
-            (name.clone(), Node { process: None, cluster_flags: Vec::new(), program: None, is_claimed: false })
+            (
+                name.clone(),
+                Node {
+                    process: None,
+                    cluster_flags: Vec::new(),
+                    program: None,
+                    is_claimed: false,
+                },
+            )
         };
         let cluster = Self {
             size,
             network,
             clocks,
             hung_disks: HungDisks::build(),
-            power_loss: members.iter().try_for_each(|name| power::create_disk(&dir.join(name), DISK_MEGABYTES)),
+            power_loss: members
+                .iter()
+                .try_for_each(|name| power::create_disk(&dir.join(name), DISK_MEGABYTES)),
             nodes: Mutex::new(members.iter().chain(&front_ends).map(node).collect()),
             load_balancer: Mutex::default(),
             token: Mutex::new("torture".to_owned()),
@@ -138,8 +150,9 @@ impl Cluster {
     fn generate_certificates(&self, members: &[String]) -> Result<()> {
         let mut pki = Command::new(paths::kuorum());
         pki.args(["pki", "init", "--dir"]).arg(self.pki());
-        let hosts =
-            (1..=self.size.front_ends).map(|number| host_of(&format!("apiserver-{number}"))).chain([LOAD_BALANCER]);
+        let hosts = (1..=self.size.front_ends)
+            .map(|number| host_of(&format!("apiserver-{number}")))
+            .chain([LOAD_BALANCER]);
         for host in hosts {
             pki.args(["--san", &self.network.address(host)]);
         }
@@ -178,7 +191,11 @@ impl Cluster {
     /// # Errors
     /// If a process does not start.
     pub fn start(&self) -> Result<()> {
-        let initial: Vec<String> = self.voters().iter().map(|name| format!("{name}={}", self.peer_url(name))).collect();
+        let initial: Vec<String> = self
+            .voters()
+            .iter()
+            .map(|name| format!("{name}={}", self.peer_url(name)))
+            .collect();
         let flags = [format!("--initial-cluster={}", initial.join(",")), "--initial-cluster-state=new".to_owned()];
         for name in self.voters() {
             self.set_cluster_flags(&name, &flags);
@@ -290,8 +307,12 @@ impl Cluster {
         let pki = self.pki();
         let store = self.pki().join("store");
         let members: Vec<String> = self.voters().iter().map(|member| self.client_url(member)).collect();
-        command.arg("apiserver").arg(format!("--bind-address={}", self.network.address(host_of(name))));
-        command.arg(format!("--secure-port={SECURE_PORT}")).arg(format!("--storage-servers={}", members.join(",")));
+        command
+            .arg("apiserver")
+            .arg(format!("--bind-address={}", self.network.address(host_of(name))));
+        command
+            .arg(format!("--secure-port={SECURE_PORT}"))
+            .arg(format!("--storage-servers={}", members.join(",")));
         command.arg(format!("--event-ttl={}s", EVENT_TTL.as_secs()));
         // Long enough for two health checks by the load balancer.
         command.arg("--shutdown-delay-duration=1500ms");
@@ -351,9 +372,12 @@ impl Cluster {
 
     /// Returns the load balancer's address, followed by those of the front-ends.
     pub fn servers(&self) -> Vec<String> {
-        let hosts =
-            [LOAD_BALANCER].into_iter().chain(self.front_ends().iter().map(|name| host_of(name)).collect::<Vec<_>>());
-        hosts.map(|host| format!("{}:{SECURE_PORT}", self.network.address(host))).collect()
+        let hosts = [LOAD_BALANCER]
+            .into_iter()
+            .chain(self.front_ends().iter().map(|name| host_of(name)).collect::<Vec<_>>());
+        hosts
+            .map(|host| format!("{}:{SECURE_PORT}", self.network.address(host)))
+            .collect()
     }
 
     /// Returns the certificate directory.
@@ -382,7 +406,9 @@ impl Cluster {
 
     /// Claims a node for a fault. Returns false if another fault holds it.
     pub fn claim(&self, name: &str) -> bool {
-        lock(&self.nodes).get_mut(name).is_some_and(|node| !std::mem::replace(&mut node.is_claimed, true))
+        lock(&self.nodes)
+            .get_mut(name)
+            .is_some_and(|node| !std::mem::replace(&mut node.is_claimed, true))
     }
 
     /// Releases a claimed node.
@@ -477,7 +503,10 @@ impl Cluster {
     /// The end of that server's log.
     pub fn check_processes(&self) -> Result<()> {
         let mut nodes = lock(&self.nodes);
-        let mut processes = nodes.values_mut().filter(|node| !node.is_claimed).filter_map(|node| node.process.as_mut());
+        let mut processes = nodes
+            .values_mut()
+            .filter(|node| !node.is_claimed)
+            .filter_map(|node| node.process.as_mut());
         processes.try_for_each(Process::check_alive)
     }
 

@@ -106,7 +106,10 @@ impl Fixture {
     fn start(members: u8, tampering: Option<Tampering>) -> Result<(Self, Vec<FaultyProxy>)> {
         let recorder = Arc::new(Recorder::default());
         let mut cluster = Cluster::new(ClusterSize { members, front_ends: 2 }, recorder.clone())?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()?;
         let mut proxies = Vec::new();
         if let Some(tampering) = tampering {
             for member in cluster.voters() {
@@ -123,14 +126,21 @@ impl Fixture {
     }
 
     fn load(&self, seed: u64) -> Result<Load> {
-        self.runtime.block_on(Load::start(self.api.clone(), self.recorder.clone(), SIZE, 0, seed))
+        self.runtime
+            .block_on(Load::start(self.api.clone(), self.recorder.clone(), SIZE, 0, seed))
     }
 
     /// Waits for a violation that contains `expected`, or until the workload has run long enough.
     fn wait_for_violation(&self, expected: &str) -> bool {
         let is_found = || self.recorder.violations().iter().any(|violation| violation.contains(expected));
         let started = Instant::now();
-        let limit = || if self.recorder.counter_value(Counter::Checked) < OPERATIONS_MIN { LOAD_MAX } else { LOAD };
+        let limit = || {
+            if self.recorder.counter_value(Counter::Checked) < OPERATIONS_MIN {
+                LOAD_MAX
+            } else {
+                LOAD
+            }
+        };
         while started.elapsed() < limit() && !is_found() {
             std::thread::sleep(Duration::from_millis(50));
         }
@@ -157,7 +167,12 @@ impl Fixture {
     }
 
     fn idle(&self) -> IdleCluster<'_> {
-        IdleCluster { cluster: &self.cluster, api: &self.api, recorder: &self.recorder, runtime: &self.runtime }
+        IdleCluster {
+            cluster: &self.cluster,
+            api: &self.api,
+            recorder: &self.recorder,
+            runtime: &self.runtime,
+        }
     }
 }
 
@@ -184,7 +199,9 @@ fn tampered_proxy(tampering: Tampering, expected: &str, seed: u64) -> Result<Vec
 
 fn stalled(tampering: Tampering) -> Result<Vec<String>> {
     let (fixture, proxies) = Fixture::start(1, Some(tampering))?;
-    fixture.runtime.block_on(fixture.api.retry(Method::POST, progress::PROBES, progress::probe("")))?;
+    fixture
+        .runtime
+        .block_on(fixture.api.retry(Method::POST, progress::PROBES, progress::probe("")))?;
     proxies.iter().for_each(FaultyProxy::arm);
     Ok(fixture.findings(fixture.runtime.block_on(progress::check(&fixture.api, None, STALL))))
 }
@@ -222,14 +239,20 @@ fn forgotten_vote() -> Result<Vec<String>> {
     let (fixture, _) = Fixture::start(3, None)?;
     let cluster = &fixture.cluster;
     let leader = cluster.leader().context("no leader")?;
-    let voter = cluster.voters().into_iter().find(|name| *name != leader).context("no follower")?;
+    let voter = cluster
+        .voters()
+        .into_iter()
+        .find(|name| *name != leader)
+        .context("no follower")?;
     disks::save_copies(cluster, std::slice::from_ref(&voter))?;
     cluster.kill(&leader)?;
     // Members respond one after another, so the voter may have reported its old term beside the new leader.
     let elected = crate::wait::until(format!("{voter} to follow another leader"), || {
         let statuses = cluster.status();
         let own = statuses.iter().find(|status| status["member"]["name"] == voter.as_str());
-        let followed = statuses.iter().find(|status| own.is_some_and(|own| own["leader"] == status["member"]["ID"]));
+        let followed = statuses
+            .iter()
+            .find(|status| own.is_some_and(|own| own["leader"] == status["member"]["ID"]));
         Ok(followed.and_then(|status| status["member"]["name"].as_str().map(str::to_owned)))
     })?;
     for member in cluster.voters().iter().filter(|name| **name != leader) {
@@ -237,7 +260,9 @@ fn forgotten_vote() -> Result<Vec<String>> {
     }
     disks::roll_back(cluster, &voter)?;
     cluster.start_node(&voter)?;
-    fixture.recorder.log(format!("{elected} was elected, and {voter} has lost its vote"));
+    fixture
+        .recorder
+        .log(format!("{elected} was elected, and {voter} has lost its vote"));
     crate::wait::until(format!("a response from {voter}"), || Ok((!cluster.status().is_empty()).then_some(())))?;
     Ok(fixture.recorder.violations())
 }
@@ -252,7 +277,11 @@ fn short_snapshot(seed: u64) -> Result<Vec<String>> {
     let snapshot = membership::save_snapshot(&fixture.cluster, "short.db")?;
     fixture.idle().create_registers(1)?;
     contents.insert("late-0".to_owned(), 0);
-    fixture.cluster.voters().iter().try_for_each(|name| fixture.cluster.stop(name))?;
+    fixture
+        .cluster
+        .voters()
+        .iter()
+        .try_for_each(|name| fixture.cluster.stop(name))?;
     membership::restore(&fixture.cluster, 1, &snapshot)?;
     fixture.cluster.forget_terms();
     fixture.cluster.converge(RECOVERY_TIMEOUT)?;
@@ -283,7 +312,9 @@ fn diverged_member() -> Result<Vec<String>> {
     let (fixture, _) = Fixture::start(3, None)?;
     let cluster = &fixture.cluster;
     let namespace = json!({"metadata": {"name": NAMESPACE}}).to_string();
-    fixture.runtime.block_on(fixture.api.retry(Method::POST, "/api/v1/namespaces", namespace))?;
+    fixture
+        .runtime
+        .block_on(fixture.api.retry(Method::POST, "/api/v1/namespaces", namespace))?;
     fixture.idle().create_registers(1)?;
     cluster.converge(RECOVERY_TIMEOUT)?;
     cluster.stop("storage-3")?;
@@ -296,5 +327,9 @@ fn diverged_member() -> Result<Vec<String>> {
 fn unnoticed_divergence() -> Result<Vec<String>> {
     let (fixture, _) = Fixture::start(3, None)?;
     disks::save_copies(&fixture.cluster, &["storage-3".to_owned()])?;
-    Ok(fixture.findings(fixture.idle().repeat_election(|name| disks::roll_back_log(&fixture.cluster, name))))
+    Ok(fixture.findings(
+        fixture
+            .idle()
+            .repeat_election(|name| disks::roll_back_log(&fixture.cluster, name)),
+    ))
 }

@@ -124,7 +124,8 @@ impl IdleCluster<'_> {
         cluster.stop(&newer)?;
         self.restart_from_copies(&reverted)?;
         // Until the others have committed something, the newer member could win an election, and nothing would be lost.
-        self.runtime.block_on(self.api.retry(Method::GET, RegisterObject::PATH, String::new()))?;
+        self.runtime
+            .block_on(self.api.retry(Method::GET, RegisterObject::PATH, String::new()))?;
         cluster.start_node(&newer)?;
         let exit = wait::until(format!("{newer} to exit"), || Ok(cluster.check_processes().err()))?;
         ensure!(format!("{exit:#}").contains("a majority was rolled back"), exit);
@@ -148,9 +149,11 @@ impl IdleCluster<'_> {
             let floor = self.recorder.newest_revision();
             let called = self.recorder.now();
             let response =
-                self.runtime.block_on(self.api.retry(Method::POST, RegisterObject::PATH, object.to_string()))?;
+                self.runtime
+                    .block_on(self.api.retry(Method::POST, RegisterObject::PATH, object.to_string()))?;
             let object: RegisterObject = serde_json::from_slice(&response.body)?;
-            self.recorder.record_ack("a late write", object.metadata().revision(), floor, called);
+            self.recorder
+                .record_ack("a late write", object.metadata().revision(), floor, called);
         }
         Ok(())
     }
@@ -168,7 +171,10 @@ impl IdleCluster<'_> {
     }
 
     async fn check_list(&self, server: usize, contents: &Contents) -> Result<()> {
-        let response = self.api.retry_at(Some(server), Method::GET, RegisterObject::PATH, String::new()).await?;
+        let response = self
+            .api
+            .retry_at(Some(server), Method::GET, RegisterObject::PATH, String::new())
+            .await?;
         let list = parse_list::<RegisterObject>("the restored list", &response)?;
         let acknowledged = self.recorder.newest_revision();
         if list.revision <= acknowledged {
@@ -197,7 +203,8 @@ impl IdleCluster<'_> {
         };
         let event: Value = serde_json::from_slice(&response.body).unwrap_or_default();
         if response.code != 410 && event["object"]["code"] != 410 {
-            self.recorder.report_violation(format!("a watch from {revision}, in the earlier history, got no 410"));
+            self.recorder
+                .report_violation(format!("a watch from {revision}, in the earlier history, got no 410"));
         }
         Ok(())
     }

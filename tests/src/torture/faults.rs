@@ -394,7 +394,11 @@ impl Iterator for FaultPlan {
         let is_lasting = matches!(faults[0], Fault::Lasting(..));
         Some(FaultStep {
             faults,
-            hold: if is_lasting { self.limits.lasting } else { Duration::from_millis(hold) },
+            hold: if is_lasting {
+                self.limits.lasting
+            } else {
+                Duration::from_millis(hold)
+            },
             rest: Duration::from_millis(rest),
             think: Duration::from_millis(think),
         })
@@ -409,7 +413,13 @@ mod tests {
 
     fn limits() -> PlanLimits {
         let hold_max = Duration::from_secs(30);
-        PlanLimits { members: 3, front_ends: 2, hold_max, lasting: hold_max, skipped: vec!["delay".to_owned()] }
+        PlanLimits {
+            members: 3,
+            front_ends: 2,
+            hold_max,
+            lasting: hold_max,
+            skipped: vec!["delay".to_owned()],
+        }
     }
 
     #[test]
@@ -426,7 +436,11 @@ mod tests {
             let kinds: BTreeSet<&str> = steps.iter().flat_map(|step| &step.faults).map(|fault| fault.kind()).collect();
             assert_eq!(kinds, KINDS.into_iter().filter(|kind| *kind != "delay").collect(), "seed {seed}");
             assert!(steps.iter().any(|step| step.faults.len() > 1));
-            assert!(steps.iter().all(|step| step.faults.len() == 1 || !step.faults.iter().any(|f| f.is_exclusive())));
+            assert!(
+                steps
+                    .iter()
+                    .all(|step| step.faults.len() == 1 || !step.faults.iter().any(|f| f.is_exclusive()))
+            );
             assert!(steps.iter().all(|step| step.hold <= Duration::from_secs(30)));
         }
     }

@@ -27,7 +27,11 @@ impl<K: Kind> History<K> {
     pub async fn begin(api: &Api, recorder: Arc<Recorder>) -> Result<Arc<Self>> {
         let response = api.retry(Method::GET, K::PATH, String::new()).await?;
         let begin = parse_list::<K>("the first list", &response).context("the first list")?;
-        Ok(Arc::new(Self { recorder, timeline: Mutex::new(Timeline::new(begin)), lists: Mutex::default() }))
+        Ok(Arc::new(Self {
+            recorder,
+            timeline: Mutex::new(Timeline::new(begin)),
+            lists: Mutex::default(),
+        }))
     }
 
     /// Records an object's value as a client observed it, or its last value if it was deleted.
@@ -72,7 +76,11 @@ impl<K: Kind> History<K> {
 pub fn parse_list<K: Kind>(source: &str, response: &BufferedResponse) -> Result<ListResult<K::Value>> {
     let list: List<K> = serde_json::from_slice(&response.body)?;
     let revision = list.metadata.resource_version.parse().context("the list's resourceVersion")?;
-    Ok(ListResult { source: source.to_owned(), revision, items: items(&list.items) })
+    Ok(ListResult {
+        source: source.to_owned(),
+        revision,
+        items: items(&list.items),
+    })
 }
 
 /// Returns the name, revision and value of each of the workload's objects.

@@ -107,9 +107,12 @@ impl Injector {
         let leader = self.cluster.leader();
         let candidates = match target {
             Target::Leader => leader.into_iter().collect(),
-            Target::Follower => {
-                self.cluster.voters().into_iter().filter(|name| Some(name) != leader.as_ref()).collect()
-            }
+            Target::Follower => self
+                .cluster
+                .voters()
+                .into_iter()
+                .filter(|name| Some(name) != leader.as_ref())
+                .collect(),
             Target::AllMembers => return None,
             Target::FrontEnd(number) => vec![format!("apiserver-{number}")],
         };
@@ -232,7 +235,11 @@ impl Injector {
                 self.log_fault(fault, "all members", hold);
                 retry("compact", || {
                     let revisions = cluster.status().into_iter().filter_map(|status| status["revision"].as_u64());
-                    let revision = revisions.max().context("no member responds")?.saturating_sub(KEPT_REVISIONS).max(1);
+                    let revision = revisions
+                        .max()
+                        .context("no member responds")?
+                        .saturating_sub(KEPT_REVISIONS)
+                        .max(1);
                     cluster.ctl(&["compact", &revision.to_string()]).map(drop)
                 })
             }
@@ -240,8 +247,11 @@ impl Injector {
                 self.log_fault(fault, "the leader", hold);
                 retry("transfer leadership", || {
                     let leader = cluster.leader().context("no leader")?;
-                    let transferee =
-                        cluster.voters().into_iter().find(|name| *name != leader).context("no other member")?;
+                    let transferee = cluster
+                        .voters()
+                        .into_iter()
+                        .find(|name| *name != leader)
+                        .context("no other member")?;
                     cluster.ctl(&["move-leader", &transferee]).map(drop)
                 })
             }
@@ -275,7 +285,8 @@ impl Injector {
         action: impl FnOnce(&str) -> Result<()>,
     ) -> Result<()> {
         let Some(claimed) = self.claim(target) else {
-            self.recorder.log(format!("{fault}: skipped, the target is held by another fault or does not exist"));
+            self.recorder
+                .log(format!("{fault}: skipped, the target is held by another fault or does not exist"));
             return Ok(());
         };
         self.log_fault(fault, &claimed.name, hold);
@@ -288,17 +299,27 @@ impl Injector {
     }
 
     fn other_hosts(&self, name: &str) -> Vec<Host> {
-        let all =
-            self.cluster.voters().into_iter().chain(self.cluster.front_ends()).chain([self.cluster.spare_member()]);
+        let all = self
+            .cluster
+            .voters()
+            .into_iter()
+            .chain(self.cluster.front_ends())
+            .chain([self.cluster.spare_member()]);
         all.filter(|other| other != name).map(|other| host_of(&other)).collect()
     }
 
     fn drop_inbound(&self, name: &str) -> Vec<Rule> {
-        self.other_hosts(name).into_iter().map(|from| Rule::Cut { from, to: host_of(name) }).collect()
+        self.other_hosts(name)
+            .into_iter()
+            .map(|from| Rule::Cut { from, to: host_of(name) })
+            .collect()
     }
 
     fn drop_outbound(&self, name: &str) -> Vec<Rule> {
-        self.other_hosts(name).into_iter().map(|to| Rule::Cut { from: host_of(name), to }).collect()
+        self.other_hosts(name)
+            .into_iter()
+            .map(|to| Rule::Cut { from: host_of(name), to })
+            .collect()
     }
 
     fn hold_rules(&self, rules: &[Rule], hold: Duration) -> Result<()> {
@@ -379,7 +400,9 @@ impl Injector {
             for name in cluster.voters().into_iter().chain(cluster.front_ends()) {
                 cluster.stop(&name).with_context(|| name.clone())?;
                 cluster.start_node(&name)?;
-                cluster.converge(RECOVERY_TIMEOUT).with_context(|| format!("after the restart of {name}"))?;
+                cluster
+                    .converge(RECOVERY_TIMEOUT)
+                    .with_context(|| format!("after the restart of {name}"))?;
             }
             Ok(())
         })
@@ -389,7 +412,9 @@ impl Injector {
 /// Returns the rules that drop all packets between two groups of hosts.
 fn cut_between(left: &[Host], right: &[Host]) -> Vec<Rule> {
     let pairs = left.iter().flat_map(|one| right.iter().map(move |other| (*one, *other)));
-    pairs.flat_map(|(one, other)| [Rule::Cut { from: one, to: other }, Rule::Cut { from: other, to: one }]).collect()
+    pairs
+        .flat_map(|(one, other)| [Rule::Cut { from: one, to: other }, Rule::Cut { from: other, to: one }])
+        .collect()
 }
 
 fn sleep_for(hold: Duration) -> impl FnOnce() -> Result<()> {

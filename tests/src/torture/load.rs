@@ -73,13 +73,19 @@ impl<K: Kind> Watched<K> {
     async fn start(api: &Api, recorder: &Arc<Recorder>, seed: &mut impl FnMut() -> u64) -> Result<Self> {
         let history = History::begin(api, recorder.clone()).await?;
         let (until, ending) = watch::channel(None);
-        Ok(Self { watchers: spawn_watchers(api, &history, TRANSACTION_WATCHERS, &ending, seed), history, until })
+        Ok(Self {
+            watchers: spawn_watchers(api, &history, TRANSACTION_WATCHERS, &ending, seed),
+            history,
+            until,
+        })
     }
 
     async fn finish(self) -> Result<()> {
         let watched = join_watchers(&self.until, &self.history, self.watchers).await?;
         let violations = self.history.timeline().check_watchers(&watched);
-        violations.into_iter().for_each(|violation| self.history.recorder.report_violation(violation));
+        violations
+            .into_iter()
+            .for_each(|violation| self.history.recorder.report_violation(violation));
         Ok(())
     }
 }
@@ -191,7 +197,10 @@ impl Load {
         tokio::time::sleep(Duration::from_millis(500)).await;
         let mut contents = Contents::new();
         for server in 0..self.api.server_count() {
-            let response = self.api.retry_at(Some(server), Method::GET, RegisterObject::PATH, String::new()).await?;
+            let response = self
+                .api
+                .retry_at(Some(server), Method::GET, RegisterObject::PATH, String::new())
+                .await?;
             let last = parse_list::<RegisterObject>(&format!("the last list of server {server}"), &response)?;
             contents = last.items.iter().map(|(name, _, value)| (name.clone(), *value)).collect();
             self.registers.record_list(last);
@@ -207,8 +216,10 @@ impl Load {
         services::check_allocations(&self.services);
         services::check_no_leaks(&self.api, &self.services).await?;
         expiry::check_expired(&self.api, &self.recorder, &self.events).await?;
-        let written =
-            tokio::task::spawn_blocking(|| self.checker.join()).await?.ok().context("the checker panicked")?;
+        let written = tokio::task::spawn_blocking(|| self.checker.join())
+            .await?
+            .ok()
+            .context("the checker panicked")?;
         if let Some(violation) = checker::find_unwritten_value(&self.registers.timeline(), &written) {
             self.recorder.report_violation(violation);
         }

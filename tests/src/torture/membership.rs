@@ -17,7 +17,11 @@ fn other_voters(cluster: &Cluster, name: &str) -> Vec<String> {
 
 /// Returns the value of `--initial-cluster` for the voters' current addresses.
 fn initial_cluster(cluster: &Cluster) -> String {
-    let members: Vec<_> = cluster.voters().iter().map(|name| format!("{name}={}", cluster.peer_url(name))).collect();
+    let members: Vec<_> = cluster
+        .voters()
+        .iter()
+        .map(|name| format!("{name}={}", cluster.peer_url(name)))
+        .collect();
     members.join(",")
 }
 
@@ -82,13 +86,19 @@ pub fn add_and_remove_member(cluster: &Cluster, hold: Duration) -> Result<()> {
         if find_member(cluster, &name)?.is_some() {
             return Ok(());
         }
-        cluster.ctl(&["member", "add", &name, "--peer-urls", &url, "--learner"]).map(drop)
+        cluster
+            .ctl(&["member", "add", &name, "--peer-urls", &url, "--learner"])
+            .map(drop)
     })?;
     retry("start the new member", || join(cluster, &name))?;
     retry("promote the new member", || {
         let is_learner =
             find_member(cluster, &name)?.context("the new member is not in the member list")?["isLearner"] == true;
-        if is_learner { cluster.ctl(&["member", "promote", &name]).map(drop) } else { Ok(()) }
+        if is_learner {
+            cluster.ctl(&["member", "promote", &name]).map(drop)
+        } else {
+            Ok(())
+        }
     })?;
     std::thread::sleep(hold.min(Duration::from_secs(5)));
     remove(cluster, &name)?;
@@ -149,11 +159,16 @@ pub fn change_address(cluster: &Cluster, name: &str) -> Result<()> {
     cluster.change_peer_port(name);
     // A member that loses its volume finds its peers through this flag.
     let flags = [format!("--initial-cluster={}", initial_cluster(cluster))];
-    cluster.voters().iter().for_each(|voter| cluster.set_cluster_flags(voter, &flags));
+    cluster
+        .voters()
+        .iter()
+        .for_each(|voter| cluster.set_cluster_flags(voter, &flags));
     cluster.start_node(name)?;
     let url = cluster.peer_url(name);
     retry("update the peer URL", || {
-        cluster.ctl_at(&other_voters(cluster, name), &["member", "update", name, "--peer-urls", &url]).map(drop)
+        cluster
+            .ctl_at(&other_voters(cluster, name), &["member", "update", name, "--peer-urls", &url])
+            .map(drop)
     })
 }
 
@@ -195,7 +210,11 @@ pub fn restore(cluster: &Cluster, epoch: impl Display, file: &str) -> Result<()>
 /// # Errors
 /// If a process does not exit cleanly.
 pub fn stop_all(cluster: &Cluster) -> Result<()> {
-    cluster.front_ends().iter().chain(&cluster.voters()).try_for_each(|name| cluster.stop(name))
+    cluster
+        .front_ends()
+        .iter()
+        .chain(&cluster.voters())
+        .try_for_each(|name| cluster.stop(name))
 }
 
 /// Starts all members and front-ends, and waits until the front-ends are ready.
@@ -203,6 +222,10 @@ pub fn stop_all(cluster: &Cluster) -> Result<()> {
 /// # Errors
 /// If a process does not start.
 pub fn start_all(cluster: &Cluster) -> Result<()> {
-    cluster.voters().iter().chain(&cluster.front_ends()).try_for_each(|name| cluster.start_node(name))?;
+    cluster
+        .voters()
+        .iter()
+        .chain(&cluster.front_ends())
+        .try_for_each(|name| cluster.start_node(name))?;
     cluster.front_ends().iter().try_for_each(|name| cluster.wait_ready(name))
 }

@@ -77,8 +77,11 @@ impl Network {
     pub fn new(hosts: &[Host]) -> Result<Self> {
         let is_isolated = sandbox::is_inside();
         // The sandbox has no route to the outside, so any address range is safe there.
-        let prefix =
-            if is_isolated { "10.77.0".to_owned() } else { format!("127.{}.7", 10 + std::process::id() % 200) };
+        let prefix = if is_isolated {
+            "10.77.0".to_owned()
+        } else {
+            format!("127.{}.7", 10 + std::process::id() % 200)
+        };
         let network = Self { prefix, is_isolated, rules: Mutex::default() };
         if is_isolated {
             network.build(hosts)?;
@@ -209,7 +212,11 @@ mod tests {
 
     #[test]
     fn ruleset_contains_all_rules_of_a_host() {
-        let network = Network { prefix: "10.0.0".to_owned(), is_isolated: true, rules: Mutex::default() };
+        let network = Network {
+            prefix: "10.0.0".to_owned(),
+            is_isolated: true,
+            rules: Mutex::default(),
+        };
         let rules = [
             Rule::Cut { from: Host(4), to: Host(5) },
             Rule::Lose { host: Host(5), percent: 20 },

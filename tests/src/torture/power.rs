@@ -58,8 +58,10 @@ fn write_back_some_pages(path: &Path) -> Result<()> {
     if !commands.is_empty() {
         let file = path.to_string_lossy();
         // The last command waits for the writes that the others have started.
-        let arguments =
-            ["xfs_io"].into_iter().chain(commands.iter().map(String::as_str)).chain(["-csync_range -a 0 0", &file]);
+        let arguments = ["xfs_io"]
+            .into_iter()
+            .chain(commands.iter().map(String::as_str))
+            .chain(["-csync_range -a 0 0", &file]);
         run_tool(&Vec::from_iter(arguments), None)?;
     }
     Ok(())

@@ -35,7 +35,9 @@ pub async fn check(api: &Api, cut_off: Option<usize>, duration: Duration) -> Res
     let probes = Probes { api, acknowledged: Mutex::default() };
     let checks = (1..api.server_count())
         .map(|server| try_join(probes.check_writes(server, Some(server) != cut_off), probes.check_watches(server)));
-    timeout(duration, try_join_all(checks)).await.map_or(Ok(()), |checked| checked.map(drop))
+    timeout(duration, try_join_all(checks))
+        .await
+        .map_or(Ok(()), |checked| checked.map(drop))
 }
 
 struct Probes<'a> {
@@ -98,7 +100,10 @@ impl Probes<'_> {
                 }
                 *position = revision_of(&event["object"]).max(*position);
             }
-            let missed = lock(&self.acknowledged).iter().copied().find(|(_, revision)| *revision > *position);
+            let missed = lock(&self.acknowledged)
+                .iter()
+                .copied()
+                .find(|(_, revision)| *revision > *position);
             if let Some((at, revision)) = missed {
                 let lag = at.max(opened_at).elapsed();
                 ensure!(
@@ -111,5 +116,8 @@ impl Probes<'_> {
 }
 
 fn revision_of(object: &Value) -> u64 {
-    object["metadata"]["resourceVersion"].as_str().and_then(|revision| revision.parse().ok()).unwrap_or(0)
+    object["metadata"]["resourceVersion"]
+        .as_str()
+        .and_then(|revision| revision.parse().ok())
+        .unwrap_or(0)
 }

@@ -206,7 +206,10 @@ impl Recorder {
 
     /// Returns the number of failed requests by cause.
     pub fn failures(&self) -> BTreeMap<String, u64> {
-        lock(&self.failures).iter().map(|(cause, number)| (cause.to_string(), *number)).collect()
+        lock(&self.failures)
+            .iter()
+            .map(|(cause, number)| (cause.to_string(), *number))
+            .collect()
     }
 
     /// Returns the workers' delay between requests.

@@ -12,7 +12,10 @@ use crate::paths;
 
 /// Returns the directory that keeps the logs of a run with violations.
 pub fn log_dir(seed: u64) -> PathBuf {
-    paths::tools().parent().unwrap_or(&std::env::temp_dir()).join(format!("torture-{seed}"))
+    paths::tools()
+        .parent()
+        .unwrap_or(&std::env::temp_dir())
+        .join(format!("torture-{seed}"))
 }
 
 /// Formats the human-readable summary.

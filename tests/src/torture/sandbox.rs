@@ -29,7 +29,11 @@ pub fn check() -> Result<()> {
     }
     let mut trial = unshare_command();
     trial.args(["sh", "-c", "ip link add torture0 type bridge && nft add table inet torture"]);
-    let mut child = trial.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
+    let mut child = trial
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped())
+        .spawn()?;
     let mut text = String::new();
     child.stderr.take().context("stderr")?.read_to_string(&mut text)?;
     let status = child.wait()?;
@@ -43,7 +47,10 @@ pub fn check() -> Result<()> {
 /// If the program cannot be started.
 pub fn reexec(variables: &[(&str, String)]) -> Result<ExitStatus> {
     let mut command = unshare_command();
-    command.arg(std::env::current_exe()?).args(std::env::args_os().skip(1)).env(INSIDE, "1");
+    command
+        .arg(std::env::current_exe()?)
+        .args(std::env::args_os().skip(1))
+        .env(INSIDE, "1");
     command.envs(variables.iter().map(|(name, value)| (name, value)));
     command.status().context("start in namespaces")
 }
@@ -66,7 +73,9 @@ fn search_path() -> OsString {
 
 /// Looks up a program in the search path.
 pub fn find_program(program: &str) -> Option<PathBuf> {
-    std::env::split_paths(&search_path()).map(|directory| directory.join(program)).find(|path| path.is_file())
+    std::env::split_paths(&search_path())
+        .map(|directory| directory.join(program))
+        .find(|path| path.is_file())
 }
 
 /// Runs a tool to completion and returns its stdout.
@@ -78,7 +87,11 @@ pub fn run_tool(arguments: &[&str], input: Option<&str>) -> Result<String> {
     let (program, rest) = arguments.split_first().context("no program")?;
     let program = find_program(program).with_context(|| format!("{program} is missing"))?;
     let mut command = Command::new(program);
-    command.args(rest).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .args(rest)
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut child = command.spawn()?;
     let mut stdin = child.stdin.take().context("stdin")?;
     stdin.write_all(input.unwrap_or_default().as_bytes())?;

@@ -48,8 +48,15 @@ pub fn run(previous: &Path, load_size: LoadSize, seed: u64) -> Result<Arc<Record
     start_watchdog(RUN_TIME_MAX);
     let recorder = Arc::new(Recorder::default());
     let cluster = Cluster::new(ClusterSize { members: 3, front_ends: 2 }, recorder.clone())?;
-    let upgrade = Upgrade { cluster, recorder: recorder.clone(), previous: previous.to_path_buf() };
-    if let Err(error) = upgrade.run_under_load(load_size, seed).and_then(|()| upgrade.cluster.check_logs()) {
+    let upgrade = Upgrade {
+        cluster,
+        recorder: recorder.clone(),
+        previous: previous.to_path_buf(),
+    };
+    if let Err(error) = upgrade
+        .run_under_load(load_size, seed)
+        .and_then(|()| upgrade.cluster.check_logs())
+    {
         recorder.report_violation(format!("{error:#}"));
     }
     if !recorder.violations().is_empty() {
@@ -62,9 +69,15 @@ pub fn run(previous: &Path, load_size: LoadSize, seed: u64) -> Result<Arc<Record
 
 impl Upgrade {
     fn run_under_load(&self, load_size: LoadSize, seed: u64) -> Result<()> {
-        MEMBERS.iter().chain(&FRONT_ENDS).for_each(|name| self.install(name, Release::Previous));
+        MEMBERS
+            .iter()
+            .chain(&FRONT_ENDS)
+            .for_each(|name| self.install(name, Release::Previous));
         self.cluster.start()?;
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()?;
         let api = Api::new(self.cluster.servers(), &self.cluster.pki(), self.recorder.clone())?;
         let load = runtime.block_on(Load::start(api, self.recorder.clone(), load_size, 0, seed))?;
         self.settle()?;
@@ -73,7 +86,10 @@ impl Upgrade {
         self.run_mixed_cluster(level)?;
         self.complete_upgrade(level)?;
         self.roll_back(level)?;
-        MEMBERS.iter().chain(&FRONT_ENDS).try_for_each(|name| self.switch(name, Release::Current))?;
+        MEMBERS
+            .iter()
+            .chain(&FRONT_ENDS)
+            .try_for_each(|name| self.switch(name, Release::Current))?;
         self.wait_for_level(level)?;
         if level < SUPPORTED_LEVEL {
             self.raise_level()?;
@@ -160,7 +176,8 @@ impl Upgrade {
             Release::Previous => self.previous.clone(),
             Release::Current => paths::kuorum(),
         };
-        self.cluster.set_program(name, program, if MEMBERS.contains(&name) { &SHORT_LOG } else { &[] });
+        self.cluster
+            .set_program(name, program, if MEMBERS.contains(&name) { &SHORT_LOG } else { &[] });
     }
 
     /// Restarts a process gracefully with another binary.
@@ -276,6 +293,10 @@ impl Upgrade {
     }
 
     fn number(&self, name: &str, key: &str) -> Result<u64> {
-        retry("get a status", || self.status(name)?[key].as_u64().with_context(|| format!("{name} reports no {key}")))
+        retry("get a status", || {
+            self.status(name)?[key]
+                .as_u64()
+                .with_context(|| format!("{name} reports no {key}"))
+        })
     }
 }

@@ -26,7 +26,9 @@ impl Ports {
         let reserve = |base: u16| {
             let last = base + BLOCK - 1;
             let reservation = listen(last)?;
-            (base..last).all(|port| listen(port).is_some()).then_some(Self { base, _reservation: reservation })
+            (base..last)
+                .all(|port| listen(port).is_some())
+                .then_some(Self { base, _reservation: reservation })
         };
         let found = (FIRST..LAST).step_by(BLOCK.into()).find_map(reserve);
         found.with_context(|| format!("no {BLOCK} free ports in a row between {FIRST} and {LAST}"))

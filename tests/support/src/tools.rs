@@ -9,7 +9,9 @@ pub fn directory() -> PathBuf {
         return tools.into();
     }
     let home = || PathBuf::from(var_os("HOME").unwrap_or_else(|| "/root".into()));
-    var_os("CARGO_TARGET_DIR").map_or_else(|| home().join(".cache/kuorum-target"), PathBuf::from).join("tools")
+    var_os("CARGO_TARGET_DIR")
+        .map_or_else(|| home().join(".cache/kuorum-target"), PathBuf::from)
+        .join("tools")
 }
 
 /// Returns the directory of upstream's fixtures: an object of every kind with all fields set, as Go encodes it.

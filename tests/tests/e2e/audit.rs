@@ -10,7 +10,10 @@ use kuorum_tests::lock_machine;
 use serde_json::{Value, json};
 
 fn events(log: &Path) -> Result<Vec<Value>> {
-    fs::read_to_string(log)?.lines().map(|line| serde_json::from_str(line).context("a line of the audit log")).collect()
+    fs::read_to_string(log)?
+        .lines()
+        .map(|line| serde_json::from_str(line).context("a line of the audit log"))
+        .collect()
 }
 
 /// Returns the ResponseComplete events for a user, verb and resource.
@@ -75,14 +78,20 @@ rules:
     let created = completed_events(&all, admin, "create", "secrets");
     ensure!(created.len() == 1 && created[0]["objectRef"]["name"] == "s", "{created:?}");
     ensure!(created[0]["user"]["groups"] == json!(["system:masters", "system:authenticated"]));
-    ensure!(created[0]["userAgent"].as_str().is_some_and(|agent| agent.starts_with("kubectl")));
+    ensure!(
+        created[0]["userAgent"]
+            .as_str()
+            .is_some_and(|agent| agent.starts_with("kubectl"))
+    );
     ensure!(created[0]["responseStatus"]["code"] == 201 && created[0]["requestObject"].is_null());
     let created = completed_events(&all, admin, "create", "configmaps");
     ensure!(created[0]["requestObject"]["data"] == json!({"a": "1"}));
     ensure!(created[0]["responseObject"]["metadata"]["uid"].is_string());
     let allowed = completed_events(&all, "alice", "get", "configmaps");
     ensure!(allowed.len() == 1 && allowed[0]["annotations"]["authorization.k8s.io/decision"] == "allow");
-    let reason = allowed[0]["annotations"]["authorization.k8s.io/reason"].as_str().unwrap_or_default();
+    let reason = allowed[0]["annotations"]["authorization.k8s.io/reason"]
+        .as_str()
+        .unwrap_or_default();
     ensure!(
         reason.starts_with("RBAC: allowed by RoleBinding \"alice/default\" of ClusterRole \"cluster-admin\""),
         "{reason}"
@@ -97,6 +106,9 @@ rules:
     // Secret values are never logged, and every event has an audit ID.
     let text = fs::read_to_string(&log)?;
     ensure!(!text.contains("planted") && !text.contains("cGxhbnRlZA"));
-    ensure!(all.iter().all(|event| event["auditID"].as_str().is_some_and(|id| !id.is_empty())));
+    ensure!(
+        all.iter()
+            .all(|event| event["auditID"].as_str().is_some_and(|id| !id.is_empty()))
+    );
     Ok(())
 }

@@ -34,7 +34,10 @@ fn read_only_user_can_list_but_not_get_pods() -> Result<()> {
     let _machine = lock_machine();
     let server = Dev::start::<&str>(&[])?;
     let k = Kubectl::newest(&server.kubeconfig())?;
-    let manifest = paths::repository().join("tests/manifests/read-only-user.yaml").display().to_string();
+    let manifest = paths::repository()
+        .join("tests/manifests/read-only-user.yaml")
+        .display()
+        .to_string();
     let text = k.run(&["apply", "-f", &manifest])?;
     ensure!(text.lines().count() == 3 && text.lines().all(|line| line.ends_with("created")), "{text}");
     let role = k.json(&["get", "clusterrole", "read-only-user"])?;
@@ -105,7 +108,10 @@ fn default_roles_are_aggregated_and_enforced() -> Result<()> {
     ])?;
     ensure!(error.contains("is attempting to grant RBAC permissions not currently held:"), "{error}");
     // `auth reconcile` adds missing rules and reports them.
-    let manifest = paths::repository().join("tests/manifests/read-only-user.yaml").display().to_string();
+    let manifest = paths::repository()
+        .join("tests/manifests/read-only-user.yaml")
+        .display()
+        .to_string();
     let text = k.run(&["auth", "reconcile", "-f", &manifest])?;
     ensure!(text.contains("clusterrole.rbac.authorization.k8s.io/read-only-user reconciled"), "{text}");
     k.run(&["patch", "clusterrole", "read-only-user", "--type=merge", "-p", r#"{"rules": []}"#])?;

@@ -21,7 +21,9 @@ fn python_script(name: &str) -> Result<()> {
     let _machine = lock_machine();
     let mut server = Dev::start::<&str>(&[])?;
     let mut client = Command::new(paths::python());
-    client.arg(paths::repository().join("tests/clients").join(name)).arg(server.kubeconfig());
+    client
+        .arg(paths::repository().join("tests/clients").join(name))
+        .arg(server.kubeconfig());
     let result = script::run(name, &mut client);
     server.check_alive()?;
     result.map(drop)
@@ -45,10 +47,15 @@ fn helm() -> Result<()> {
 fn with_client<F: Future<Output = Result<()>>>(test: impl FnOnce(Client) -> F) -> Result<()> {
     let _machine = lock_machine();
     let mut server = Dev::start::<&str>(&[])?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     let result = runtime.block_on(async {
         let client = dev::client(&server.kubeconfig()).await?;
-        tokio::time::timeout(TIMEOUT * 4, test(client)).await.context("the test did not end")?
+        tokio::time::timeout(TIMEOUT * 4, test(client))
+            .await
+            .context("the test did not end")?
     });
     server.check_alive()?;
     result
@@ -153,7 +160,11 @@ fn kube_rs_reflector() -> Result<()> {
         let converged = async {
             loop {
                 // Ignore the namespace's own ConfigMap, kube-root-ca.crt.
-                let state: Vec<_> = reader.state().into_iter().filter(|cm| cm.name_any().starts_with("cm-")).collect();
+                let state: Vec<_> = reader
+                    .state()
+                    .into_iter()
+                    .filter(|cm| cm.name_any().starts_with("cm-"))
+                    .collect();
                 let changed = |cm: &ConfigMap| cm.data.as_ref().is_some_and(|data| data["a"] == "changed");
                 if state.len() == 10 && state.iter().all(|cm| changed(cm)) {
                     return;
@@ -161,7 +172,9 @@ fn kube_rs_reflector() -> Result<()> {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        tokio::time::timeout(TIMEOUT, converged).await.context("the store did not converge")?;
+        tokio::time::timeout(TIMEOUT, converged)
+            .await
+            .context("the store did not converge")?;
         running.abort();
         Ok(())
     })

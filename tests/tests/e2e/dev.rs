@@ -77,7 +77,11 @@ fn startup_error(data_dir: &std::path::Path, flags: &[String]) -> Result<String>
 #[test]
 fn closed_stdout_prints_no_error() -> Result<()> {
     let mut command = Command::new(paths::kuorum());
-    let mut process = command.args(["completion", "bash"]).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut process = command
+        .args(["completion", "bash"])
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
     drop(process.stdout.take());
     let text = process.wait_with_output()?.stderr;
     ensure!(text.is_empty(), "{}", String::from_utf8_lossy(&text));

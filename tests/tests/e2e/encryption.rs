@@ -63,7 +63,8 @@ resources:
 }
 
 pub fn create_secret(k: &Kubectl, name: &str) -> Result<()> {
-    k.run(&["create", "secret", "generic", name, &format!("--from-literal=password={MARKER}")]).map(drop)
+    k.run(&["create", "secret", "generic", name, &format!("--from-literal=password={MARKER}")])
+        .map(drop)
 }
 
 pub fn read_secret(k: &Kubectl, name: &str) -> Result<String> {
@@ -81,7 +82,11 @@ pub fn reencrypt_with(kubeconfig: &Path, file: &Path, arguments: &[&str]) -> Res
     let output = command.arg("--kubeconfig").arg(kubeconfig).args(arguments).output()?;
     let stdout = String::from_utf8(output.stdout)?;
     let stderr = String::from_utf8(output.stderr)?;
-    Ok(if output.status.success() { Ok(stdout) } else { Err(stdout + &stderr) })
+    Ok(if output.status.success() {
+        Ok(stdout)
+    } else {
+        Err(stdout + &stderr)
+    })
 }
 
 pub const KEY_1: &str = "{name: key1, secret: MDEyMzQ1Njc4OTAxMjM0NTY3ODkwMTIzNDU2Nzg5MDE=}";
@@ -103,7 +108,11 @@ fn scan_finds_unencrypted_secrets() -> Result<()> {
 
 /// The server has another port after each start, so a crash leaves the Lease of a front-end that will not return.
 fn delete_leases_of_former_ports(server: &Dev, k: &Kubectl) -> Result<()> {
-    for lease in k.json(&["get", "leases", "-n", "kube-system"])?["items"].as_array().into_iter().flatten() {
+    for lease in k.json(&["get", "leases", "-n", "kube-system"])?["items"]
+        .as_array()
+        .into_iter()
+        .flatten()
+    {
         let address = lease["metadata"]["annotations"]["kuorum/address"].as_str();
         if let (Some(address), Some(name)) = (address, lease["metadata"]["name"].as_str())
             && !server.endpoint().ends_with(address)

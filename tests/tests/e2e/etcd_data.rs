@@ -128,7 +128,9 @@ fn etcd_restores_serves_and_maintains_a_written_snapshot() -> Result<()> {
     let restored = (REVISION + 1, written.1);
     ensure!(served(&etcd)? == restored, "etcd serves other keys");
     assert_reads(&connect(&runtime, &etcd)?, &restored)?;
-    let error = etcd.ctl(&["get", "/keys/0001", &format!("--rev={}", REVISION - 1)]).unwrap_err();
+    let error = etcd
+        .ctl(&["get", "/keys/0001", &format!("--rev={}", REVISION - 1)])
+        .unwrap_err();
     assert!(error.to_string().contains("has been compacted"), "{error}");
 
     // The compaction makes bbolt rebalance the written pages.

@@ -20,7 +20,10 @@ pub struct Client {
 
 impl Client {
     pub fn new(cluster: &Cluster) -> Result<Self> {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(2)
+            .enable_all()
+            .build()?;
         let client = runtime.block_on(load::client(&cluster.kubeconfig_of(1)))?;
         Ok(Self { config_maps: Api::namespaced(client, "default"), runtime })
     }
@@ -29,7 +32,9 @@ impl Client {
         let metadata = ObjectMeta { name: Some(name.to_owned()), ..Default::default() };
         let object = ConfigMap { metadata, ..Default::default() };
         let started = Instant::now();
-        self.runtime.block_on(self.config_maps.create(&PostParams::default(), &object)).context("create")?;
+        self.runtime
+            .block_on(self.config_maps.create(&PostParams::default(), &object))
+            .context("create")?;
         let written = started.elapsed();
         self.read(name)?;
         println!("{name}: written after {written:?}, read after {:?}", started.elapsed());
@@ -61,7 +66,11 @@ pub fn log(cluster: &Cluster, name: &str) -> String {
 }
 
 pub fn endpoint(cluster: &Cluster, name: &str) -> Result<String> {
-    let index = cluster.store_names().iter().position(|member| member == name).context("a member's name")?;
+    let index = cluster
+        .store_names()
+        .iter()
+        .position(|member| member == name)
+        .context("a member's name")?;
     Ok(cluster.endpoints().swap_remove(index))
 }
 

@@ -21,7 +21,11 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn config_map(name: &str) -> ConfigMap {
     let metadata = ObjectMeta { name: Some(name.to_owned()), ..Default::default() };
-    ConfigMap { metadata, data: Some([("a".to_owned(), "1".to_owned())].into()), ..Default::default() }
+    ConfigMap {
+        metadata,
+        data: Some([("a".to_owned(), "1".to_owned())].into()),
+        ..Default::default()
+    }
 }
 
 /// Creates, patches and deletes ConfigMaps for an informer to follow.
@@ -44,8 +48,11 @@ async fn write(api: &Api<ConfigMap>, round: usize) -> Result<()> {
 /// Checks that the informer's cache matches the server.
 async fn check_in_sync(informer: &Informer, api: &Api<ConfigMap>) -> Result<()> {
     let listed = api.list(&Default::default()).await?;
-    let listed: std::collections::BTreeMap<_, _> =
-        listed.items.into_iter().map(|cm| (cm.name_any(), cm.data.unwrap_or_default())).collect();
+    let listed: std::collections::BTreeMap<_, _> = listed
+        .items
+        .into_iter()
+        .map(|cm| (cm.name_any(), cm.data.unwrap_or_default()))
+        .collect();
     ensure!(listed == informer.objects, "the server has {listed:?}, the informer {:?}", informer.objects);
     Ok(())
 }
@@ -54,7 +61,10 @@ async fn check_in_sync(informer: &Informer, api: &Api<ConfigMap>) -> Result<()> 
 fn protobuf_informer_relists_after_compaction() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(1, 1)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     let client = runtime.block_on(dev::client(&cluster.kubeconfig()))?;
     let api: Api<ConfigMap> = Api::default_namespaced(client.clone());
     let mut informer = runtime.block_on(async {
@@ -73,7 +83,9 @@ fn protobuf_informer_relists_after_compaction() -> Result<()> {
     // While the informer is disconnected, compact the events that it missed and restart the front-end to clear its
     // watch cache.
     runtime.block_on(write(&api, 2))?;
-    let revision = cluster.ctl(&["status"])?[0]["Status"]["revision"].as_u64().context("revision")?;
+    let revision = cluster.ctl(&["status"])?[0]["Status"]["revision"]
+        .as_u64()
+        .context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
     cluster.crash("apiserver-1")?.start()?;
     wait::until("the load balancer to use the new front-end", || {
@@ -111,7 +123,10 @@ impl Candidate {
         let now = MicroTime(Timestamp::now());
         let mut lease = match self.leases.get_opt(LEASE).await? {
             Some(lease) => lease,
-            None => Lease { metadata: ObjectMeta { name: Some(LEASE.to_owned()), ..Default::default() }, spec: None },
+            None => Lease {
+                metadata: ObjectMeta { name: Some(LEASE.to_owned()), ..Default::default() },
+                spec: None,
+            },
         };
         let spec = lease.spec.clone().unwrap_or_default();
         if self.observed.as_ref().is_none_or(|(observed, _)| *observed != spec) {
@@ -147,7 +162,10 @@ impl Candidate {
 fn lease_elects_a_single_leader() -> Result<()> {
     let _machine = lock_machine();
     let mut server = Dev::start::<&str>(&[])?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     runtime.block_on(async {
         let client = dev::client(&server.kubeconfig()).await?;
         let mut running = Vec::from(["a", "b", "c"].map(|id| Candidate::new(id, client.clone())));

@@ -39,7 +39,11 @@ impl Site {
         params.distinguished_name.push(DnType::CommonName, "ca");
         fs::write(dir.path().join("ca.crt"), params.self_signed(&key)?.pem())?;
         std::os::unix::fs::symlink(paths::kuorum(), dir.path().join("etcd"))?;
-        let site = Self { dir, issuer: Issuer::new(params, key), ports: Ports::reserve()? };
+        let site = Self {
+            dir,
+            issuer: Issuer::new(params, key),
+            ports: Ports::reserve()?,
+        };
         site.issue("member", "localhost", &[])?;
         Ok(site)
     }
@@ -99,15 +103,24 @@ impl Site {
         );
         let (flags, variables): (Vec<_>, Vec<_>) = line.split_whitespace().partition(|word| word.starts_with("--"));
         let mut command = Command::new(self.path().join("etcd"));
-        command.current_dir(self.path()).args(flags).envs(variables.iter().filter_map(|word| word.split_once('=')));
+        command
+            .current_dir(self.path())
+            .args(flags)
+            .envs(variables.iter().filter_map(|word| word.split_once('=')));
         Process::start("etcd", command, &self.path().join(format!("m{member}.log")))
     }
 
     /// Gets `url` with the certificate `name`, and returns the body if there is a response. `flags` go to curl.
     fn get(&self, url: &str, name: &str, flags: &str) -> Result<Option<String>> {
         let line = format!("-s -m 60 --noproxy * --cacert ca.crt --cert {name}.crt --key {name}.key {flags} {url}");
-        let output = Command::new("curl").current_dir(self.path()).args(line.split_whitespace()).output()?;
-        Ok(output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned()))
+        let output = Command::new("curl")
+            .current_dir(self.path())
+            .args(line.split_whitespace())
+            .output()?;
+        Ok(output
+            .status
+            .success()
+            .then(|| String::from_utf8_lossy(&output.stdout).into_owned()))
     }
 
     fn wait_until_healthy(&self, process: &mut Process, member: u16, name: &str) -> Result<()> {

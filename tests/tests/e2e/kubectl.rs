@@ -57,12 +57,16 @@ fn output_matches_the_transcripts() -> Result<()> {
         k.run(&["apply", "-f", &file])?;
     }
     let directory = paths::repository().join("tests/transcripts");
-    let mut files: Vec<_> =
-        std::fs::read_dir(&directory)?.map(|entry| entry.map(|e| e.path())).collect::<Result<_, _>>()?;
+    let mut files: Vec<_> = std::fs::read_dir(&directory)?
+        .map(|entry| entry.map(|e| e.path()))
+        .collect::<Result<_, _>>()?;
     files.sort();
     ensure!(!files.is_empty(), "no transcripts in {}", directory.display());
-    let failures: Vec<String> =
-        files.iter().filter_map(|file| transcript::replay(&k, file).err()).map(|error| format!("{error:#}")).collect();
+    let failures: Vec<String> = files
+        .iter()
+        .filter_map(|file| transcript::replay(&k, file).err())
+        .map(|error| format!("{error:#}"))
+        .collect();
     server.check_alive()?;
     ensure!(failures.is_empty(), "{}", failures.join("\n"));
     Ok(())
@@ -107,12 +111,22 @@ fn run_session(mut server: Dev, choose: impl Fn(&Dev) -> Result<Kubectl>) -> Res
 
 fn discovery(k: &Kubectl) -> Result<()> {
     let version = k.json(&["version"])?;
-    ensure!(version["serverVersion"]["minor"].as_str().is_some_and(|minor| minor.starts_with("37")), "{version}");
+    ensure!(
+        version["serverVersion"]["minor"]
+            .as_str()
+            .is_some_and(|minor| minor.starts_with("37")),
+        "{version}"
+    );
     let resources = k.run(&["api-resources"])?;
     for name in ["pods", "deployments", "horizontalpodautoscalers", "priorityclasses", "csidrivers", "leases"] {
         ensure!(resources.contains(name), "{name} is not in {resources}");
     }
-    ensure!(resources.lines().any(|line| line.starts_with("configmaps") && line.contains("cm")), "{resources}");
+    ensure!(
+        resources
+            .lines()
+            .any(|line| line.starts_with("configmaps") && line.contains("cm")),
+        "{resources}"
+    );
     let names = k.run(&["api-resources", "--namespaced=false", "-o", "name"])?;
     ensure!(names.lines().any(|line| line == "clusterroles.rbac.authorization.k8s.io"), "{names}");
     ensure!(!names.lines().any(|line| line == "pods"), "{names}");
@@ -153,7 +167,12 @@ fn apply(k: &Kubectl) -> Result<()> {
     let service = k.json(&["get", "-n", "shop", "svc", "web"])?;
     ensure!(service["spec"]["clusterIP"].as_str().is_some_and(|ip| ip.starts_with("10.")), "{service}");
     let ports = k.json(&["get", "-n", "shop", "svc", "web-public"])?;
-    ensure!(ports["spec"]["ports"][0]["nodePort"].as_u64().is_some_and(|port| port >= 30_000), "{ports}");
+    ensure!(
+        ports["spec"]["ports"][0]["nodePort"]
+            .as_u64()
+            .is_some_and(|port| port >= 30_000),
+        "{ports}"
+    );
     let secret = k.json(&["get", "-n", "shop", "secret", "web-tls"])?;
     ensure!(secret["data"]["password"] == "Y29ycmVjdCBob3JzZSBiYXR0ZXJ5IHN0YXBsZQ==", "stringData becomes data");
     Ok(())
@@ -167,7 +186,10 @@ fn read(k: &Kubectl) -> Result<()> {
     ensure!(lines.next().unwrap_or_default().split_whitespace().nth(1) == Some("0/3"), "{table}");
     let wide = k.run(&["get", "-n", "shop", "deploy", "web", "-o", "wide"])?;
     ensure!(wide.contains("nginx,exporter") && wide.contains("app=web"), "{wide}");
-    ensure!(k.run(&["get", "-n", "shop", "deploy", "web", "-o", "yaml"])?.contains("kind: Deployment"));
+    ensure!(
+        k.run(&["get", "-n", "shop", "deploy", "web", "-o", "yaml"])?
+            .contains("kind: Deployment")
+    );
     ensure!(k.run(&["get", "-n", "shop", "deploy", "web", "-o", "name"])?.trim() == "deployment.apps/web");
     let image = "jsonpath={.spec.template.spec.containers[0].image}";
     ensure!(k.run(&["get", "-n", "shop", "deploy", "web", "-o", image])? == "nginx:1.27");
@@ -176,7 +198,10 @@ fn read(k: &Kubectl) -> Result<()> {
     let columns = "custom-columns=NAME:.metadata.name,REPLICAS:.spec.replicas";
     ensure!(k.run(&["get", "-n", "shop", "deploy", "-o", columns])?.contains("REPLICAS"));
     ensure!(k.run(&["get", "all", "-n", "shop"])?.contains("deployment.apps/web"));
-    ensure!(k.run(&["get", "cm,secret,ing,hpa,pdb,netpol", "-n", "shop"])?.contains("shop.example.com"));
+    ensure!(
+        k.run(&["get", "cm,secret,ing,hpa,pdb,netpol", "-n", "shop"])?
+            .contains("shop.example.com")
+    );
     ensure!(k.run(&["get", "pods", "-A"])?.contains("shell"));
     let labels = k.run(&["get", "pods", "-A", "--show-labels", "--sort-by=.metadata.name"])?;
     ensure!(labels.contains("purpose=debugging"), "{labels}");
@@ -200,7 +225,10 @@ fn read(k: &Kubectl) -> Result<()> {
         let output = k.run(&["describe", "-n", namespace, object])?;
         ensure!(output.contains("Name:"), "{object}: {output}");
     }
-    ensure!(k.run(&["describe", "node", "worker-0"])?.contains("topology.kubernetes.io/zone=a"));
+    ensure!(
+        k.run(&["describe", "node", "worker-0"])?
+            .contains("topology.kubernetes.io/zone=a")
+    );
     Ok(())
 }
 
@@ -338,7 +366,8 @@ fn scale_and_roll_out(k: &Kubectl) -> Result<()> {
     created?;
     let output = k.run(&["-n", "shop", "rollout", "history", "deploy/web"])?;
     ensure!(output.contains("REVISION") && output.contains("first"), "{output}");
-    k.run(&["-n", "shop", "autoscale", "deploy", "web", "--name=second", "--min=1", "--max=3"]).map(drop)
+    k.run(&["-n", "shop", "autoscale", "deploy", "web", "--name=second", "--min=1", "--max=3"])
+        .map(drop)
 }
 
 fn watch_and_wait(k: &Kubectl) -> Result<()> {
@@ -360,7 +389,9 @@ fn watch_and_wait(k: &Kubectl) -> Result<()> {
     wait::until("the end of kubectl wait", || waiting.poll_exit())?;
     let output = waiting.output();
     // If kubectl starts after the deletion, some versions report an error and others print nothing.
-    let reported = ["condition met", "NotFound", "no matching resources"].iter().any(|end| output.contains(end));
+    let reported = ["condition met", "NotFound", "no matching resources"]
+        .iter()
+        .any(|end| output.contains(end));
     ensure!(reported || output.trim().is_empty(), "{output}");
     drop(waiting);
     std::fs::remove_file(&log).map_err(Into::into)
@@ -370,10 +401,17 @@ fn pages_and_selectors(k: &Kubectl) -> Result<()> {
     let unpaged = k.run(&["get", "cm,svc,sa", "-A", "-o", "name"])?;
     ensure!(k.run(&["get", "cm,svc,sa", "-A", "-o", "name", "--chunk-size=1"])? == unpaged);
     ensure!(k.run(&["get", "pods", "-A", "-l", "purpose=debugging", "-o", "name"])?.trim() == "pod/shell");
-    ensure!(k.run(&["get", "pods", "-A", "-l", "purpose notin (debugging)", "-o", "name"])?.trim().is_empty());
+    ensure!(
+        k.run(&["get", "pods", "-A", "-l", "purpose notin (debugging)", "-o", "name"])?
+            .trim()
+            .is_empty()
+    );
     let field = "--field-selector=metadata.name=shell,status.phase=Pending";
     ensure!(k.run(&["get", "pods", "-A", field, "-o", "name"])?.trim() == "pod/shell");
-    ensure!(k.fails(&["get", "cm", "--field-selector=data.x=1"])?.contains("not a known field selector"));
+    ensure!(
+        k.fails(&["get", "cm", "--field-selector=data.x=1"])?
+            .contains("not a known field selector")
+    );
     Ok(())
 }
 
@@ -409,8 +447,15 @@ fn custom_resources(k: &Kubectl) -> Result<()> {
     let table = k.run(&["get", "certs", "-o", "wide"])?;
     let header: Vec<&str> = table.lines().next().unwrap_or_default().split_whitespace().collect();
     ensure!(header == ["NAME", "READY", "SECRET", "ISSUER", "AGE"], "{table}");
-    ensure!(k.run(&["get", "pki", "-o", "name"])?.contains("certificate.pki.example.com/web"));
-    ensure!(k.run(&["get", "cert", "--field-selector=spec.secretName=none", "-o", "name"])?.trim().is_empty());
+    ensure!(
+        k.run(&["get", "pki", "-o", "name"])?
+            .contains("certificate.pki.example.com/web")
+    );
+    ensure!(
+        k.run(&["get", "cert", "--field-selector=spec.secretName=none", "-o", "name"])?
+            .trim()
+            .is_empty()
+    );
     let output = k.run(&["explain", "certificate.spec"])?;
     ensure!(output.contains("dnsNames") && output.contains("The Secret that the certificate is kept in."), "{output}");
     ensure!(k.run(&["describe", "cert", "web"])?.contains("Secret Name:"));
@@ -438,7 +483,10 @@ fn proxy(k: &Kubectl) -> Result<()> {
     let log = std::env::temp_dir().join(format!("kuorum-proxy-{}.log", std::process::id()));
     let proxy = k.spawn(&["proxy", "--port=0"], &log)?;
     let address = wait::until("kubectl proxy", || {
-        Ok(proxy.output().lines().find_map(|line| line.strip_prefix("Starting to serve on ").map(str::to_owned)))
+        Ok(proxy
+            .output()
+            .lines()
+            .find_map(|line| line.strip_prefix("Starting to serve on ").map(str::to_owned)))
     })?;
     let mut curl = Command::new("curl");
     curl.args(["-sf", "-m", "10", &format!("http://{address}/api/v1/namespaces/default")]);
@@ -450,10 +498,16 @@ fn proxy(k: &Kubectl) -> Result<()> {
 }
 
 fn errors(k: &Kubectl) -> Result<()> {
-    ensure!(k.fails(&["get", "pod", "no-such-pod"])?.contains(r#"pods "no-such-pod" not found"#));
+    ensure!(
+        k.fails(&["get", "pod", "no-such-pod"])?
+            .contains(r#"pods "no-such-pod" not found"#)
+    );
     ensure!(k.fails(&["get", "nonsense"])?.contains("doesn't have a resource type"));
     ensure!(k.fails(&["create", "ns", "default"])?.contains("AlreadyExists"));
-    ensure!(k.fails(&["-n", "nowhere", "create", "cm", "x"])?.contains(r#"namespaces "nowhere" not found"#));
+    ensure!(
+        k.fails(&["-n", "nowhere", "create", "cm", "x"])?
+            .contains(r#"namespaces "nowhere" not found"#)
+    );
     ensure!(k.fails(&["create", "cm", "Not_A_Name"])?.contains("RFC 1123"));
     let output = create_from_stdin(k, "apiVersion: v1\nkind: ConfigMap\nmetadata: {name: x}\ndatas: {a: b}\n")?;
     ensure!(output.contains("datas"), "an unknown field is rejected: {output}");
@@ -467,7 +521,11 @@ fn create_from_stdin(k: &Kubectl, text: &str) -> Result<String> {
     use std::io::Write;
     use std::process::Stdio;
     let mut create = k.command(&["create", "-f", "-"]);
-    let mut child = create.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut child = create
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
     child.stdin.take().context("stdin")?.write_all(text.as_bytes())?;
     let mut output = String::new();
     child.stderr.take().context("stderr")?.read_to_string(&mut output)?;
@@ -483,7 +541,11 @@ fn delete(k: &Kubectl) -> Result<()> {
     // Deleting a namespace deletes its contents.
     k.run(&["delete", "ns", "shop", "data", "--timeout=60s"])?;
     ensure!(k.fails(&["get", "ns", "shop"])?.contains("NotFound"));
-    ensure!(k.run(&["get", "deploy,svc,cm,secret", "-n", "shop", "-o", "name"])?.trim().is_empty());
+    ensure!(
+        k.run(&["get", "deploy,svc,cm,secret", "-n", "shop", "-o", "name"])?
+            .trim()
+            .is_empty()
+    );
     let error = k.fails(&["delete", "ns", "default"])?;
     ensure!(error.contains("forbidden"), "{error}");
     Ok(())

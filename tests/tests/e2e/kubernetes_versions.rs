@@ -29,7 +29,9 @@ fn create_stateful_set(cluster: &Cluster, kubectl: &Kubectl, name: &str) -> Resu
     }});
     let file = cluster.dir().join("object.json");
     fs::write(&file, object.to_string())?;
-    kubectl.run(&["create", "--validate=false", "-f", &file.to_string_lossy()]).map(drop)
+    kubectl
+        .run(&["create", "--validate=false", "-f", &file.to_string_lossy()])
+        .map(drop)
 }
 
 fn max_unavailable(kubectl: &Kubectl, name: &str) -> Result<Value> {

@@ -64,8 +64,9 @@ fn replay(mode: &str, only: &str) -> Result<()> {
     let pki = dir.path();
     script::run("certificates", script::python("oracle/oracle.py").arg("pki").arg(pki))?;
     let extended = start(pki, &[&PROXY_FLAGS, &EXTENDED_FLAGS])?;
-    let mut servers =
-        (0..SERVERS).map(|_| start(pki, &[&PROXY_FLAGS, &["--controllers=-*"]])).collect::<Result<Vec<_>>>()?;
+    let mut servers = (0..SERVERS)
+        .map(|_| start(pki, &[&PROXY_FLAGS, &["--controllers=-*"]]))
+        .collect::<Result<Vec<_>>>()?;
 
     let mut check = script::python("oracle/check.py");
     check.arg(mode).arg("--pki").arg(pki);
@@ -104,6 +105,13 @@ fn streams_match_the_recordings() -> Result<()> {
 /// Starts a server with the recorded flags. `PKI` in a flag is replaced by `directory`.
 fn start(directory: &Path, extra_flags: &[&[&str]]) -> Result<Dev> {
     std::fs::write(directory.join("tokens.csv"), TOKENS)?;
-    let flags = FLAGS.into_iter().chain(["--token-auth-file=PKI/tokens.csv"]).chain(extra_flags.concat());
-    Dev::start(&flags.map(|flag| flag.replace("PKI", &directory.to_string_lossy())).collect::<Vec<_>>())
+    let flags = FLAGS
+        .into_iter()
+        .chain(["--token-auth-file=PKI/tokens.csv"])
+        .chain(extra_flags.concat());
+    Dev::start(
+        &flags
+            .map(|flag| flag.replace("PKI", &directory.to_string_lossy()))
+            .collect::<Vec<_>>(),
+    )
 }

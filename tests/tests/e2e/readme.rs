@@ -29,7 +29,9 @@ fn recipe(terminal: &mut Terminal, line: &str) -> Result<String> {
 /// Follows the section "Try it". It does not execute the recipe of `make test`, which is what runs this test.
 fn try_it(terminal: &mut Terminal) -> Result<Process> {
     let [make, second_terminal] = steps("Try it")?;
-    let [run, test] = make.as_slice() else { bail!("expected two commands: {make:?}") };
+    let [run, test] = make.as_slice() else {
+        bail!("expected two commands: {make:?}")
+    };
     ensure!(recipe(terminal, test)?.contains("deploy/scripts/test"));
     let server = recipe(terminal, run)?;
     let dev = start(terminal, "dev.log", server.trim_start_matches("exec "), "next:")?;
@@ -105,7 +107,11 @@ fn snapshot_file_and_stopped_data_directory_have_the_history() -> Result<()> {
             .run("kuorum ctl compact $(kuorum ctl status -w json | grep -oP '\"revision\":\\K\\d+' | head -n 1)")?;
         expect_failure(&mut terminal, "kuorum ctl recover cm/kept --yes", "--backup")?;
         for source in ["saved.db", "stopped", "stopped/store"] {
-            ensure!(terminal.run(&format!("kuorum ctl history cm/kept --backup {source}"))?.contains("kubectl-patch"));
+            ensure!(
+                terminal
+                    .run(&format!("kuorum ctl history cm/kept --backup {source}"))?
+                    .contains("kubectl-patch")
+            );
             for (flags, value) in [(String::new(), "2"), (format!("--at {moment}"), "1")] {
                 terminal.run(&format!("kuorum ctl recover cm/kept --backup {source} {flags} --yes"))?;
                 ensure!(terminal.run("kubectl get cm kept -o jsonpath={.data.a}")? == value);

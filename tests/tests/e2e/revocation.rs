@@ -22,7 +22,13 @@ fn a_revoked_certificate_loses_its_watch_and_gets_401() -> Result<()> {
     let mut watch = jane.spawn(&["get", "--raw", "/api/v1/namespaces?watch=true"], &leaked.with_extension("log"))?;
     wait::until("the first event", || Ok(watch.output().contains("ADDED").then_some(())))?;
 
-    script::run("revoke", Command::new(paths::kuorum()).args(["pki", "revoke", "--dir"]).arg(&pki).arg("--user=jane"))?;
+    script::run(
+        "revoke",
+        Command::new(paths::kuorum())
+            .args(["pki", "revoke", "--dir"])
+            .arg(&pki)
+            .arg("--user=jane"),
+    )?;
     wait::until("the end of the watch", || watch.poll_exit())?;
     let expect_401_for_jane_alone = || {
         let error = jane.fails(&["get", "--raw", "/api"])?;

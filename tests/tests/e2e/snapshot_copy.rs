@@ -173,8 +173,15 @@ fn a_hangup_removes_the_copy() -> Result<()> {
 
     // The tests may run under nohup.
     let mut command = Command::new("env");
-    command.arg("--default-signal=HUP").arg(paths::kuorum()).args(["dev", "--secure-port=0"]);
-    command.arg("--from").arg(saved.file("kuorum.db")).arg("--data-dir").arg(saved.file("copy"));
+    command
+        .arg("--default-signal=HUP")
+        .arg(paths::kuorum())
+        .args(["dev", "--secure-port=0"]);
+    command
+        .arg("--from")
+        .arg(saved.file("kuorum.db"))
+        .arg("--data-dir")
+        .arg(saved.file("copy"));
     let mut copy = Process::start("the copy", command, &saved.file("copy.log"))?;
     wait::until("the copy", || Ok(copy.output().contains("is ready").then_some(())))?;
     ensure!(saved.file("copy/store").exists());
@@ -252,7 +259,10 @@ fn every_reader_of_snapshots_names_a_compression() -> Result<()> {
         "ctl snapshot export packed out.db",
         "ctl history configmap/a --backup packed",
     ] {
-        let output = Command::new(paths::kuorum()).current_dir(dir.path()).args(line.split(' ')).output()?;
+        let output = Command::new(paths::kuorum())
+            .current_dir(dir.path())
+            .args(line.split(' '))
+            .output()?;
         expect_contains(&String::from_utf8_lossy(&output.stderr), "gzip -dc")?;
     }
     Ok(())
@@ -275,8 +285,11 @@ fn a_damaged_or_foreign_file_is_named_and_check_finds_a_missing_key() -> Result<
 
     let check = |flags: &[&str]| -> Result<(Option<i32>, Value)> {
         let mut command = Command::new(paths::kuorum());
-        let output =
-            command.args(["check", "-w=json", "--snapshot"]).arg(saved.file("etcd.db")).args(flags).output()?;
+        let output = command
+            .args(["check", "-w=json", "--snapshot"])
+            .arg(saved.file("etcd.db"))
+            .args(flags)
+            .output()?;
         Ok((output.status.code(), serde_json::from_slice(&output.stdout)?))
     };
     let (code, report) = check(&[&saved.encryption_flag])?;

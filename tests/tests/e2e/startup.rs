@@ -14,8 +14,9 @@ use crate::encryption::write_encryption_config;
 fn wait_for(cluster: &Cluster, path: &str, code: &str) -> Result<()> {
     let url = cluster.admin(1).url + path;
     wait::until(format!("{code} from {path}"), || {
-        let curl =
-            Command::new("curl").args(["-sk", "-m", "10", "-o", "/dev/null", "-w", "%{http_code}", &url]).output()?;
+        let curl = Command::new("curl")
+            .args(["-sk", "-m", "10", "-o", "/dev/null", "-w", "%{http_code}", &url])
+            .output()?;
         Ok((curl.stdout == code.as_bytes()).then_some(()))
     })
 }
@@ -37,7 +38,11 @@ fn with_a_full_store_a_restarted_front_end_is_ready_and_deletes() -> Result<()> 
     cluster.crash("apiserver-1")?.start()?;
     wait_for(&cluster, "/readyz", "200")?;
     wait_for(&cluster, "/livez", "200")?;
-    ensure!(kubectl.fails(&["create", "configmap", "small"])?.contains("database space exceeded"));
+    ensure!(
+        kubectl
+            .fails(&["create", "configmap", "small"])?
+            .contains("database space exceeded")
+    );
     kubectl.run(&["delete", "configmap", "large-1"]).map(drop)
 }
 
@@ -54,7 +59,11 @@ fn without_a_store_a_front_end_is_live_and_responds_429_until_the_store_starts()
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     // An administrator is authorized without RBAC objects, and must not get a 404 for a CRD that is merely not loaded
     // yet.
-    ensure!(kubectl.fails(&["delete", "--raw", "/apis/example.com/v1/things/a"])?.contains("not loaded yet"));
+    ensure!(
+        kubectl
+            .fails(&["delete", "--raw", "/apis/example.com/v1/things/a"])?
+            .contains("not loaded yet")
+    );
     member.start()?;
     wait_for(&cluster, "/readyz", "200")?;
     wait_for(&cluster, "/api/v1/pods", "403")

@@ -22,7 +22,11 @@ fn front_ends_have_addresses_and_readiness_and_members_a_fault_tolerance() -> Re
     let cluster = Cluster::start(3, 2)?;
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
     let readiness_is = |expected: [&'static str; 2]| {
-        move |state: &Value| [0, 1].iter().all(|&index| state["frontEnds"][index]["readiness"] == expected[index])
+        move |state: &Value| {
+            [0, 1]
+                .iter()
+                .all(|&index| state["frontEnds"][index]["readiness"] == expected[index])
+        }
     };
     let state = wait_for_state(&kubectl, "two ready front-ends", readiness_is(["ready", "ready"]))?;
     ensure!(state["frontEnds"][0]["address"] == state["address"], "{state}");

@@ -25,7 +25,13 @@ struct Row {
 }
 
 const fn row(state: State, [front_end_port, member_ports, member_as_client, other_clients]: [Outcome; 4]) -> Row {
-    Row { state, front_end_port, member_ports, member_as_client, other_clients }
+    Row {
+        state,
+        front_end_port,
+        member_ports,
+        member_as_client,
+        other_clients,
+    }
 }
 
 const TRUSTED: [Outcome; 4] = [Accepted; 4];

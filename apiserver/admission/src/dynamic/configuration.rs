@@ -40,7 +40,11 @@ impl<T: Clone + Send + Sync + 'static> ConfigurationCache<T> {
     /// Starts observing the resource `plural` and returns it.
     pub fn observe(self: &Arc<Self>, app: &App, plural: &str) -> Vec<Resource> {
         let lookup = app.resource_named("admissionregistration.k8s.io", "v1", plural);
-        lookup.into_iter().map(|(_, resource)| resource).inspect(|resource| resource.observe(self.clone())).collect()
+        lookup
+            .into_iter()
+            .map(|(_, resource)| resource)
+            .inspect(|resource| resource.observe(self.clone()))
+            .collect()
     }
 
     pub fn generation(&self) -> u64 {
@@ -50,7 +54,10 @@ impl<T: Clone + Send + Sync + 'static> ConfigurationCache<T> {
     /// Returns the compiled objects, sorted by name.
     pub fn compiled(&self, compile: impl Fn(&Value) -> T) -> Vec<T> {
         let entries: Vec<_> = self.entries.lock().values().cloned().collect();
-        entries.iter().map(|entry| entry.compiled.get_or_init(|| compile(&entry.object.value())).clone()).collect()
+        entries
+            .iter()
+            .map(|entry| entry.compiled.get_or_init(|| compile(&entry.object.value())).clone())
+            .collect()
     }
 }
 
@@ -98,7 +105,11 @@ pub type Matched<T> = (Arc<T>, Arc<Kind>);
 
 impl<T: AsRef<MatchCriteria>> Index<T> {
     pub fn new(manifests: Option<Arc<Manifests>>) -> Self {
-        Index { manifests, from_manifests: LazyIndex::new(), from_api: LazyIndex::new() }
+        Index {
+            manifests,
+            from_manifests: LazyIndex::new(),
+            from_api: LazyIndex::new(),
+        }
     }
 
     /// Returns the matches, those from manifests first, or `None` if there are none. Entries for which `skip` is true
@@ -118,11 +129,9 @@ impl<T: AsRef<MatchCriteria>> Index<T> {
         let mut matched = Vec::new();
         if let Some(manifests) = &self.manifests {
             let set = manifests.current();
-            self.from_manifests.current(set.generation, || from_manifests(&set.objects)).find(
-                review,
-                &skip,
-                &mut matched,
-            );
+            self.from_manifests
+                .current(set.generation, || from_manifests(&set.objects))
+                .find(review, &skip, &mut matched);
         }
         if !is_exempt {
             self.from_api.current(generation, from_api).find(review, &skip, &mut matched);
@@ -163,8 +172,18 @@ impl<T: AsRef<MatchCriteria>> IndexSnapshot<T> {
         if self.all.is_empty() {
             return;
         }
-        let version = |hook: &Arc<T>| (**hook).as_ref().matching_version(review).map(|version| (hook.clone(), version));
-        matched.extend(self.candidates(review).iter().filter(|hook| !skip(T::as_ref(hook))).filter_map(version));
+        let version = |hook: &Arc<T>| {
+            (**hook)
+                .as_ref()
+                .matching_version(review)
+                .map(|version| (hook.clone(), version))
+        };
+        matched.extend(
+            self.candidates(review)
+                .iter()
+                .filter(|hook| !skip(T::as_ref(hook)))
+                .filter_map(version),
+        );
     }
 
     fn candidates(&self, review: &Review<'_>) -> Candidates<T> {
@@ -172,8 +191,12 @@ impl<T: AsRef<MatchCriteria>> IndexSnapshot<T> {
         if let Some(cached) = self.by_resource.read().get(&key) {
             return cached.clone();
         }
-        let candidates: Candidates<T> =
-            self.all.iter().filter(|hook| T::as_ref(hook).may_match_resource(review)).cloned().collect();
+        let candidates: Candidates<T> = self
+            .all
+            .iter()
+            .filter(|hook| T::as_ref(hook).may_match_resource(review))
+            .cloned()
+            .collect();
 
         let mut by_resource = self.by_resource.write();
         if by_resource.len() >= INDEXED_RESOURCES_MAX {

@@ -45,7 +45,10 @@ impl Expression {
 
     /// Compiles the `matchConditions` of a webhook or of a policy spec.
     pub fn compile_match_conditions(conditions: Items<'_, &MatchCondition>) -> Vec<Self> {
-        conditions.iter().map(|condition| Expression::compile(condition.expression())).collect()
+        conditions
+            .iter()
+            .map(|condition| Expression::compile(condition.expression()))
+            .collect()
     }
 
     fn evaluate<'a>(&'a self, activation: &Activation<'a>) -> EvaluationResult {
@@ -67,7 +70,13 @@ pub struct Inputs<'a> {
 
 impl<'a> Inputs<'a> {
     pub fn new(review: &'a Review<'a>, versioned: &'a VersionedRequest) -> Self {
-        Inputs { review, versioned, params: &Value::Null, namespace: &Value::Null, variables: &[] }
+        Inputs {
+            review,
+            versioned,
+            params: &Value::Null,
+            namespace: &Value::Null,
+            variables: &[],
+        }
     }
 
     /// Returns the value or the error of each expression. Fails as a whole if the cost budget is exceeded.
@@ -120,7 +129,9 @@ impl<'a> Inputs<'a> {
                 if activation.is_over_budget() {
                     return Err(GuardError::Failed(EvaluationError::OverBudget));
                 }
-                let Some(check) = activation.pending_check() else { return Ok(results) };
+                let Some(check) = activation.pending_check() else {
+                    return Ok(results);
+                };
                 check
             };
             let decision = authorize(self.review, &check).await?;

@@ -76,7 +76,9 @@ impl Manifests {
         }
 
         let files = Arc::new(Files::watch(&self.directory));
-        self.load(app, &files.contents()).context(plugin).map_err(ConfigError::load(FLAG))?;
+        self.load(app, &files.contents())
+            .context(plugin)
+            .map_err(ConfigError::load(FLAG))?;
         let this = self.clone();
         let shared = app.clone();
         let task = supervise("admission-manifests", move || this.clone().watch(shared.clone(), files.clone()));
@@ -97,7 +99,9 @@ impl Manifests {
         }
 
         let invalid = |error: anyhow::Error| ReloadError::Invalid(with_causes(&error));
-        files.watch(|contents| std::future::ready(self.load(&app, &contents).map_err(invalid))).await;
+        files
+            .watch(|contents| std::future::ready(self.load(&app, &contents).map_err(invalid)))
+            .await;
     }
 
     fn load(&self, app: &App, contents: &Contents) -> anyhow::Result<()> {
@@ -119,7 +123,11 @@ impl Manifests {
         let plugin = self.source.plugin;
         let previous = self.current();
         let count = objects.len();
-        let set = Arc::new(ManifestSet { generation: previous.generation + 1, objects, hash: files.hash() });
+        let set = Arc::new(ManifestSet {
+            generation: previous.generation + 1,
+            objects,
+            hash: files.hash(),
+        });
         self.current.store(set.clone());
         let info = |set: &ManifestSet| {
             let labels = [("plugin", plugin.to_owned()), ("hash", set.hash.clone())];
@@ -134,8 +142,10 @@ impl Manifests {
     }
 
     fn kinds(&self, app: &App) -> anyhow::Result<Vec<Arc<Kind>>> {
-        let kind =
-            |plural: &&str| app.resource_named("admissionregistration.k8s.io", "v1", plural).map(|(kind, _)| kind);
+        let kind = |plural: &&str| {
+            app.resource_named("admissionregistration.k8s.io", "v1", plural)
+                .map(|(kind, _)| kind)
+        };
         Ok(self.source.resources.iter().map(kind).collect::<Result<_, _>>()?)
     }
 }

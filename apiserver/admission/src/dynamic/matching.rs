@@ -72,14 +72,17 @@ impl MatchCriteria {
     /// Whether any rule could match a request for this resource, in any version.
     pub fn may_match_resource(&self, review: &Review<'_>) -> bool {
         self.rules.iter().any(|rule| {
-            rule.resources.iter().any(|(resource, _)| matches_pattern(resource, review.kind.descriptor.plural))
+            rule.resources
+                .iter()
+                .any(|(resource, _)| matches_pattern(resource, review.kind.descriptor.plural))
                 && (matches_any(&rule.groups, review.kind.descriptor.group) || rule.equivalent_kind(review).is_some())
         })
     }
 
     /// Returns the API version in which the rules match the request, or `None` if they do not match.
     pub fn matching_version(&self, review: &Review<'_>) -> Option<Arc<Kind>> {
-        self.first_match(&self.rules, review).filter(|_| self.first_match(&self.excluded, review).is_none())
+        self.first_match(&self.rules, review)
+            .filter(|_| self.first_match(&self.excluded, review).is_none())
     }
 
     fn first_match(&self, rules: &[Rule], review: &Review<'_>) -> Option<Arc<Kind>> {
@@ -115,7 +118,10 @@ impl MatchCriteria {
         if request.namespace.is_none() {
             request.namespace = get_namespace(request.review).await?;
         }
-        Ok(request.namespace.as_ref().is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
+        Ok(request
+            .namespace
+            .as_ref()
+            .is_none_or(|namespace| namespaces.matches(&LabelView(namespace.labels()))))
     }
 }
 
@@ -147,8 +153,13 @@ pub fn object_labels<'a>(
     object: Option<&'a Value>,
     old: Option<&'a Value>,
 ) -> [Option<&'a Value>; 2] {
-    [object, old]
-        .map(|object| Some(object_meta(object.filter(|_| review.operation != Operation::Connect)?).labels().raw()))
+    [object, old].map(|object| {
+        Some(
+            object_meta(object.filter(|_| review.operation != Operation::Connect)?)
+                .labels()
+                .raw(),
+        )
+    })
 }
 
 /// Parses a label selector. An absent selector matches everything.
@@ -183,7 +194,9 @@ impl Rule {
             operations: list(rule.operations()),
             groups: list(rule.api_groups()),
             versions: list(rule.api_versions()),
-            resources: resources.map(|(resource, subresource)| (resource.to_owned(), subresource.to_owned())).collect(),
+            resources: resources
+                .map(|(resource, subresource)| (resource.to_owned(), subresource.to_owned()))
+                .collect(),
             names: list(rule.resource_names()),
             scope: match rule.scope().unwrap_or_default() {
                 "Namespaced" => Some(Scope::Namespaced),
@@ -215,7 +228,11 @@ impl Rule {
             return None;
         }
         let served = review.request.app.kinds.load();
-        let groups = served.registry.groups().iter().filter(|group| matches_any(&self.groups, &group.name));
+        let groups = served
+            .registry
+            .groups()
+            .iter()
+            .filter(|group| matches_any(&self.groups, &group.name));
         let mut kinds = groups.flat_map(|group| group.kinds().iter().chain(group.unserved()));
         let has_subresource =
             |kind: &Kind| review.subresource.is_empty() || kind.descriptor.subresource(review.subresource).is_some();

@@ -95,7 +95,13 @@ async fn mutate(
         drop_type_meta(&mut invocation.params);
     }
     review.policies.begin_pass(Some(object));
-    let mut pass = MutationPass { object, old, versions: VersionedRequests::default(), denials, patched: false };
+    let mut pass = MutationPass {
+        object,
+        old,
+        versions: VersionedRequests::default(),
+        denials,
+        patched: false,
+    };
     for invocation in &invocations {
         let id = format!("{}/{}", invocation.binding.name, object_meta(&invocation.params).name());
         // Even a policy that is not reinvoked fails if its match conditions cannot be evaluated on the mutated object.
@@ -130,8 +136,14 @@ struct MutationPass<'a> {
 
 impl<'a> MutationPass<'a> {
     async fn matches(&mut self, review: &Review<'_>, invocation: &Invocation<'a, Mutations>) -> Result<bool, ApiError> {
-        let versioned = self.versions.get(review, invocation.version, Some(self.object), self.old).await?;
-        let satisfied = invocation.inputs(review, &versioned).match_conditions(&invocation.policy.conditions).await;
+        let versioned = self
+            .versions
+            .get(review, invocation.version, Some(self.object), self.old)
+            .await?;
+        let satisfied = invocation
+            .inputs(review, &versioned)
+            .match_conditions(&invocation.policy.conditions)
+            .await;
         satisfied.or_else(|error| {
             self.record_failure(invocation, error.into_failure()?);
             Ok(false)
@@ -143,16 +155,25 @@ impl<'a> MutationPass<'a> {
         let mut changed = false;
         for (expression, patcher) in &invocation.policy.rules.mutations {
             let started = Instant::now();
-            let versioned = self.versions.get(review, invocation.version, Some(self.object), self.old).await?;
-            let evaluated = invocation.inputs(review, &versioned).evaluate(std::slice::from_ref(expression)).await;
+            let versioned = self
+                .versions
+                .get(review, invocation.version, Some(self.object), self.old)
+                .await?;
+            let evaluated = invocation
+                .inputs(review, &versioned)
+                .evaluate(std::slice::from_ref(expression))
+                .await;
             let patched = match evaluated {
-                Ok(mut results) => {
-                    results.pop().transpose().and_then(|patch| Ok(patcher(&versioned, patch.unwrap_or_default())?))
-                }
+                Ok(mut results) => results
+                    .pop()
+                    .transpose()
+                    .and_then(|patch| Ok(patcher(&versioned, patch.unwrap_or_default())?)),
                 Err(error) => Err(error.into_failure()?),
             };
             invocation.record_metrics("mutating", patched.as_ref().err(), None, started.elapsed());
-            let Ok(patched) = patched.map_err(|error| self.record_failure(invocation, error)) else { continue };
+            let Ok(patched) = patched.map_err(|error| self.record_failure(invocation, error)) else {
+                continue;
+            };
             let (mutated, unknown) = versioned.decode(patched)?;
             if !unknown.is_empty() {
                 return Err(ApiError::internal(format!("strict decoding error: {}", unknown.join(", "))));
@@ -179,7 +200,11 @@ impl<'a> MutationPass<'a> {
         let rejection = ApiError::bad_request(text(first))
             .with_code(StatusCode::FORBIDDEN, first.reason.unwrap_or("Forbidden"))
             .with_object(descriptor.group, descriptor.plural, review.name_for_errors(self.object));
-        Some(self.denials.iter().fold(rejection, |rejection, denial| rejection.with_cause("", text(denial), "")))
+        Some(
+            self.denials
+                .iter()
+                .fold(rejection, |rejection, denial| rejection.with_cause("", text(denial), "")),
+        )
     }
 }
 
@@ -195,7 +220,10 @@ fn json_patch(versioned: &VersionedRequest, operations: Value) -> Result<Value, 
 
 fn apply_configuration(versioned: &VersionedRequest, mut configuration: Value) -> Result<Value, String> {
     drop_type_meta(&mut configuration);
-    let schema = versioned.schema.as_ref().ok_or("error applying patch: the object has no schema")?;
+    let schema = versioned
+        .schema
+        .as_ref()
+        .ok_or("error applying patch: the object has no schema")?;
     fields::validate(schema, &configuration)
         .map_err(|reason| format!("error applying patch: failed to convert patch object to typed object: {reason}"))?;
     let atomics = fields::atomic_paths(schema, &configuration).join(", ");

@@ -17,8 +17,11 @@ use super::webhook::{Hook, WebhookOutcome, Webhooks};
 use crate::latency::Phase;
 use crate::{AdmissionFuture, Plugin, Review};
 
-const SOURCE: Source =
-    Source { plugin: "MutatingAdmissionWebhook", resources: &["mutatingwebhookconfigurations"], gate: None };
+const SOURCE: Source = Source {
+    plugin: "MutatingAdmissionWebhook",
+    resources: &["mutatingwebhookconfigurations"],
+    gate: None,
+};
 
 pub struct MutatingWebhooks(Webhooks);
 
@@ -77,7 +80,9 @@ impl MutatingWebhooks {
             else {
                 continue;
             };
-            let changed = self.mutate(&hook, review, &mut versions, &versioned, object.as_deref_mut()).await;
+            let changed = self
+                .mutate(&hook, review, &mut versions, &versioned, object.as_deref_mut())
+                .await;
             let mutated = matches!(changed, Ok(true));
             self.annotate(&hook, review, "mutation", |_| {
                 Some(annotation_json(&hook, &format!("\"mutated\":{mutated}")))

@@ -30,7 +30,15 @@ pub struct ParamRef {
 /// Resolves a policy's `paramKind`.
 pub async fn param_kind(request: &ResourceRequest<'_>, reference: &ParamKind) -> Result<Arc<Kind>, GuardError> {
     let (group, version) = group_version(reference.api_version()).unwrap_or_default();
-    let find = || request.app.kinds.load().registry.kind(group, version, reference.kind()).cloned();
+    let find = || {
+        request
+            .app
+            .kinds
+            .load()
+            .registry
+            .kind(group, version, reference.kind())
+            .cloned()
+    };
     if let Some(kind) = find() {
         return Ok(kind);
     }
@@ -60,7 +68,9 @@ impl ParamRef {
             objects.fence().await?;
             params = self.find(review, &resource).await?;
             if params.is_empty() && self.required {
-                return Err("no params found for policy binding with `Deny` parameterNotFoundAction".to_owned().into());
+                return Err("no params found for policy binding with `Deny` parameterNotFoundAction"
+                    .to_owned()
+                    .into());
             }
         }
         conversion::ensure_converted(&request, &params).await?;
@@ -93,7 +103,10 @@ impl ParamRef {
         // A parameter that this front-end cannot decrypt is no failure of the policy.
         let unreadable = |error: StoreError| Undecided::Unavailable(error.to_string());
         if !self.name.is_empty() {
-            let object = resource.read(namespace, &self.name, review.request.deadline).await.map_err(unreadable)?;
+            let object = resource
+                .read(namespace, &self.name, review.request.deadline)
+                .await
+                .map_err(unreadable)?;
             if object.is_none() {
                 resource.check_readable(namespace, &self.name).map_err(unreadable)?;
             }
@@ -102,6 +115,9 @@ impl ParamRef {
         resource.check_all_readable(namespace).map_err(unreadable)?;
         let selector = self.selector.as_ref().map_err(String::clone)?;
         let is_selected = |object: &Object| selector.matches(&LabelView(object.labels()));
-        Ok(resource.read_all(namespace, is_selected, review.request.deadline).await.map_err(unreadable)?)
+        Ok(resource
+            .read_all(namespace, is_selected, review.request.deadline)
+            .await
+            .map_err(unreadable)?)
     }
 }

@@ -100,7 +100,12 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
         let kind = format!("{}Configuration", source.plugin);
         let Settings { static_manifests_dir } = decode_strict(settings, &[("apiserver.config.k8s.io/v1", &kind)])?;
         let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
-        Ok(Policies { policies: Arc::default(), bindings: Arc::default(), index, source })
+        Ok(Policies {
+            policies: Arc::default(),
+            bindings: Arc::default(),
+            index,
+            source,
+        })
     }
 
     /// Starts observing policies and bindings. `phase` is `validating` or `mutating`.
@@ -123,15 +128,20 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
         let skip = |criteria: &MatchCriteria| criteria.excludes_labels(&*labels);
         let generation = self.policies.generation() + self.bindings.generation();
         let from_api = || bind(self.policies.compiled(Policy::compile), &self.bindings.compiled(Binding::compile));
-        let is_gated_off = self.source.gate.is_some_and(|gate| !review.request.app.features().enabled(gate));
+        let is_gated_off = self
+            .source
+            .gate
+            .is_some_and(|gate| !review.request.app.features().enabled(gate));
         // Policies in the API do not apply to each other, so that a broken one can always be repaired.
         let is_exempt = is_gated_off || review.kind.descriptor.configures_policies;
-        self.index.matching(review, is_exempt, generation, skip, Self::compile_manifests, from_api)
+        self.index
+            .matching(review, is_exempt, generation, skip, Self::compile_manifests, from_api)
     }
 
     fn compile_manifests(objects: &[Value]) -> Vec<Arc<BoundPolicy<R>>> {
-        let (bindings, policies): (Vec<&Value>, Vec<&Value>) =
-            objects.iter().partition(|object| PartialObjectMetadata::of(object).kind().ends_with("Binding"));
+        let (bindings, policies): (Vec<&Value>, Vec<&Value>) = objects
+            .iter()
+            .partition(|object| PartialObjectMetadata::of(object).kind().ends_with("Binding"));
         let bindings: Vec<_> = bindings.into_iter().map(Binding::compile).collect();
         bind(policies.into_iter().map(Policy::compile).collect(), &bindings)
     }
@@ -140,7 +150,11 @@ impl<R: for<'a> From<&'a Value> + Send + Sync + 'static> Policies<R> {
 /// Returns the policies that have bindings, with those bindings.
 fn bind<R>(policies: Vec<Arc<Policy<R>>>, bindings: &[Arc<Binding>]) -> Vec<Arc<BoundPolicy<R>>> {
     let bound = policies.into_iter().map(|policy| {
-        let bindings: Vec<_> = bindings.iter().filter(|binding| binding.policy == policy.name).cloned().collect();
+        let bindings: Vec<_> = bindings
+            .iter()
+            .filter(|binding| binding.policy == policy.name)
+            .cloned()
+            .collect();
         let series = bindings.iter().map(|binding| binding.series_guard()).collect();
         BoundPolicy { policy, bindings, _series: series }
     });
@@ -223,8 +237,16 @@ impl<'a, R> EvaluationPlan<'a, R> {
             None => None,
         };
         let has_custom_params = kind.as_ref().is_some_and(|kind| kind.is_unstructured());
-        let namespace = if policy.reads_namespace { namespace_object(review).await? } else { Value::Null };
-        for binding in bound.bindings.iter().filter(|binding| binding.criteria.matching_version(review).is_some()) {
+        let namespace = if policy.reads_namespace {
+            namespace_object(review).await?
+        } else {
+            Value::Null
+        };
+        for binding in bound
+            .bindings
+            .iter()
+            .filter(|binding| binding.criteria.matching_version(review).is_some())
+        {
             let params = match (binding.criteria.matches_selectors(labels).await, &binding.params, &kind) {
                 (Err(error), ..) => Err(error.into()),
                 (Ok(false), ..) => continue,
@@ -252,7 +274,8 @@ impl<'a, R> EvaluationPlan<'a, R> {
 
     fn deny(&mut self, policy: &'a Policy<R>, binding: Option<&'a str>, message: String) {
         if !policy.fails_open {
-            self.denials.push(Denial { policy: &policy.name, binding, message, reason: None });
+            self.denials
+                .push(Denial { policy: &policy.name, binding, message, reason: None });
         }
     }
 }
@@ -286,7 +309,12 @@ impl<'a, R> Invocation<'a, R> {
     }
 
     pub fn denial(&self, message: String, reason: &'a str) -> Denial<'a> {
-        Denial { policy: &self.policy.name, binding: Some(&self.binding.name), message, reason: Some(reason) }
+        Denial {
+            policy: &self.policy.name,
+            binding: Some(&self.binding.name),
+            message,
+            reason: Some(reason),
+        }
     }
 
     /// Records a check in the `apiserver_<phase>_admission_policy_check_…` metrics.

@@ -95,11 +95,15 @@ fn decode_status(status: &Value) -> Result<Value, String> {
     if status.is_null() {
         return Ok(Value::Null);
     }
-    let schema =
-        catalog().kind("admission.k8s.io", "v1", "AdmissionReview").ok_or("the catalog has no AdmissionReview")?;
+    let schema = catalog()
+        .kind("admission.k8s.io", "v1", "AdmissionReview")
+        .ok_or("the catalog has no AdmissionReview")?;
     let review =
         codec::decode_value(&object!(AdmissionReview { RESPONSE: AdmissionResponse { STATUS: status } }), &schema);
-    Ok(AdmissionReview::of(&review.map_err(|error| error.to_string())?.value).response().status().to_value())
+    Ok(AdmissionReview::of(&review.map_err(|error| error.to_string())?.value)
+        .response()
+        .status()
+        .to_value())
 }
 
 /// Reads a field of the given Go type. Returns `None` for `null`, which Go accepts for any type.
@@ -122,10 +126,17 @@ fn typed_field<'a, T>(
 fn patch_bytes(patch: &Value) -> Result<Vec<u8>, String> {
     if let Value::Array(numbers) = patch {
         let byte = |number| typed_field("patch", number, "uint8", |number| u8::try_from(number.as_u64()?).ok());
-        return numbers.iter().map(|number| byte(number).map(Option::unwrap_or_default)).collect();
+        return numbers
+            .iter()
+            .map(|number| byte(number).map(Option::unwrap_or_default))
+            .collect();
     }
     decode_base64(typed_field("patch", patch, "[]uint8", Value::as_str)?.unwrap_or_default()).map_err(|error| {
-        let offset = if let base64::DecodeError::InvalidByte(offset, _) = error { offset } else { 0 };
+        let offset = if let base64::DecodeError::InvalidByte(offset, _) = error {
+            offset
+        } else {
+            0
+        };
         kuorum_schema::messages::illegal_base64(offset)
     })
 }

@@ -86,7 +86,10 @@ impl From<&Value> for Validations {
         let validations = spec.validations();
         let annotations = spec.audit_annotations();
         Validations {
-            checks: validations.iter().map(|validation| Expression::compile(validation.expression())).collect(),
+            checks: validations
+                .iter()
+                .map(|validation| Expression::compile(validation.expression()))
+                .collect(),
             failure_messages: validations.iter().map(FailureMessage::parse).collect(),
             annotation_keys: annotations.iter().map(|annotation| annotation.key().to_owned()).collect(),
             annotations: annotations
@@ -114,8 +117,11 @@ impl FailureMessage {
     /// Returns the result of `messageExpression` if it is a single line within the size limit, otherwise the static
     /// message.
     async fn message(&self, inputs: &Inputs<'_>) -> String {
-        let computed =
-            inputs.evaluate(self.expression.as_slice()).await.ok().and_then(|mut results| results.pop()?.ok());
+        let computed = inputs
+            .evaluate(self.expression.as_slice())
+            .await
+            .ok()
+            .and_then(|mut results| results.pop()?.ok());
         let computed = computed.as_ref().and_then(Value::as_str).map(str::trim);
         computed
             .filter(|text| (1..=MESSAGE_BYTES_MAX).contains(&text.len()) && !text.contains('\n'))
@@ -131,8 +137,13 @@ async fn validate(
     old: Option<&Value>,
 ) -> Result<(), ApiError> {
     let EvaluationPlan { invocations, denials } = EvaluationPlan::build(&matched, review, object, old).await?;
-    let mut results =
-        PolicyResults { review, denials, audited: Vec::new(), annotations: BTreeMap::new(), started: Instant::now() };
+    let mut results = PolicyResults {
+        review,
+        denials,
+        audited: Vec::new(),
+        annotations: BTreeMap::new(),
+        started: Instant::now(),
+    };
     let mut versions = VersionedRequests::default();
     for invocation in &invocations {
         results.started = Instant::now();
@@ -145,12 +156,18 @@ async fn validate(
             results.handle_error(invocation, 0, &error.into_failure()?);
         }
     }
-    results.annotations.into_iter().for_each(|(key, values)| review.annotate(key, values.join(", ")));
+    results
+        .annotations
+        .into_iter()
+        .for_each(|(key, values)| review.annotate(key, values.join(", ")));
     if !results.audited.is_empty() {
         let failures = format!("[{}]", results.audited.join(","));
         review.annotate("validation.policy.admission.k8s.io/validation_failure", failures);
     }
-    results.denials.first().map_or(Ok(()), |denial| Err(denial_to_error(review, object, denial)))
+    results
+        .denials
+        .first()
+        .map_or(Ok(()), |denial| Err(denial_to_error(review, object, denial)))
 }
 
 /// The accumulated policy results for one request.
@@ -184,8 +201,11 @@ impl<'a> PolicyResults<'a> {
                 Err(error) => self.handle_error(invocation, index, &error),
             }
         }
-        for (result, key) in
-            inputs.evaluate(&policy.rules.annotations).await?.into_iter().zip(&policy.rules.annotation_keys)
+        for (result, key) in inputs
+            .evaluate(&policy.rules.annotations)
+            .await?
+            .into_iter()
+            .zip(&policy.rules.annotation_keys)
         {
             match result {
                 Ok(value) => self.annotate(format!("{}/{key}", policy.name), value.as_str().unwrap_or_default().trim()),
@@ -239,14 +259,19 @@ impl<'a> PolicyResults<'a> {
                         ));
                     }
                 }
-                _ => self.denials.push(invocation.denial(message.to_owned(), reason.unwrap_or("Invalid"))),
+                _ => self
+                    .denials
+                    .push(invocation.denial(message.to_owned(), reason.unwrap_or("Invalid"))),
             }
         }
     }
 }
 
 fn denial_to_error(review: &Review<'_>, object: Option<&Value>, denial: &Denial<'_>) -> ApiError {
-    let binding = denial.binding.map(|binding| format!(" with binding '{binding}'")).unwrap_or_default();
+    let binding = denial
+        .binding
+        .map(|binding| format!(" with binding '{binding}'"))
+        .unwrap_or_default();
     let message = format!("ValidatingAdmissionPolicy '{}'{binding} denied request: {}", denial.policy, denial.message);
     let reason = denial.reason.unwrap_or("Invalid");
     let code = match reason {
@@ -255,5 +280,8 @@ fn denial_to_error(review: &Review<'_>, object: Option<&Value>, denial: &Denial<
         "RequestEntityTooLarge" => StatusCode::PAYLOAD_TOO_LARGE,
         _ => StatusCode::UNPROCESSABLE_ENTITY,
     };
-    review.forbidden_for(object.unwrap_or(&Value::Null), &message).with_code(code, reason).with_cause("", message, "")
+    review
+        .forbidden_for(object.unwrap_or(&Value::Null), &message)
+        .with_code(code, reason)
+        .with_cause("", message, "")
 }

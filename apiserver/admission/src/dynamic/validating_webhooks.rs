@@ -16,8 +16,11 @@ use super::webhook::{Hook, WebhookOutcome, Webhooks};
 use crate::latency::Phase;
 use crate::{AdmissionFuture, Plugin, Review};
 
-const SOURCE: Source =
-    Source { plugin: "ValidatingAdmissionWebhook", resources: &["validatingwebhookconfigurations"], gate: None };
+const SOURCE: Source = Source {
+    plugin: "ValidatingAdmissionWebhook",
+    resources: &["validatingwebhookconfigurations"],
+    gate: None,
+};
 
 pub struct ValidatingWebhooks(Webhooks);
 

@@ -66,7 +66,13 @@ impl VersionedRequests {
         object: &mut Value,
     ) -> Result<bool, ApiError> {
         let is_custom = versioned.version.is_unstructured();
-        if versioned.object == if is_custom { mutated.clone() } else { versioned.normalize(&mutated) } {
+        if versioned.object
+            == if is_custom {
+                mutated.clone()
+            } else {
+                versioned.normalize(&mutated)
+            }
+        {
             return Ok(false);
         }
         self.0.clear();
@@ -75,16 +81,20 @@ impl VersionedRequests {
             versioned.version.default(&mut mutated);
             if !Arc::ptr_eq(&versioned.version, review.request.kind) {
                 // The next webhook or policy for this version sees the result without a round trip.
-                self.0.push(Arc::new(VersionedRequest { object: versioned.normalize(&mutated), ..versioned.clone() }));
+                self.0
+                    .push(Arc::new(VersionedRequest { object: versioned.normalize(&mutated), ..versioned.clone() }));
                 mutated = convert(review, &versioned.version, review.request.kind, mutated).await?;
                 if !is_custom {
-                    mutated = codec::decode_value(&mutated, &review.kind.schema).map_err(ApiError::internal)?.value;
+                    mutated = codec::decode_value(&mutated, &review.kind.schema)
+                        .map_err(ApiError::internal)?
+                        .value;
                 }
             }
             review.kind.set_type_meta(&mut mutated);
         } else if is_custom && let Some(schema) = &versioned.schema {
             // The Scale of a custom resource is unstructured too, until the pass ends.
-            self.0.push(Arc::new(VersionedRequest { object: mutated.clone(), ..versioned.clone() }));
+            self.0
+                .push(Arc::new(VersionedRequest { object: mutated.clone(), ..versioned.clone() }));
             mutated = codec::decode_value(&mutated, schema).map_err(ApiError::internal)?.value;
         }
         *object = mutated;
@@ -127,17 +137,23 @@ impl VersionedRequest {
     }
 
     fn normalize(&self, object: &Value) -> Value {
-        let Some(schema) = self.schema.as_ref().filter(|_| !self.is_unstructured) else { return object.clone() };
+        let Some(schema) = self.schema.as_ref().filter(|_| !self.is_unstructured) else {
+            return object.clone();
+        };
         let mut text = Vec::with_capacity(8 << 10);
         codec::encode(object, schema, &mut text);
         // A policy reads few parts, and a webhook gets the text.
-        let parsed = String::from_utf8(text).ok().and_then(|text| stored::parse(&stored::Document::new(text)).ok());
+        let parsed = String::from_utf8(text)
+            .ok()
+            .and_then(|text| stored::parse(&stored::Document::new(text)).ok());
         parsed.unwrap_or_else(|| object.clone())
     }
 
     /// Decodes a patched object like a request body. Returns the object and its strict decoding errors.
     pub fn decode(&self, mut patched: Value) -> Result<(Value, Vec<String>), ApiError> {
-        let Some(schema) = &self.schema else { return Ok((patched, Vec::new())) };
+        let Some(schema) = &self.schema else {
+            return Ok((patched, Vec::new()));
+        };
         // A webhook that re-encodes the object with its own types may lose these. A Go type implies them.
         let original = PartialObjectMetadata::of(&self.object);
         if patched.is_object() && !self.is_unstructured {
@@ -168,7 +184,9 @@ impl VersionedRequest {
 /// Without a conversion webhook, admission sees all fields of a custom resource in every version.
 async fn convert(review: &Review<'_>, from: &Kind, to: &Arc<Kind>, mut object: Value) -> Result<Value, ApiError> {
     if to.is_unstructured() && to.conversion_webhook().is_none() {
-        PartialObjectMetadata::of_mut(&mut object).api_version_mut().set(to.api_version.as_str());
+        PartialObjectMetadata::of_mut(&mut object)
+            .api_version_mut()
+            .set(to.api_version.as_str());
         return Ok(object);
     }
     conversion::convert_between(review.request, from, to, object).await
@@ -210,7 +228,12 @@ fn admission_request(review: &Review<'_>, version: &Kind) -> Value {
     };
     let descriptor = &version.descriptor;
     let user = review.user;
-    let user = object!(UserInfo { USERNAME: user.name, UID: user.uid, GROUPS: user.groups, EXTRA: user.extra });
+    let user = object!(UserInfo {
+        USERNAME: user.name,
+        UID: user.uid,
+        GROUPS: user.groups,
+        EXTRA: user.extra
+    });
     let mut request = omit_empty(object!(AdmissionRequest {
         KIND: kind(if has_resource_kind(review) {
             (descriptor.group, descriptor.version, descriptor.kind)

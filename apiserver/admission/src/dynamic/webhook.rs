@@ -59,8 +59,11 @@ impl Webhooks {
         if !file.is_empty() && std::path::Path::new(&file).is_relative() {
             settings::warn_refused(source.plugin, "kubeConfigFile must be an absolute path");
         }
-        let credentials =
-            if file.is_empty() { HostCredentials::default() } else { HostCredentials::load(file.as_ref())? };
+        let credentials = if file.is_empty() {
+            HostCredentials::default()
+        } else {
+            HostCredentials::load(file.as_ref())?
+        };
         let index = Index::new(Manifests::new(source, &static_manifests_dir)?);
         Ok(Webhooks { phase, credentials, configurations: Arc::default(), index })
     }
@@ -68,16 +71,25 @@ impl Webhooks {
     pub fn matching(&self, review: &Review<'_>) -> Option<Vec<Matched<Hook>>> {
         // A webhook on token and access reviews could lock out all users.
         if review.kind.descriptor.backend == Backend::Review
-            && review.request.app.features().enabled(Gate::ExcludeAdmissionWebhookVirtualResources)
+            && review
+                .request
+                .app
+                .features()
+                .enabled(Gate::ExcludeAdmissionWebhookVirtualResources)
         {
             return None;
         }
         let from_manifests = |objects: &[Value]| objects.iter().flat_map(|object| self.compile(object)).collect();
-        let from_api = || self.configurations.compiled(|configuration| self.compile(configuration)).concat();
+        let from_api = || {
+            self.configurations
+                .compiled(|configuration| self.compile(configuration))
+                .concat()
+        };
         // Webhooks in the API apply to no admission configuration, so that a broken one can always be repaired.
         let is_exempt = review.kind.descriptor.configures_admission;
         // Selectors are evaluated later, because one webhook can add a label that the next one selects.
-        self.index.matching(review, is_exempt, self.configurations.generation(), |_| false, from_manifests, from_api)
+        self.index
+            .matching(review, is_exempt, self.configurations.generation(), |_| false, from_manifests, from_api)
     }
 
     /// Returns a webhook's index among all webhooks, for audit annotations.
@@ -104,7 +116,12 @@ impl Webhooks {
             reinvoke_if_needed: hook.reinvocation_policy() == Some("IfNeeded"),
             _series: SeriesOwner::AdmissionWebhook(hook.name().to_owned()).guard(),
         };
-        MutatingWebhookConfiguration::of(configuration).webhooks().iter().map(hook).map(Arc::new).collect()
+        MutatingWebhookConfiguration::of(configuration)
+            .webhooks()
+            .iter()
+            .map(hook)
+            .map(Arc::new)
+            .collect()
     }
 }
 
@@ -148,7 +165,11 @@ impl Hook {
         object: Option<&Value>,
         old: Option<&Value>,
     ) -> Result<Option<Arc<VersionedRequest>>, ApiError> {
-        if !self.criteria.matches_selectors(&mut RequestLabels::new(review, object, old)).await? {
+        if !self
+            .criteria
+            .matches_selectors(&mut RequestLabels::new(review, object, old))
+            .await?
+        {
             return Ok(None);
         }
         let versioned = versions.get(review, version, object, old).await?;
@@ -166,7 +187,9 @@ impl Hook {
             Err(error) => ("apiserver_admission_match_condition_evaluation_errors_total", Some(error.into_failure()?)),
         };
         metrics::counter!(counter, &labels).increment(1);
-        let Some(cause) = error.filter(|_| !self.fails_open) else { return Ok(None) };
+        let Some(cause) = error.filter(|_| !self.fails_open) else {
+            return Ok(None);
+        };
         Err(ApiError::forbidden(review.group, review.resource, review.requested_name(), cause.to_string()))
     }
 
@@ -231,7 +254,10 @@ impl Hook {
         let unknown =
             "could not create admission objects: webhook does not accept known AdmissionReview versions (v1, v1beta1)";
         let version = self.review_version.ok_or_else(|| unknown.to_owned())?;
-        let server = self.server.as_ref().map_err(|cause| format!("could not get REST client: {cause}"))?;
+        let server = self
+            .server
+            .as_ref()
+            .map_err(|cause| format!("could not get REST client: {cause}"))?;
         let request = review.request;
         let uid = new_uid();
         request.base.release_seats();
@@ -280,7 +306,12 @@ impl Hook {
             Some(cause) => format!("{denied}: {cause}"),
             None => format!("{denied} without explanation"),
         };
-        let code = status.code().max(400).try_into().ok().and_then(|code| StatusCode::from_u16(code).ok());
+        let code = status
+            .code()
+            .max(400)
+            .try_into()
+            .ok()
+            .and_then(|code| StatusCode::from_u16(code).ok());
         let denial = ApiError::bad_request(message).with_code(code.unwrap_or(StatusCode::BAD_REQUEST), reason);
         match StatusDetails::deserialize(&**status.details()) {
             Ok(details) => denial.with_details(details),

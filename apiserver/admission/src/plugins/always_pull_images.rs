@@ -80,9 +80,12 @@ fn validate_pull_policies(spec: &PodSpec) -> Vec<String> {
         (policy != ALWAYS).then(|| FieldError::not_supported(path, policy, &[ALWAYS]).full_message())
     };
     let containers = CONTAINER_LISTS.into_iter().flat_map(|list| {
-        container_list(spec, list).iter().enumerate().filter_map(move |(index, container)| {
-            error(format!("spec.{list}[{index}].imagePullPolicy"), &container[Container::IMAGE_PULL_POLICY])
-        })
+        container_list(spec, list)
+            .iter()
+            .enumerate()
+            .filter_map(move |(index, container)| {
+                error(format!("spec.{list}[{index}].imagePullPolicy"), &container[Container::IMAGE_PULL_POLICY])
+            })
     });
     let volumes = spec.volumes().iter().enumerate().filter_map(|(index, volume)| {
         let policy = &volume.image().present()?[ImageVolumeSource::PULL_POLICY];

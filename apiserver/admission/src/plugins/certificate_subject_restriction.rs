@@ -31,8 +31,12 @@ impl Plugin for CertificateSubjectRestriction {
         if !review.creates("certificates.k8s.io", "CertificateSigningRequest") {
             return None;
         }
-        let csr = object.map(CertificateSigningRequest::of).filter(|csr| csr.spec().signer_name() == SIGNER)?;
-        validate_subject(csr.spec().request()).err().map(|reason| reject(review.forbidden_for(csr, reason)))
+        let csr = object
+            .map(CertificateSigningRequest::of)
+            .filter(|csr| csr.spec().signer_name() == SIGNER)?;
+        validate_subject(csr.spec().request())
+            .err()
+            .map(|reason| reject(review.forbidden_for(csr, reason)))
     }
 }
 
@@ -52,7 +56,10 @@ fn organizations(request: &str) -> Result<Vec<String>, String> {
     let (_, parsed) = X509CertificationRequest::from_der(&der).map_err(|e| e.to_string())?;
     let subject = &parsed.certification_request_info.subject;
     // Reject values that cannot be decoded, because the signer might be able to decode them.
-    subject.iter_organization().map(|o| o.as_str().map(str::to_owned).map_err(|e| e.to_string())).collect()
+    subject
+        .iter_organization()
+        .map(|o| o.as_str().map(str::to_owned).map_err(|e| e.to_string()))
+        .collect()
 }
 
 #[cfg(test)]

@@ -81,7 +81,11 @@ mod tests {
             assert_eq!(keys, added, "{existing}");
             let seconds = |t: &Value| if t["key"] == NOT_READY { 60 } else { 70 };
             let added = after[before..].iter();
-            assert!(added.into_iter().all(|t| t["tolerationSeconds"] == seconds(t) && t["effect"] == "NoExecute"));
+            assert!(
+                added
+                    .into_iter()
+                    .all(|t| t["tolerationSeconds"] == seconds(t) && t["effect"] == "NoExecute")
+            );
         }
     }
 }

@@ -162,7 +162,11 @@ impl Buckets {
         if allowed {
             bucket.tokens -= 1.0;
         }
-        let capacity = if limit.cache_size == 0 { DEFAULT_CACHE_SIZE } else { limit.cache_size };
+        let capacity = if limit.cache_size == 0 {
+            DEFAULT_CACHE_SIZE
+        } else {
+            limit.cache_size
+        };
         while self.by_key.len() > capacity {
             let Some((_, oldest)) = self.by_use.pop_first() else { break };
             self.by_key.remove(&oldest);

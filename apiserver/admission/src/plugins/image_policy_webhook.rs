@@ -64,7 +64,9 @@ fn normalize_duration(value: i64, unit: Duration, default: Duration, max: Durati
         0 => Ok(default),
         _ => {
             let value = u32::try_from(value).ok().map(|count| unit.saturating_mul(count));
-            value.filter(|value| *value <= max).with_context(|| format!("valid value is between {unit:?} and {max:?}"))
+            value
+                .filter(|value| *value <= max)
+                .with_context(|| format!("valid value is between {unit:?} and {max:?}"))
         }
     }
 }
@@ -128,7 +130,9 @@ impl ImagePolicyWebhook {
             "apiVersion": "imagepolicy.k8s.io/v1alpha1", "kind": "ImageReview",
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"allowed": false},
         });
-        self.client.review(&review.user.name, &image_review, TIMEOUT, self.backoff).await
+        self.client
+            .review(&review.user.name, &image_review, TIMEOUT, self.backoff)
+            .await
     }
 }
 
@@ -161,7 +165,11 @@ impl Plugin for ImagePolicyWebhook {
 fn image_review_spec(pod: &Pod, lists: &[Name], namespace: &str) -> Value {
     let containers = lists.iter().flat_map(|list| container_list(pod.spec(), *list));
     let images: Vec<Value> = containers.map(|container| json!({"image": container.image()})).collect();
-    let forwarded = pod.metadata().annotations().iter().filter(|(key, _)| key.contains(FORWARDED_ANNOTATION));
+    let forwarded = pod
+        .metadata()
+        .annotations()
+        .iter()
+        .filter(|(key, _)| key.contains(FORWARDED_ANNOTATION));
     let annotations: Map = forwarded.map(|(key, value)| (key, value.into())).collect();
     let mut spec = json!({"containers": images, "namespace": namespace});
     if !annotations.is_empty() {

@@ -92,7 +92,9 @@ fn is_namespaced(request: &ResourceRequest<'_>) -> bool {
 fn cached_namespace(request: &ResourceRequest<'_>) -> Result<Arc<Object>, ApiError> {
     let (_, namespaces) = request.app.resource_named("", "v1", "namespaces")?;
     let name = request.info.namespace;
-    namespaces.get("", name).ok_or_else(|| ApiError::not_found("", "namespaces", name))
+    namespaces
+        .get("", name)
+        .ok_or_else(|| ApiError::not_found("", "namespaces", name))
 }
 
 /// Returns the request's namespace if it exists and is not terminating.

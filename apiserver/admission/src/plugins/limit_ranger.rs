@@ -121,7 +121,9 @@ fn set_defaults(pod: &mut Pod, range: &LimitRange) {
     if notes.is_empty() {
         return;
     }
-    object_meta_mut(pod).annotations_mut().insert(ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
+    object_meta_mut(pod)
+        .annotations_mut()
+        .insert(ANNOTATION, format!("LimitRanger plugin set: {}", notes.join("; ")));
 }
 
 /// Adds the defaults that are missing from a resource list and returns their names.

@@ -60,7 +60,11 @@ impl Plugin for NamespaceAutoProvision {
 }
 
 async fn create_namespace(request: &ResourceRequest<'_>, name: &str) -> Result<(), ApiError> {
-    let namespace = object!(Namespace { API_VERSION: "v1", KIND: "Namespace", METADATA: ObjectMeta { NAME: name } });
+    let namespace = object!(Namespace {
+        API_VERSION: "v1",
+        KIND: "Namespace",
+        METADATA: ObjectMeta { NAME: name }
+    });
     match Client::new(request.app.clone()).post("/api/v1/namespaces", &namespace).await {
         Ok(_) => Ok(()),
         // The namespace was created concurrently.

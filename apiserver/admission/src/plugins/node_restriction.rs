@@ -143,7 +143,11 @@ fn admit_node_request(
 
 /// Returns the object's name: from the body on a create, otherwise from the URL.
 fn object_name<'a>(review: &'a Review<'_>, object: &'a Value) -> &'a str {
-    if review.operation == Operation::Create { object_meta(object).name() } else { review.name }
+    if review.operation == Operation::Create {
+        object_meta(object).name()
+    } else {
+        review.name
+    }
 }
 
 fn admit_csi_node(review: &Review<'_>, node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
@@ -198,26 +202,38 @@ fn admit_node_update(node: &str, new: &Node, old: &Node) -> Result<(), String> {
         return Err(format!("node {node:?} is not allowed to modify ownerReferences"));
     }
     let labels = forbidden_labels(new.metadata().labels().raw(), old.metadata().labels().raw());
-    if labels.is_empty() { Ok(()) } else { Err(format!("is not allowed to modify labels: {}", labels.join(", "))) }
+    if labels.is_empty() {
+        Ok(())
+    } else {
+        Err(format!("is not allowed to modify labels: {}", labels.join(", ")))
+    }
 }
 
 /// Returns the changed labels that a kubelet may not set.
 fn forbidden_labels<'a>(new: &'a Value, old: &'a Value) -> Vec<&'a str> {
     let keys = |labels: &'a Value| labels.as_object().into_iter().flatten().map(|(key, _)| key.as_str());
     let all: BTreeSet<&str> = keys(new).chain(keys(old)).collect();
-    all.into_iter().filter(|key| new.get(key) != old.get(key) && is_forbidden(key)).collect()
+    all.into_iter()
+        .filter(|key| new.get(key) != old.get(key) && is_forbidden(key))
+        .collect()
 }
 
 fn is_forbidden(label: &str) -> bool {
     let domain = label.split_once('/').map_or("", |(domain, _)| domain);
-    let within = |parent: &str| domain.strip_suffix(parent).is_some_and(|rest| rest.is_empty() || rest.ends_with('.'));
+    let within = |parent: &str| {
+        domain
+            .strip_suffix(parent)
+            .is_some_and(|rest| rest.is_empty() || rest.ends_with('.'))
+    };
     let is_kubelet_label = KUBELET_LABELS.contains(&label) || KUBELET_DOMAINS.iter().any(|d| within(d));
     within(RESTRICTED_DOMAIN) || ((within("kubernetes.io") || within("k8s.io")) && !is_kubelet_label)
 }
 
 /// Allows a node to update only the capacity and the resize progress in a PVC's status. Upstream: `admitPVCStatus`.
 fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), String> {
-    let Some(old) = old else { return Err("unexpected operation \"CREATE\"".to_owned()) };
+    let Some(old) = old else {
+        return Err("unexpected operation \"CREATE\"".to_owned());
+    };
     let without_node_fields = |claim: &Value| {
         let mut claim = claim.clone();
         let status = PersistentVolumeClaim::of_mut(&mut claim).status_mut().or_insert();
@@ -237,7 +253,9 @@ fn admit_pvc_status(node: &str, new: &Value, old: Option<&Value>) -> Result<(), 
     if equality::equal(new, old) {
         return Ok(());
     }
-    let differing = [METADATA, SPEC, STATUS].into_iter().filter(|part| !equality::equal_field(new, old, *part));
+    let differing = [METADATA, SPEC, STATUS]
+        .into_iter()
+        .filter(|part| !equality::equal_field(new, old, *part));
     let differing: Vec<&str> = differing.map(Name::as_str).collect();
     Err(format!(
         "node {node:?} is not allowed to update fields other than status.quantity and status.conditions: {}",
@@ -253,7 +271,12 @@ fn admit_token_request<'a>(
     request: &'a TokenRequest,
 ) -> Option<AdmissionFuture<'a>> {
     let unreferenced = bound_pod(review, node, request).and_then(|pod| {
-        if !review.request.app.features().enabled(Gate::ServiceAccountNodeAudienceRestriction) {
+        if !review
+            .request
+            .app
+            .features()
+            .enabled(Gate::ServiceAccountNodeAudienceRestriction)
+        {
             return Ok(None);
         }
         audiences::unreferenced_audience(review, request, Pod::of(&pod)).map_err(|reason| review.forbidden(reason))
@@ -312,13 +335,21 @@ fn admit_resource_slice(operation: Operation, node: &str, new: &Value, old: Opti
 
 fn admit_csr(review: &Review<'_>, node: &str, csr: &CertificateSigningRequest) -> Result<(), String> {
     let is_node_signer = NODE_SIGNERS.contains(&csr.spec().signer_name());
-    let is_exempt = review.request.app.features().enabled(Gate::AllowInsecureKubeletCertificateSigningRequests);
+    let is_exempt = review
+        .request
+        .app
+        .features()
+        .enabled(Gate::AllowInsecureKubeletCertificateSigningRequests);
     if review.operation != Operation::Create || !is_node_signer || is_exempt {
         return Ok(());
     }
     let name = common_name(csr.spec().request()).map_err(|reason| format!("unable to parse csr: {reason}"))?;
     let expected = format!("{USER_PREFIX}{node}");
-    if name == expected { Ok(()) } else { Err(format!("can only create a node CSR with CN={expected}")) }
+    if name == expected {
+        Ok(())
+    } else {
+        Err(format!("can only create a node CSR with CN={expected}"))
+    }
 }
 
 /// Returns the common name of a base64-encoded PEM certificate request, or an empty string unless there is exactly one.
@@ -342,7 +373,11 @@ mod tests {
 
     #[test]
     fn nodes_are_identified_by_name_and_group() {
-        let user = |name: &str, group: &str| User { name: name.into(), groups: vec![group.into()], ..User::default() };
+        let user = |name: &str, group: &str| User {
+            name: name.into(),
+            groups: vec![group.into()],
+            ..User::default()
+        };
         assert_eq!(node_name(&user("system:node:a", "system:nodes")), Some("a"));
         assert_eq!(node_name(&user("system:node:", "system:nodes")), Some(""));
         assert_eq!(node_name(&user("system:node:a", "system:masters")), None);

@@ -81,7 +81,11 @@ async fn authorize_change(review: &Review<'_>, new: &Value, old: Option<&Value>)
         let finalizers = Attributes {
             version,
             // An owner is either in its dependent's namespace or cluster-scoped.
-            namespace: if kind.descriptor.scope == Scope::Namespaced { review.namespace } else { "" },
+            namespace: if kind.descriptor.scope == Scope::Namespaced {
+                review.namespace
+            } else {
+                ""
+            },
             subresource: "finalizers",
             name: owner.name(),
             ..Attributes::for_resource(user, Verb::Update.as_str(), group, kind.descriptor.plural)
@@ -101,7 +105,12 @@ fn newly_blocking<'a>(new: &'a Value, old: Option<&Value>) -> Vec<&'a OwnerRefer
     let blocks = |owner: &&OwnerReference| owner.block_owner_deletion() == Some(true);
     let blocked_before: HashSet<&str> = before.iter().filter(blocks).map(|owner| owner.uid()).collect();
     let is_new = |owner: &&OwnerReference| !blocked_before.contains(owner.uid());
-    object_meta(new).owner_references().iter().filter(blocks).filter(is_new).collect()
+    object_meta(new)
+        .owner_references()
+        .iter()
+        .filter(blocks)
+        .filter(is_new)
+        .collect()
 }
 
 #[cfg(test)]

@@ -69,7 +69,14 @@ fn validate_expansion(
 
 /// Returns the requested storage size. Invalid quantities have already been rejected.
 fn requested_size(claim: &PersistentVolumeClaim) -> Quantity {
-    claim.spec().resources().requests().get("storage").unwrap_or_default().parse().unwrap_or(Quantity::ZERO)
+    claim
+        .spec()
+        .resources()
+        .requests()
+        .get("storage")
+        .unwrap_or_default()
+        .parse()
+        .unwrap_or(Quantity::ZERO)
 }
 
 /// Returns the PVC's StorageClass name. The legacy annotation takes precedence over the field.

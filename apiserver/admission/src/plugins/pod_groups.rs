@@ -69,12 +69,15 @@ impl Plugin for PodGroupWorkloadExists {
 }
 
 fn workload_problem(workload: Option<Value>, name: &str, template: &str) -> Option<String> {
-    let Some(workload) = workload else { return Some(format!("Workload {name} not found")) };
+    let Some(workload) = workload else {
+        return Some(format!("Workload {name} not found"));
+    };
     if PartialObjectMetadata::of(&workload).metadata().deletion_timestamp().is_some() {
         return Some(format!("Workload {name} is being deleted"));
     }
-    let has_template =
-        Items::<&Value>::of(&workload[SPEC][POD_GROUP_TEMPLATES]).iter().any(|own| own[NAME] == template);
+    let has_template = Items::<&Value>::of(&workload[SPEC][POD_GROUP_TEMPLATES])
+        .iter()
+        .any(|own| own[NAME] == template);
     (!has_template).then(|| format!("PodGroupTemplate {} not found in Workload {name}", quote(template)))
 }
 
@@ -124,7 +127,11 @@ fn gang_of(review: &Review<'_>, job: &Job) -> Result<Option<String>, ApiError> {
                 let mut owners = PartialObjectMetadata::of(group).metadata().owner_references().iter();
                 owners.any(|owner| owner.controller() == Some(true) && owner.uid() == uid)
             };
-            POD_GROUPS.list_in(review.request, namespace)?.into_iter().filter(is_controlled).collect()
+            POD_GROUPS
+                .list_in(review.request, namespace)?
+                .into_iter()
+                .filter(is_controlled)
+                .collect()
         }
     };
     let gang = groups.iter().find(|group| !group[SPEC][SCHEDULING_POLICY][GANG].is_null());

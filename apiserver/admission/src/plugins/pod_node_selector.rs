@@ -28,7 +28,9 @@ type Labels = BTreeMap<String, String>;
 
 impl PodNodeSelector {
     pub fn new(settings: Option<&Value>) -> anyhow::Result<Self> {
-        let Some(settings) = settings else { return Ok(PodNodeSelector(BTreeMap::new())) };
+        let Some(settings) = settings else {
+            return Ok(PodNodeSelector(BTreeMap::new()));
+        };
         let settings: Configuration = settings::decode_unversioned(settings.clone())?;
         Ok(PodNodeSelector(settings.pod_node_selector_plugin_config))
     }
@@ -37,7 +39,11 @@ impl PodNodeSelector {
     fn namespace_selector(&self, review: &Review<'_>) -> Result<Labels, ApiError> {
         let namespace = NAMESPACES.get::<PartialObject>(review.request, review.namespace)?;
         let namespace = namespace.ok_or_else(|| ApiError::not_found("", "namespaces", review.namespace))?;
-        let selector = namespace.metadata.annotations.get(ANNOTATION).or_else(|| self.0.get(CLUSTER_DEFAULT));
+        let selector = namespace
+            .metadata
+            .annotations
+            .get(ANNOTATION)
+            .or_else(|| self.0.get(CLUSTER_DEFAULT));
         parse(selector.map_or("", String::as_str)).map_err(ApiError::plain_500)
     }
 }

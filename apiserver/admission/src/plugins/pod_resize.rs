@@ -138,7 +138,13 @@ fn required_features(new: &Pod, old: &Pod) -> Vec<&'static str> {
     if old.spec().init_containers().iter().enumerate().any(resized) {
         required.push("InPlacePodVerticalScalingInitContainers");
     }
-    if new.spec().volumes().iter().zip(old.spec().volumes()).any(|(new, old)| resizes_memory(new, old)) {
+    if new
+        .spec()
+        .volumes()
+        .iter()
+        .zip(old.spec().volumes())
+        .any(|(new, old)| resizes_memory(new, old))
+    {
         required.push("InPlacePodVerticalScalingMemoryBackedVolumes");
     }
     required

@@ -87,8 +87,9 @@ impl Plugin for PodSecurity {
             self.validate_pod(review, object?, old)
         } else if review.subresource.is_empty() {
             let descriptor = &review.kind.descriptor;
-            let (.., path) =
-                TEMPLATES.iter().find(|(group, kind, _)| (*group, *kind) == (descriptor.group, descriptor.kind))?;
+            let (.., path) = TEMPLATES
+                .iter()
+                .find(|(group, kind, _)| (*group, *kind) == (descriptor.group, descriptor.kind))?;
             self.validate_pod_template(review, path.iter().fold(object?, |parent, field| &parent[field]))
         } else {
             Ok(())
@@ -147,7 +148,9 @@ impl PodSecurity {
             .iter()
             .filter(|(_, level_version)| level_version.level != policy::Level::Privileged)
             .filter(|(mode, _)| {
-                ["", "-version"].iter().any(|suffix| labels.get(format!("{PREFIX}{mode}{suffix}")).is_some())
+                ["", "-version"]
+                    .iter()
+                    .any(|suffix| labels.get(format!("{PREFIX}{mode}{suffix}")).is_some())
             })
             .map(|(mode, level_version)| format!("{mode}={level_version}"))
             .collect();
@@ -203,7 +206,9 @@ impl PodSecurity {
             return Ok(());
         }
         // A template is never denied: enforcement happens when its pods are created.
-        let effective = self.effective_policy(review).inspect_err(|error| annotate(review, "error", error));
+        let effective = self
+            .effective_policy(review)
+            .inspect_err(|error| annotate(review, "error", error));
         let Ok((policy, errors)) = effective else { return Ok(()) };
         if errors.is_empty() && policy.audit_and_warn_are_privileged() {
             return Ok(());
@@ -248,7 +253,12 @@ impl PodSecurity {
         errors: &[LabelError],
         enforce: bool,
     ) -> Result<(), ApiError> {
-        if self.exemptions.runtime_classes.iter().any(|c| c == pod.spec.runtime_class_name().unwrap_or_default()) {
+        if self
+            .exemptions
+            .runtime_classes
+            .iter()
+            .any(|c| c == pod.spec.runtime_class_name().unwrap_or_default())
+        {
             record_exemption(review, "runtimeClass");
             return Ok(());
         }
@@ -300,7 +310,11 @@ fn record_exemption(review: &Review<'_>, reason: &str) {
 
 /// Returns the metric labels of a request.
 fn metric_labels(review: &Review<'_>) -> Vec<metrics::Label> {
-    let operation = if review.operation == Operation::Create { "create" } else { "update" };
+    let operation = if review.operation == Operation::Create {
+        "create"
+    } else {
+        "update"
+    };
     let resource = if review.is_kind("", "Pod") { "pod" } else { "controller" };
     vec![
         metrics::Label::new("request_operation", operation),
@@ -337,11 +351,16 @@ fn is_significant_update(new: &Value, old: &Value) -> bool {
     let new = Pod::of(new).spec;
     let old = Pod::of(old).spec;
     let images = |spec, list| container_list(spec, list).iter().map(Container::image);
-    if [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS].into_iter().any(|list| images(new, list).ne(images(old, list))) {
+    if [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS]
+        .into_iter()
+        .any(|list| images(new, list).ne(images(old, list)))
+    {
         return true;
     }
     let before: HashMap<&str, &str> = old.ephemeral_containers().iter().rev().map(|c| (c.name(), c.image())).collect();
-    new.ephemeral_containers().iter().any(|container| before.get(container.name()) != Some(&container.image()))
+    new.ephemeral_containers()
+        .iter()
+        .any(|container| before.get(container.name()) != Some(&container.image()))
 }
 
 /// Evaluates pods against a policy and returns warnings, grouping pods with the same violations. One pod per controller
@@ -355,8 +374,11 @@ fn evaluate_pods(
     deadline: Instant,
 ) -> Vec<String> {
     let parsed = pods.iter().map(|pod| pod.value());
-    let non_exempt = parsed
-        .filter(|pod| !exempt_classes.iter().any(|c| c == Pod::of(pod).spec.runtime_class_name().unwrap_or_default()));
+    let non_exempt = parsed.filter(|pod| {
+        !exempt_classes
+            .iter()
+            .any(|c| c == Pod::of(pod).spec.runtime_class_name().unwrap_or_default())
+    });
     let mut controllers: BTreeSet<String> = BTreeSet::new();
     let mut queue = Vec::new();
     let mut replicas = Vec::new();
@@ -410,7 +432,10 @@ fn evaluate_pods(
 }
 
 fn controller_uid(pod: &Value) -> Option<&str> {
-    let owner = object_meta(pod).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    let owner = object_meta(pod)
+        .owner_references()
+        .iter()
+        .find(|owner| owner.controller() == Some(true))?;
     Some(owner.uid())
 }
 

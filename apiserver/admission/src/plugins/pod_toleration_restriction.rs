@@ -36,7 +36,9 @@ impl PodTolerationRestriction {
         for (field, list) in [("default", &plugin.default), ("whitelist", &plugin.whitelist)] {
             validate_tolerations(Items::of(&Value::from(list.clone())), false, &Path::new(field), &mut errors);
         }
-        errors.iter().for_each(|error| settings::warn_refused(plugin.name(), &error.full_message()));
+        errors
+            .iter()
+            .for_each(|error| settings::warn_refused(plugin.name(), &error.full_message()));
         Ok(plugin)
     }
 
@@ -62,7 +64,12 @@ impl PodTolerationRestriction {
 fn namespace_tolerations(review: &Review<'_>, annotation: &str) -> Result<Option<Vec<Value>>, ApiError> {
     let namespace = NAMESPACES.get::<PartialObject>(review.request, review.namespace)?;
     let namespace = namespace.ok_or_else(|| ApiError::not_found("", "namespaces", review.namespace))?;
-    namespace.metadata.annotations.get(annotation).map(|text| parse(text)).transpose()
+    namespace
+        .metadata
+        .annotations
+        .get(annotation)
+        .map(|text| parse(text))
+        .transpose()
 }
 
 /// An empty annotation is an empty list, which overrides the cluster's list like any other.
@@ -70,7 +77,9 @@ fn parse(annotation: &str) -> Result<Vec<Value>, ApiError> {
     if annotation.is_empty() {
         return Ok(Vec::new());
     }
-    serde_json::from_str(annotation).map(Option::unwrap_or_default).map_err(|e| ApiError::plain_500(e.to_string()))
+    serde_json::from_str(annotation)
+        .map(Option::unwrap_or_default)
+        .map_err(|e| ApiError::plain_500(e.to_string()))
 }
 
 impl Plugin for PodTolerationRestriction {

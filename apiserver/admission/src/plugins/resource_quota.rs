@@ -75,10 +75,14 @@ impl Plugin for ResourceQuota {
         if !evaluator.handles(review.operation, review.subresource, object, old) {
             return None;
         }
-        let has_no_quotas = review.request.app.resource_named("", "v1", "resourcequotas").is_ok_and(|(_, quotas)| {
-            quotas.snapshot().cursor(review.namespace, "").remaining() == 0
-                && quotas.check_all_readable(review.namespace).is_ok()
-        });
+        let has_no_quotas = review
+            .request
+            .app
+            .resource_named("", "v1", "resourcequotas")
+            .is_ok_and(|(_, quotas)| {
+                quotas.snapshot().cursor(review.namespace, "").remaining() == 0
+                    && quotas.check_all_readable(review.namespace).is_ok()
+            });
         if has_no_quotas && self.limited.is_empty() {
             return None;
         }
@@ -127,7 +131,14 @@ impl ResourceQuota {
             let descriptor = &kind.descriptor;
             let subresource = subresource.as_str();
             let old = old.as_ref();
-            let request = QuotaRequest { descriptor, evaluator, subresource, object: &object, old, context: &context };
+            let request = QuotaRequest {
+                descriptor,
+                evaluator,
+                subresource,
+                object: &object,
+                old,
+                context: &context,
+            };
             let parsed: Vec<Quota> = quotas.iter().map(Quota::parse).collect();
             let updates = check::check_request(&request, &parsed, &limited).map_err(|error| match error {
                 QuotaError::Forbidden(reason) => {
@@ -135,13 +146,20 @@ impl ResourceQuota {
                 }
                 QuotaError::Internal(reason) => ApiError::plain_500(reason),
             })?;
-            Ok(updates.into_iter().map(|(index, used)| (index, with_usage(&quotas[index], &used))).collect())
+            Ok(updates
+                .into_iter()
+                .map(|(index, used)| (index, with_usage(&quotas[index], &used)))
+                .collect())
         })
     }
 }
 
 fn with_usage(quota: &Value, used: &resource_list::ResourceList) -> Value {
     let mut quota = quota.clone();
-    core_v1::ResourceQuota::of_mut(&mut quota).status_mut().or_insert().used_mut().set(resource_list::to_json(used));
+    core_v1::ResourceQuota::of_mut(&mut quota)
+        .status_mut()
+        .or_insert()
+        .used_mut()
+        .set(resource_list::to_json(used));
     quota
 }

@@ -83,7 +83,9 @@ impl Plugin for ServiceAccount {
         }
         let name = pod.spec().service_account_name().to_owned();
         Some(Box::pin(async move {
-            let account = get_account(review, &name).await.map_err(|reason| review.forbidden_for(pod, reason))?;
+            let account = get_account(review, &name)
+                .await
+                .map_err(|reason| review.forbidden_for(pod, reason))?;
             apply_account(pod, &account);
             check_secrets(pod, &account).map_err(|reason| review.forbidden_for(pod, reason))
         }))
@@ -141,8 +143,11 @@ async fn get_account(review: &Review<'_>, name: &str) -> Result<Account, String>
     }
     // The account may have just been created through another front-end.
     let mut revision = fence(request.app, request.deadline).await.map_err(|e| failed(&e))?;
-    let until =
-        if name == DEFAULT_ACCOUNT { (Instant::now() + DEFAULT_WAIT).min(request.deadline) } else { Instant::now() };
+    let until = if name == DEFAULT_ACCOUNT {
+        (Instant::now() + DEFAULT_WAIT).min(request.deadline)
+    } else {
+        Instant::now()
+    };
     loop {
         if let Some(account) = lookup()? {
             return Ok(account);
@@ -180,8 +185,11 @@ fn apply_account(pod: &mut Pod, account: &Account) {
         mount_token(spec);
     }
     if spec.image_pull_secrets().is_empty() && !account.image_pull_secrets.is_empty() {
-        let secrets: Vec<Value> =
-            account.image_pull_secrets.iter().map(|s| object!(LocalObjectReference { NAME: s.name })).collect();
+        let secrets: Vec<Value> = account
+            .image_pull_secrets
+            .iter()
+            .map(|s| object!(LocalObjectReference { NAME: s.name }))
+            .collect();
         spec.image_pull_secrets_mut().set(secrets);
     }
 }
@@ -190,7 +198,10 @@ fn apply_account(pod: &mut Pod, account: &Account) {
 /// `mountServiceAccountToken`.
 fn mount_token(spec: &mut PodSpec) {
     let existing = spec.volumes().iter().map(|v| v.name());
-    let existing = existing.into_iter().find(|name| name.starts_with(VOLUME_PREFIX)).map(str::to_owned);
+    let existing = existing
+        .into_iter()
+        .find(|name| name.starts_with(VOLUME_PREFIX))
+        .map(str::to_owned);
     let name = existing.clone().unwrap_or_else(|| generate_name(VOLUME_PREFIX));
     let mount = object!(VolumeMount { NAME: name, READ_ONLY: true, MOUNT_PATH: MOUNT_PATH });
     let mut used = false;
@@ -240,7 +251,12 @@ fn token_volume(name: &str) -> Value {
 
 impl Account {
     fn enforces_secrets(&self) -> bool {
-        let value = self.metadata.annotations.get(ENFORCE_SECRETS_ANNOTATION).map(String::as_str).unwrap_or_default();
+        let value = self
+            .metadata
+            .annotations
+            .get(ENFORCE_SECRETS_ANNOTATION)
+            .map(String::as_str)
+            .unwrap_or_default();
         matches!(value, "1" | "t" | "T" | "true" | "TRUE" | "True")
     }
 }

@@ -50,7 +50,12 @@ pub struct Throttle {
 
 impl Throttle {
     pub fn new((rate, burst): (f64, usize)) -> Self {
-        Throttle { rate, burst: burst as f64, tokens: burst as f64, last: Instant::now() }
+        Throttle {
+            rate,
+            burst: burst as f64,
+            tokens: burst as f64,
+            last: Instant::now(),
+        }
     }
 
     /// Waits for a token.

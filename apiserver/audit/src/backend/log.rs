@@ -92,7 +92,9 @@ impl Writer {
             None => io::stdout().write_all(lines).and_then(|()| io::stdout().flush()),
         };
         let (queue, pending) = mpsc::channel();
-        std::thread::Builder::new().name("audit-log".to_owned()).spawn(|| write_pending(pending, write))?;
+        std::thread::Builder::new()
+            .name("audit-log".to_owned())
+            .spawn(|| write_pending(pending, write))?;
         Ok(Writer { queue, room: Arc::new(Semaphore::new(QUEUED_BYTES_MAX)) })
     }
 
@@ -100,7 +102,11 @@ impl Writer {
     pub async fn write(&self, lines: Bytes) -> Result<(), SendError> {
         let room = self.room.clone().acquire_many_owned(lines.len().min(QUEUED_BYTES_MAX) as u32);
         let (written, result) = oneshot::channel();
-        let pending = Pending { lines, written, _room: tokio::task::coop::unconstrained(room).await? };
+        let pending = Pending {
+            lines,
+            written,
+            _room: tokio::task::coop::unconstrained(room).await?,
+        };
         self.queue.send(pending).map_err(|_| "the writer of the log has ended")?;
         result.await?
     }
@@ -125,7 +131,9 @@ fn write_pending(queue: mpsc::Receiver<Pending>, mut write: impl FnMut(&[u8]) ->
             batch => write(&batch.iter().map(|pending| &*pending.lines).collect::<Vec<_>>().concat()),
         };
         for pending in batch {
-            let _ = pending.written.send(result.as_ref().copied().map_err(|error| error.to_string().into()));
+            let _ = pending
+                .written
+                .send(result.as_ref().copied().map_err(|error| error.to_string().into()));
         }
     }
 }
@@ -148,7 +156,11 @@ mod tests {
         let mut writes = Vec::new();
         write_pending(pending, |lines| {
             writes.push(lines.len());
-            if lines.len() == 30 { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
+            if lines.len() == 30 {
+                Err(io::ErrorKind::StorageFull.into())
+            } else {
+                Ok(())
+            }
         });
         assert_eq!(writes, [30, BATCH_BYTES_MAX + 1, 5]);
         assert_eq!(results.map(|mut result| result.try_recv().unwrap().is_ok()), [false, false, true, true]);

@@ -119,7 +119,10 @@ fn backup_name(path: &Path, time: SystemTime) -> PathBuf {
 /// Deletes backups beyond the age and count limits, and compresses the rest.
 fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io::Result<()> {
     let (before, after) = affixes(path);
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let dir = path
+        .parent()
+        .filter(|dir| !dir.as_os_str().is_empty())
+        .unwrap_or(Path::new("."));
     let directory = File::open(dir)?;
     let _ = directory.lock();
     let oldest = (!limits.age_max.is_zero()).then(|| now.checked_sub(limits.age_max)).flatten();
@@ -128,7 +131,10 @@ fn clean_up_backups(path: &Path, limits: RotationLimits, now: SystemTime) -> io:
     let mut backups: Vec<(String, PathBuf)> = Vec::new();
     for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
+        let name = path
+            .file_name()
+            .map(|name| name.to_string_lossy().into_owned())
+            .unwrap_or_default();
         let plain = name.strip_suffix(GZIP).unwrap_or(&name);
         let stamp = plain.strip_prefix(&before).and_then(|rest| rest.strip_suffix(&after));
         if let Some(stamp) = stamp.filter(|stamp| is_stamp(stamp)) {
@@ -171,8 +177,10 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     fn names(dir: &Path) -> Vec<String> {
-        let mut names: Vec<String> =
-            fs::read_dir(dir).unwrap().map(|e| e.unwrap().file_name().to_string_lossy().into_owned()).collect();
+        let mut names: Vec<String> = fs::read_dir(dir)
+            .unwrap()
+            .map(|e| e.unwrap().file_name().to_string_lossy().into_owned())
+            .collect();
         names.sort();
         names
     }

@@ -59,7 +59,9 @@ impl Write {
 
 impl Drop for Write {
     fn drop(&mut self) {
-        let (Some(mut progress), Ok(runtime)) = (self.progress.take(), Handle::try_current()) else { return };
+        let (Some(mut progress), Ok(runtime)) = (self.progress.take(), Handle::try_current()) else {
+            return;
+        };
         // The first poll keeps the order of the log's lines.
         if progress.as_mut().now_or_never().is_some() {
             return;
@@ -78,14 +80,23 @@ impl Sink {
     }
 
     pub fn webhook(config: &WebhookConfig) -> Self {
-        let destination =
-            Destination::Webhook { sender: config.sender.clone(), initial_backoff: config.initial_backoff };
+        let destination = Destination::Webhook {
+            sender: config.sender.clone(),
+            initial_backoff: config.initial_backoff,
+        };
         Self::new(destination, config.mode, config.batch, config.truncate)
     }
 
     fn new(destination: Destination, mode: Mode, batch: BatchConfig, truncate: Option<TruncateConfig>) -> Self {
         let background = Arc::new(Semaphore::new(BACKGROUND_EVENTS_MAX as usize));
-        let sink = Sink { destination, mode, truncate, queue: Mutex::default(), worker: Mutex::default(), background };
+        let sink = Sink {
+            destination,
+            mode,
+            truncate,
+            queue: Mutex::default(),
+            worker: Mutex::default(),
+            background,
+        };
         if mode == Mode::Batch {
             let (sender, receiver) = mpsc::channel(batch.buffer_size.max(1));
             *sink.queue.lock() = Some(sender);
@@ -116,7 +127,12 @@ impl Sink {
         let destination = self.destination.clone();
         let is_strict = self.mode == Mode::BlockingStrict;
         let progress = Box::pin(async move { destination.write(vec![bytes]).await });
-        Some(Write { progress: Some(progress), is_strict, name, background: self.background.clone() })
+        Some(Write {
+            progress: Some(progress),
+            is_strict,
+            name,
+            background: self.background.clone(),
+        })
     }
 
     /// Flushes buffered events and stops accepting new ones.
@@ -149,7 +165,9 @@ impl Destination {
                 webhook::send(sender, webhook::event_list(&events), *initial_backoff).await
             }
         };
-        result.inspect_err(|error| record_failure(self.name(), &error.to_string(), events.len())).is_ok()
+        result
+            .inspect_err(|error| record_failure(self.name(), &error.to_string(), events.len()))
+            .is_ok()
     }
 }
 

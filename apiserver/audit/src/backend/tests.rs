@@ -13,8 +13,12 @@ use super::*;
 use crate::policy::Policy;
 use crate::{Auditor, Record, RequestDetails, ResponseStatus, UserInfo};
 
-const BATCH: BatchConfig =
-    BatchConfig { buffer_size: 100, max_size: 4, max_wait: Duration::from_millis(20), throttle: None };
+const BATCH: BatchConfig = BatchConfig {
+    buffer_size: 100,
+    max_size: 4,
+    max_wait: Duration::from_millis(20),
+    throttle: None,
+};
 
 /// A fake webhook that accepts batches or returns queued errors.
 #[derive(Clone, Default)]
@@ -41,11 +45,21 @@ impl FakeWebhook {
 
     fn webhook(&self, mode: Mode) -> WebhookConfig {
         let initial_backoff = Duration::from_millis(1);
-        WebhookConfig { sender: self.sender(), initial_backoff, mode, batch: BATCH, truncate: None }
+        WebhookConfig {
+            sender: self.sender(),
+            initial_backoff,
+            mode,
+            batch: BATCH,
+            truncate: None,
+        }
     }
 
     fn batches(&self) -> Vec<usize> {
-        self.received.lock().iter().map(|list| list["items"].as_array().unwrap().len()).collect()
+        self.received
+            .lock()
+            .iter()
+            .map(|list| list["items"].as_array().unwrap().len())
+            .collect()
     }
 }
 

@@ -38,11 +38,23 @@ fn level(policy: &Policy, request: &TestRequest) -> Level {
 }
 
 fn get(resource: [&'static str; 5]) -> TestRequest {
-    TestRequest { user: "alice", groups: vec!["dev".to_owned()], verb: "get", resource: Some(resource), path: "" }
+    TestRequest {
+        user: "alice",
+        groups: vec!["dev".to_owned()],
+        verb: "get",
+        resource: Some(resource),
+        path: "",
+    }
 }
 
 fn path(path: &'static str) -> TestRequest {
-    TestRequest { user: "alice", groups: vec!["dev".to_owned()], verb: "get", resource: None, path }
+    TestRequest {
+        user: "alice",
+        groups: vec!["dev".to_owned()],
+        verb: "get",
+        resource: None,
+        path,
+    }
 }
 
 #[test]
@@ -118,7 +130,10 @@ fn first_matching_rule_wins_and_default_level_is_none() {
     let bob = |request: TestRequest| TestRequest { user: "bob", ..request };
     assert_eq!(level(&policy, &get(["", "pods", "", "", ""])), Level::None);
     assert_eq!(level(&policy, &bob(get(["apps", "deployments", "", "", ""]))), Level::RequestResponse);
-    let update = TestRequest { verb: "update", ..bob(get(["apps", "deployments", "", "", ""])) };
+    let update = TestRequest {
+        verb: "update",
+        ..bob(get(["apps", "deployments", "", "", ""]))
+    };
     assert_eq!(level(&policy, &update), Level::Request);
     let delete = TestRequest { verb: "delete", ..bob(get(["", "pods", "", "", ""])) };
     assert_eq!(level(&policy, &delete), Level::None);
@@ -201,7 +216,10 @@ rules:
   omitManagedFields: false";
     let mut shape = shape::<PolicyFile>();
     // These describe the file, and are no settings. As in kube-apiserver, the kind may be left out.
-    shape.as_object_mut().unwrap().retain(|name, _| !["kind", "metadata"].contains(&name.as_str()));
+    shape
+        .as_object_mut()
+        .unwrap()
+        .retain(|name, _| !["kind", "metadata"].contains(&name.as_str()));
     let other_stage = example.replace("Panic", "ResponseComplete");
     assert_fields_have_effects(&shape, &[example, &other_stage], |document| {
         Some(format!("{:?}", Policy::parse(document.to_string().as_bytes()).ok()?))

@@ -56,9 +56,11 @@ impl BootstrapAuthenticator {
         let name = format!("{SECRET_NAME_PREFIX}{id}");
         let secret = self.objects.read(Kind::Secret, NAMESPACE, &name).await?;
 
-        let user =
-            secret.ok_or("its secret does not exist").and_then(|object| validate_secret(&object, id, presented, now));
-        user.map(Some).map_err(|reason| AuthnError::invalid(format!("bootstrap token {id}: {reason}")))
+        let user = secret
+            .ok_or("its secret does not exist")
+            .and_then(|object| validate_secret(&object, id, presented, now));
+        user.map(Some)
+            .map_err(|reason| AuthnError::invalid(format!("bootstrap token {id}: {reason}")))
     }
 }
 
@@ -99,16 +101,24 @@ fn validate_secret(object: &Object, id: &str, presented: &str, now: i64) -> Resu
         }
     }
     groups.sort();
-    let user = User { name: format!("{USER_PREFIX}{id}"), groups, ..User::default() };
+    let user = User {
+        name: format!("{USER_PREFIX}{id}"),
+        groups,
+        ..User::default()
+    };
     Ok(Authenticated { expires, ..Authenticated::new(user.authenticated()) })
 }
 
 /// Whether a group is `system:bootstrappers:` followed by up to 256 lowercase letters, digits, `:` and `-`, ending in a
 /// letter or digit.
 fn is_bootstrap_group(group: &str) -> bool {
-    let Some(rest) = group.strip_prefix("system:bootstrappers:") else { return false };
+    let Some(rest) = group.strip_prefix("system:bootstrappers:") else {
+        return false;
+    };
     (1..=256).contains(&rest.len())
-        && rest.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b':' || b == b'-')
+        && rest
+            .bytes()
+            .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b':' || b == b'-')
         && rest.ends_with(|c: char| c.is_ascii_lowercase() || c.is_ascii_digit())
 }
 

@@ -45,7 +45,8 @@ impl TokenCache {
 
     pub fn put(&self, token: &str, authenticated: Arc<Authenticated>, dependencies: ObjectDependencies) {
         let ttl = time_to_live(authenticated.expires, SystemTime::now());
-        self.entries.put(token.into(), Arc::new(Entry { authenticated, dependencies }), ttl);
+        self.entries
+            .put(token.into(), Arc::new(Entry { authenticated, dependencies }), ttl);
     }
 }
 
@@ -53,7 +54,9 @@ impl TokenCache {
 fn time_to_live(expires: Option<i64>, now: SystemTime) -> Duration {
     let Some(expires) = expires else { return TTL };
     let now = now.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-    Duration::from_secs(expires.try_into().unwrap_or(0)).saturating_sub(now).min(TTL)
+    Duration::from_secs(expires.try_into().unwrap_or(0))
+        .saturating_sub(now)
+        .min(TTL)
 }
 
 #[cfg(test)]

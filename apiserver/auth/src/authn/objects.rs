@@ -60,7 +60,9 @@ impl Objects {
 
     /// Returns the cached object, which may be slightly stale.
     pub fn get(&self, kind: Kind, namespace: &str, name: &str) -> Option<Arc<Object>> {
-        self.resource(kind).filter(|resource| resource.is_loaded())?.get(namespace, name)
+        self.resource(kind)
+            .filter(|resource| resource.is_loaded())?
+            .get(namespace, name)
     }
 
     /// Like [`Objects::get`], but also finds an object whose resource is still being loaded, or is not cached.
@@ -74,7 +76,11 @@ impl Objects {
     /// Waits until the cache contains every write acknowledged so far by any front-end.
     pub async fn fence(&self) -> Result<(), Undecided> {
         let deadline = Instant::now() + FENCE_TIMEOUT;
-        self.store.fence(deadline).await.map(drop).map_err(|e| Undecided::Unavailable(e.to_string()))
+        self.store
+            .fence(deadline)
+            .await
+            .map(drop)
+            .map_err(|e| Undecided::Unavailable(e.to_string()))
     }
 
     /// Waits for the initial load of the cache. Before that, a miss proves nothing.

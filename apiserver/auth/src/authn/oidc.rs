@@ -59,7 +59,10 @@ impl Oidc {
 
     /// Like [`Oidc::initialize`], with one attempt.
     pub async fn discover(&self) -> Result<(), String> {
-        self.provider.discover().await.map_err(|error| format!("the issuer {}: {error}", self.spec.issuer_url))
+        self.provider
+            .discover()
+            .await
+            .map_err(|error| format!("the issuer {}: {error}", self.spec.issuer_url))
     }
 
     /// Sets the gauges of the issuer's key fetches in the current recorder.
@@ -70,18 +73,26 @@ impl Oidc {
     /// Authenticates a token. Returns `Ok(None)` if it is not from this issuer.
     pub async fn authenticate(&self, token: &str, now: i64) -> AuthnResult {
         let Some(jwt) = Jwt::parse(token) else { return Ok(None) };
-        if jwt.unverified_issuer().is_none_or(|issuer| canonical_issuer(&issuer) != self.spec.issuer_url) {
+        if jwt
+            .unverified_issuer()
+            .is_none_or(|issuer| canonical_issuer(&issuer) != self.spec.issuer_url)
+        {
             return Ok(None);
         }
         let invalid = |reason: String| AuthnError::invalid(format!("oidc: {reason}"));
-        self.provider.check_initialized().map_err(|error| error.map(|e| format!("oidc: {e}")))?;
+        self.provider
+            .check_initialized()
+            .map_err(|error| error.map(|e| format!("oidc: {e}")))?;
         let verified = self.verify(&self.provider, &jwt, now).await;
         let (mut claims, expires) = verified.map_err(|e| invalid(format!("verify token: {e}")))?;
         self.resolve_distributed_claims(&mut claims, now)
             .await
             .map_err(|error| error.map(|e| format!("oidc: could not expand distributed claims: {e}")))?;
         let user = self.map_user(claims).map_err(invalid)?;
-        Ok(Some(Authenticated { expires: Some(expires), ..Authenticated::new(user.authenticated()) }))
+        Ok(Some(Authenticated {
+            expires: Some(expires),
+            ..Authenticated::new(user.authenticated())
+        }))
     }
 
     /// Verifies a token's signature, issuer, audience and validity period, and returns its claims and expiry.
@@ -91,7 +102,10 @@ impl Oidc {
             let got = jwt.algorithm();
             return Err(format!("oidc: malformed jwt: unexpected signature algorithm {got:?}; expected {expected:?}"));
         }
-        let payload = provider.verify(jwt).await.map_err(|e| format!("failed to verify signature: {e}"))?;
+        let payload = provider
+            .verify(jwt)
+            .await
+            .map_err(|e| format!("failed to verify signature: {e}"))?;
         let claims: Map =
             serde_json::from_slice(&payload).map_err(|_| "oidc: failed to unmarshal claims".to_owned())?;
         let issuer = claims.get("iss").and_then(Value::as_str).unwrap_or_default();
@@ -117,7 +131,9 @@ impl Oidc {
 
     /// Resolves a distributed groups claim (OpenID Connect Core, section 5.6.2).
     async fn resolve_distributed_claims(&self, claims: &mut Map, now: i64) -> Result<(), GuardError> {
-        let Some(claim) = self.spec.mappings.groups_claim() else { return Ok(()) };
+        let Some(claim) = self.spec.mappings.groups_claim() else {
+            return Ok(());
+        };
         if claims.contains_key(claim) {
             return Ok(());
         }
@@ -125,17 +141,23 @@ impl Oidc {
         let sources = claims.get("_claim_sources").ok_or("oidc: no claim sources".to_owned())?;
         let names = Option::<HashMap<&str, &str>>::deserialize(names);
         let names = names.map_err(|e| format!("oidc: error parsing distributed claim names: {e}"))?;
-        let Some(source) = names.and_then(|mut names| names.remove(claim)) else { return Ok(()) };
+        let Some(source) = names.and_then(|mut names| names.remove(claim)) else {
+            return Ok(());
+        };
         let endpoint = sources
             .get(source)
             .ok_or_else(|| format!("id token _claim_names contained a source {source} missing in _claims_sources"))?;
         // An aggregated claim embeds its token and has no endpoint.
-        let Some(url) = endpoint["endpoint"].as_str().filter(|u| !u.is_empty()) else { return Ok(()) };
+        let Some(url) = endpoint["endpoint"].as_str().filter(|u| !u.is_empty()) else {
+            return Ok(());
+        };
         let access = endpoint["access_token"].as_str().filter(|t| !t.is_empty());
         let token = self.provider.fetch_claim(url, access).await;
         let token = token.map_err(|error| error.map(|e| format!("while getting distributed claim {claim:?}: {e}")))?;
         let jwt = Jwt::parse(&token).ok_or("malformed distributed claim token".to_owned())?;
-        let issuer = jwt.unverified_issuer().ok_or("distributed claim token has no issuer".to_owned())?;
+        let issuer = jwt
+            .unverified_issuer()
+            .ok_or("distributed claim token has no issuer".to_owned())?;
         let issuer = canonical_issuer(&issuer);
         let other;
         let provider = if issuer == self.provider.issuer() {
@@ -189,5 +211,9 @@ fn user_value(user: &User) -> Value {
 
 /// Some of Google's tokens name their issuer without the scheme (OpenID Connect Core, section 15.6.2).
 fn canonical_issuer(claim: &str) -> &str {
-    if claim == "accounts.google.com" { "https://accounts.google.com" } else { claim }
+    if claim == "accounts.google.com" {
+        "https://accounts.google.com"
+    } else {
+        claim
+    }
 }

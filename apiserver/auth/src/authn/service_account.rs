@@ -123,14 +123,24 @@ impl Verifier {
         };
         let user = Arc::new(user.authenticated());
         let warning = legacy::warning(&annotations);
-        let authenticated = Authenticated { user, audiences, annotations, warning, expires: claims.expires };
+        let authenticated = Authenticated {
+            user,
+            audiences,
+            annotations,
+            warning,
+            expires: claims.expires,
+        };
         Ok(Some(Verified { authenticated, dependencies }))
     }
 
     /// Verifies the signature and returns the claims.
     fn verify_claims(&self, jwt: &Jwt<'_>) -> Result<Claims, AuthnError> {
         let all = self.keys.all();
-        let mut keys = all.iter().map(|key| &key.key).filter(|key| jwt.matches_key_id(key.id())).peekable();
+        let mut keys = all
+            .iter()
+            .map(|key| &key.key)
+            .filter(|key| jwt.matches_key_id(key.id()))
+            .peekable();
         if keys.peek().is_none() {
             return Err(AuthnError::invalid("invalid signature, no keys found"));
         }

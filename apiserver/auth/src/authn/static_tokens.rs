@@ -38,7 +38,9 @@ impl StaticTokens {
     pub fn load(path: &Path) -> Result<Self, TokenFileError> {
         let bytes =
             std::fs::read(path).map_err(|source| TokenFileError::Unreadable { path: path.to_owned(), source })?;
-        let tokens = text::decode(&bytes).map_err(TokenParseError::from).and_then(|text| Self::parse(&text));
+        let tokens = text::decode(&bytes)
+            .map_err(TokenParseError::from)
+            .and_then(|text| Self::parse(&text));
         tokens.map_err(|reason| TokenFileError::Invalid { path: path.to_owned(), reason })
     }
 
@@ -59,8 +61,12 @@ impl StaticTokens {
                 );
             }
             let groups = rest.first().map(|groups| groups.split(',').map(str::to_owned).collect());
-            let user =
-                User { name: name.clone(), uid: uid.clone(), groups: groups.unwrap_or_default(), ..User::default() };
+            let user = User {
+                name: name.clone(),
+                uid: uid.clone(),
+                groups: groups.unwrap_or_default(),
+                ..User::default()
+            };
             let user = Arc::new(Authenticated::new(user.authenticated()));
             if tokens.insert(token.as_str().into(), user).is_some() {
                 tracing::warn!(line, "duplicate token in the token file; using the later record");
@@ -84,7 +90,11 @@ mod tests {
 
     fn user(tokens: &StaticTokens, token: &str) -> Option<(String, Vec<String>)> {
         let user = &tokens.get(token)?.user;
-        let groups = user.groups.iter().filter(|group| *group != kuorum_schema::request::user::AUTHENTICATED).cloned();
+        let groups = user
+            .groups
+            .iter()
+            .filter(|group| *group != kuorum_schema::request::user::AUTHENTICATED)
+            .cloned();
         Some((user.name.clone(), groups.collect()))
     }
 

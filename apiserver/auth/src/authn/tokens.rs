@@ -54,8 +54,10 @@ impl TokenChain {
 
     /// Authenticates a token for the TokenReview of `reviewer`. The result lists the `requested` audiences for which it is valid.
     pub async fn review(&self, token: &str, requested: &[String], reviewer: &str) -> Result<Authenticated, AuthnError> {
-        let (authenticated, _) =
-            self.run_authenticators(token, requested, reviewer).await.map_err(Errors::for_review)?;
+        let (authenticated, _) = self
+            .run_authenticators(token, requested, reviewer)
+            .await
+            .map_err(Errors::for_review)?;
         Ok(authenticated)
     }
 

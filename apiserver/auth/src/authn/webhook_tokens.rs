@@ -58,7 +58,13 @@ impl WebhookTokens {
         if !matches!(version, "v1" | "v1beta1") {
             return Err(SetupError::Version(version.to_owned()));
         }
-        Ok(WebhookTokens { client, version: version.to_owned(), ttl, backoff, cache: TtlCache::new(CACHE_SIZE) })
+        Ok(WebhookTokens {
+            client,
+            version: version.to_owned(),
+            ttl,
+            backoff,
+            cache: TtlCache::new(CACHE_SIZE),
+        })
     }
 
     /// Authenticates a token for one of the `requested` audiences. `api_audiences` applies if the webhook returns no
@@ -104,12 +110,16 @@ impl WebhookTokens {
             "kind": "TokenReview", "apiVersion": format!("authentication.k8s.io/{}", self.version),
             "metadata": {"creationTimestamp": null}, "spec": spec, "status": {"user": {}},
         });
-        let status = self.client.review(owner, &review, TIMEOUT, self.backoff).await.map_err(|error| {
-            error.map(|error| {
-                tracing::error!(%error, "authentication webhook failed; rejecting the token");
-                error.to_string()
-            })
-        })?;
+        let status = self
+            .client
+            .review(owner, &review, TIMEOUT, self.backoff)
+            .await
+            .map_err(|error| {
+                error.map(|error| {
+                    tracing::error!(%error, "authentication webhook failed; rejecting the token");
+                    error.to_string()
+                })
+            })?;
         Ok(parse_status(TokenReviewStatus::of(&status), requested, api_audiences))
     }
 }
@@ -133,7 +143,11 @@ fn parse_status(status: &TokenReviewStatus, requested: &[String], api_audiences:
         name: user.username().to_owned(),
         uid: user.uid().to_owned(),
         groups: texts(user.groups()),
-        extra: user.extra().iter().map(|(key, values)| (key.to_owned(), texts(values))).collect(),
+        extra: user
+            .extra()
+            .iter()
+            .map(|(key, values)| (key.to_owned(), texts(values)))
+            .collect(),
     };
     ReviewResult::Authenticated(Authenticated { audiences, ..Authenticated::new(user.authenticated()) })
 }
@@ -150,7 +164,10 @@ mod tests {
     fn hook_of(server: TestServer, ttl: Duration) -> (WebhookTokens, TestServer) {
         let roots = kuorum_certificates::Roots::from_pem(server.ca_pem.as_bytes()).unwrap();
         let client = Client::new(&format!("{}/review", server.url), Some(roots.into())).unwrap();
-        let backoff = Backoff { initial_delay: Duration::from_millis(1), ..Backoff::default() };
+        let backoff = Backoff {
+            initial_delay: Duration::from_millis(1),
+            ..Backoff::default()
+        };
         (WebhookTokens::new(client, "v1", ttl, backoff).unwrap(), server)
     }
 
@@ -162,7 +179,9 @@ mod tests {
     async fn the_webhook_identifies_the_user() {
         let (hook, server) = hook(Duration::from_secs(60)).await;
         let user = json!({"username": "bob", "uid": "7", "groups": ["g"], "extra": {"k": ["v"]}});
-        server.responses.set("/review", 201, json!({"status": {"authenticated": true, "user": user}}));
+        server
+            .responses
+            .set("/review", 201, json!({"status": {"authenticated": true, "user": user}}));
         for _ in 0..3 {
             let authenticated = hook.authenticate("t", &api(), &api(), "client").await.unwrap().unwrap();
             assert_eq!((authenticated.user.name.as_str(), authenticated.user.uid.as_str()), ("bob", "7"));
@@ -181,7 +200,15 @@ mod tests {
         let (hook, server) = hook_of(TestServer::start_minimal(MockResponses::default()).await, Duration::ZERO);
         let review = json!({"kind": null, "status": {"authenticated": true, "user": {"username": "bob", "uid": null}}});
         server.responses.set_text("/review", 201, format!("\u{feff}{review}"));
-        assert_eq!(hook.authenticate("t", &api(), &api(), "client").await.unwrap().unwrap().user.name, "bob");
+        assert_eq!(
+            hook.authenticate("t", &api(), &api(), "client")
+                .await
+                .unwrap()
+                .unwrap()
+                .user
+                .name,
+            "bob"
+        );
         assert_eq!(server.responses.requests()[0].body["spec"]["token"], "t");
     }
 
@@ -204,9 +231,15 @@ mod tests {
             (json!({}), Ok(false)),
         ] {
             server.responses.set("/review", 200, json!({"status": status}));
-            let got =
-                hook.authenticate("t", &api(), &api(), "client").await.map(|f| f.is_some()).map_err(|e| e.to_string());
-            let got = got.as_ref().copied().map_err(|e| if e.starts_with(malformed) { malformed } else { e.as_str() });
+            let got = hook
+                .authenticate("t", &api(), &api(), "client")
+                .await
+                .map(|f| f.is_some())
+                .map_err(|e| e.to_string());
+            let got = got
+                .as_ref()
+                .copied()
+                .map_err(|e| if e.starts_with(malformed) { malformed } else { e.as_str() });
             assert_eq!(got, expected, "{status}");
         }
     }

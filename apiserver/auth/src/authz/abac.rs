@@ -56,7 +56,11 @@ impl PolicySpec {
             let version = text("apiVersion");
             bail!("no kind {kind:?} is registered for version {version:?}");
         }
-        let raw_spec = if versioned { policy.get("spec").cloned().unwrap_or_default() } else { policy };
+        let raw_spec = if versioned {
+            policy.get("spec").cloned().unwrap_or_default()
+        } else {
+            policy
+        };
         if let Ok((_, unknown)) = configuration::File::from(raw_spec.clone()).decode::<PolicySpec>()
             && !unknown.is_empty()
         {
@@ -182,7 +186,11 @@ mod tests {
 "#;
 
     fn user(name: &str, groups: &[&str]) -> User {
-        User { name: name.into(), groups: groups.iter().map(|g| g.to_string()).collect(), ..User::default() }
+        User {
+            name: name.into(),
+            groups: groups.iter().map(|g| g.to_string()).collect(),
+            ..User::default()
+        }
     }
 
     #[test]
@@ -206,7 +214,10 @@ mod tests {
             ("nobody", AUTHENTICATED, "get", "", "pods", "a", false),
         ] {
             let subject = user(name, &[group]);
-            let request = Attributes { namespace, ..Attributes::for_resource(&subject, verb, api_group, resource) };
+            let request = Attributes {
+                namespace,
+                ..Attributes::for_resource(&subject, verb, api_group, resource)
+            };
             assert_eq!(allows(request), allowed, "{name} {verb} {resource} {namespace}");
         }
         for (name, group, verb, path, allowed) in [
@@ -244,6 +255,10 @@ mod tests {
         assert_fields_have_effects(&shape::<PolicySpec>(), &[spec], |spec| {
             describe(&kuorum_schema::json!({"apiVersion": API_VERSION, "kind": "Policy", "spec": spec}))
         });
-        assert!(logged(|| PolicySpec::parse_line(r#"{"user": "a", "readOnly": true}"#)).1.contains("readOnly"));
+        assert!(
+            logged(|| PolicySpec::parse_line(r#"{"user": "a", "readOnly": true}"#))
+                .1
+                .contains("readOnly")
+        );
     }
 }

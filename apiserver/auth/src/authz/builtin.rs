@@ -30,7 +30,12 @@ impl Authorizer for AlwaysAllow {
 
     fn rules(&self, _: &User, _: &str, list: &mut RuleList) {
         let any = || vec!["*".to_owned()];
-        let resources = PolicyRule { verbs: any(), groups: any(), resources: any(), ..PolicyRule::default() };
+        let resources = PolicyRule {
+            verbs: any(),
+            groups: any(),
+            resources: any(),
+            ..PolicyRule::default()
+        };
         let urls = PolicyRule { verbs: any(), urls: any(), ..PolicyRule::default() };
         list.rules.extend([Arc::new(resources), Arc::new(urls)]);
     }

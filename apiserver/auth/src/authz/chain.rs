@@ -70,7 +70,10 @@ mod tests {
     }
 
     async fn decide(chain: &Chain, user: &User) -> Decision {
-        chain.authorize(&Attributes::for_resource(user, "get", "", "pods")).await.unwrap()
+        chain
+            .authorize(&Attributes::for_resource(user, "get", "", "pods"))
+            .await
+            .unwrap()
     }
 
     #[tokio::test]
@@ -91,7 +94,9 @@ mod tests {
             fixed(Decision::NoOpinion(failed.clone())),
             Box::new(AlwaysDeny),
         ]);
-        let Decision::NoOpinion(denial) = decide(&chain, &user).await else { panic!("expected NoOpinion") };
+        let Decision::NoOpinion(denial) = decide(&chain, &user).await else {
+            panic!("expected NoOpinion")
+        };
         assert_eq!(denial.reason, "a\nb\nb\nEverything is forbidden.");
         assert_eq!(denial.error.as_deref(), Some("[down, down]"));
         // One authorizer's error does not stop a later one from allowing the request.

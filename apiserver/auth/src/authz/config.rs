@@ -104,8 +104,11 @@ pub fn chain(modes: &[Mode], shared: &AuthorizerState) -> Result<Chain, SetupErr
             Mode::Abac(path) => Box::new(Abac::load(path)?),
             Mode::Webhook(webhook) => {
                 let client = Client::from_kubeconfig(&Kubeconfig::load(&webhook.kubeconfig)?)?;
-                let compiled =
-                    webhook.conditions.iter().map(|c| Webhook::compile_condition(c)).collect::<Result<_, _>>();
+                let compiled = webhook
+                    .conditions
+                    .iter()
+                    .map(|c| Webhook::compile_condition(c))
+                    .collect::<Result<_, _>>();
                 let conditions = compiled.map_err(|e| SetupError::Invalid {
                     path: webhook.kubeconfig.clone(),
                     errors: vec![e.to_string()],
@@ -193,7 +196,10 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
     let one = |message: String| vec![message];
     let file = configuration::File::parse(text).map_err(|e| one(e.to_string()))?;
     let file: AuthorizationConfiguration = file.decode_strictly().map_err(|e| one(e.to_string()))?;
-    let version = file.api_version.strip_prefix(API_GROUP).filter(|version| API_VERSIONS.contains(version));
+    let version = file
+        .api_version
+        .strip_prefix(API_GROUP)
+        .filter(|version| API_VERSIONS.contains(version));
     if version.is_none() || file.kind != "AuthorizationConfiguration" {
         let kind = &file.kind;
         let version = &file.api_version;
@@ -216,8 +222,9 @@ pub fn parse(text: &[u8], policy_file: Option<&Path>) -> Result<Vec<Mode>, Vec<S
         } else if !names.insert(&entry.name) {
             errors.push(format!("{field_path}.name: Duplicate value: {:?}", entry.name));
         }
-        for message in
-            kuorum_schema::names::validate_dns1123_subdomain(&entry.name).iter().filter(|_| !entry.name.is_empty())
+        for message in kuorum_schema::names::validate_dns1123_subdomain(&entry.name)
+            .iter()
+            .filter(|_| !entry.name.is_empty())
         {
             errors.push(format!(
                 "{field_path}.name: Invalid value: {:?}: authorizer name is invalid: {message}",
@@ -346,7 +353,11 @@ fn parse_webhook(hook: &WebhookConfiguration, name: &str, field_path: &str) -> R
             unauthorized_ttl: ttl(hook.cache_unauthorized_requests, unauthorized_ttl),
             timeout,
             backoff: Backoff::default(),
-            failure_policy: if policy == "Deny" { FailurePolicy::Deny } else { FailurePolicy::NoOpinion },
+            failure_policy: if policy == "Deny" {
+                FailurePolicy::Deny
+            } else {
+                FailurePolicy::NoOpinion
+            },
         },
         conditions,
     })
@@ -403,7 +414,9 @@ authorizers:
     fn a_file_lists_authorizers_in_order() {
         let modes = parse(FILE.as_bytes(), None).unwrap();
         assert_eq!(modes.iter().map(Mode::name).collect::<Vec<_>>(), ["Webhook", "Node", "RBAC"]);
-        let Mode::Webhook(hook) = &modes[0] else { panic!("expected a webhook first") };
+        let Mode::Webhook(hook) = &modes[0] else {
+            panic!("expected a webhook first")
+        };
         assert_eq!(hook.kubeconfig, Path::new("/hook"));
         assert_eq!(hook.settings.authorized_ttl, Duration::from_secs(60));
         assert_eq!(hook.settings.unauthorized_ttl, Duration::ZERO);
@@ -464,10 +477,26 @@ authorizers:
         let user = User::default();
         let attributes = Attributes::for_resource(&user, "get", "", "pods");
         let build = |modes: &[Mode]| chain(modes, &shared).unwrap();
-        assert!(!build(&[Mode::Node, Mode::Rbac]).authorize(&attributes).await.unwrap().is_allowed());
-        assert!(build(&[Mode::Rbac, Mode::AlwaysAllow]).authorize(&attributes).await.unwrap().is_allowed());
         assert!(
-            build(&[]).authorize(&Attributes { user: &User::loopback(), ..attributes }).await.unwrap().is_allowed()
+            !build(&[Mode::Node, Mode::Rbac])
+                .authorize(&attributes)
+                .await
+                .unwrap()
+                .is_allowed()
+        );
+        assert!(
+            build(&[Mode::Rbac, Mode::AlwaysAllow])
+                .authorize(&attributes)
+                .await
+                .unwrap()
+                .is_allowed()
+        );
+        assert!(
+            build(&[])
+                .authorize(&Attributes { user: &User::loopback(), ..attributes })
+                .await
+                .unwrap()
+                .is_allowed()
         );
         assert!(chain(&[Mode::Abac("/nonexistent".into())], &shared).is_err());
     }

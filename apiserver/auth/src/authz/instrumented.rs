@@ -20,7 +20,11 @@ impl InstrumentedAuthorizer {
             let name = name.to_owned();
             metrics::counter!("apiserver_authorization_decisions_total", "type" => kind, "name" => name, "decision" => decision)
         };
-        InstrumentedAuthorizer { authorizer, allowed: counter("allowed"), denied: counter("denied") }
+        InstrumentedAuthorizer {
+            authorizer,
+            allowed: counter("allowed"),
+            denied: counter("denied"),
+        }
     }
 
     fn count(&self, decision: Decision) -> Decision {

@@ -7,12 +7,17 @@ use kuorum_schema::request::Attributes;
 
 /// Returns the text that follows `… is forbidden: `. Upstream: `forbiddenMessage`.
 pub fn forbidden(attributes: &Attributes<'_>, reason: &str) -> String {
-    let Attributes { user, verb, group, resource, subresource, namespace, path, .. } = attributes;
+    let Attributes {
+        user, verb, group, resource, subresource, namespace, path, ..
+    } = attributes;
     let mut text = format!("User {} cannot {verb} ", quote(&user.name));
     // Writing to a string cannot fail.
     let _ = if attributes.is_resource {
-        let combined =
-            if subresource.is_empty() { (*resource).to_owned() } else { format!("{resource}/{subresource}") };
+        let combined = if subresource.is_empty() {
+            (*resource).to_owned()
+        } else {
+            format!("{resource}/{subresource}")
+        };
         let _ = write!(text, "resource {} in API group {} ", quote(&combined), quote(group));
         if namespace.is_empty() {
             write!(text, "at the cluster scope")
@@ -36,7 +41,10 @@ mod tests {
 
     #[test]
     fn the_message_names_verb_resource_and_scope() {
-        let user = User { name: "system:serviceaccount:default:read-only-user".into(), ..User::default() };
+        let user = User {
+            name: "system:serviceaccount:default:read-only-user".into(),
+            ..User::default()
+        };
         let pods = Attributes::for_resource(&user, "get", "", "pods");
         assert_eq!(
             forbidden(&Attributes { namespace: "kube-system", name: "x", ..pods }, ""),

@@ -263,7 +263,8 @@ impl Authorizer for NodeAuthorizer {
     fn rules(&self, user: &User, _: &str, list: &mut RuleList) {
         if node_identity(user) != NodeIdentity::NotANode {
             list.incomplete = true;
-            list.errors.push("node authorizer does not support user rule resolution".to_owned());
+            list.errors
+                .push("node authorizer does not support user rule resolution".to_owned());
         }
     }
 }

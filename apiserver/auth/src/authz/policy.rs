@@ -110,7 +110,10 @@ pub fn objects(features: Features) -> Result<Vec<PolicyObject>, BootstrapPolicyE
     let mut objects = Vec::with_capacity(160);
     let mut bindings = Vec::with_capacity(64);
     for role in &policy.cluster_roles {
-        objects.push(PolicyObject { kind: Kind::ClusterRole, object: role_object(&role.name, role) });
+        objects.push(PolicyObject {
+            kind: Kind::ClusterRole,
+            object: role_object(&role.name, role),
+        });
         if let Some(subjects) = &role.subjects {
             bindings.push(cluster_binding(&role.name, subjects));
         }
@@ -154,13 +157,23 @@ fn metadata(name: &str, namespace: Option<&str>) -> Value {
 fn role_object(name: &str, role: &Role) -> Value {
     let mut metadata = metadata(name, role.namespace.as_deref());
     for to in &role.aggregate_to {
-        ObjectMeta::of_mut(&mut metadata).labels_mut().insert(aggregate_label(to), "true");
+        ObjectMeta::of_mut(&mut metadata)
+            .labels_mut()
+            .insert(aggregate_label(to), "true");
     }
     let kind = if role.namespace.is_some() { "Role" } else { "ClusterRole" };
-    let mut object = object!(ClusterRole { API_VERSION: format!("{GROUP}/v1"), KIND: kind, METADATA: metadata });
+    let mut object = object!(ClusterRole {
+        API_VERSION: format!("{GROUP}/v1"),
+        KIND: kind,
+        METADATA: metadata
+    });
     if role.aggregates {
         let selector = object!(LabelSelector { MATCH_LABELS: {(aggregate_label(name)): "true"} });
-        ClusterRole::of_mut(&mut object).aggregation_rule_mut().or_insert().cluster_role_selectors_mut().push(selector);
+        ClusterRole::of_mut(&mut object)
+            .aggregation_rule_mut()
+            .or_insert()
+            .cluster_role_selectors_mut()
+            .push(selector);
     }
     object[ClusterRole::RULES] = match &role.rules {
         Some(rules) => rules.iter().map(rule_object).collect(),

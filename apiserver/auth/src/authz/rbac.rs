@@ -113,7 +113,10 @@ impl Rbac {
         role: &str,
         namespace: &str,
     ) -> Result<Vec<Arc<PolicyRule>>, RoleMissing> {
-        self.index.read().role(role_kind == "ClusterRole", namespace, role).map(<[_]>::to_vec)
+        self.index
+            .read()
+            .role(role_kind == "ClusterRole", namespace, role)
+            .map(<[_]>::to_vec)
     }
 }
 

@@ -71,7 +71,13 @@ pub struct Webhook {
 
 impl Webhook {
     pub fn new(name: String, client: Client, settings: Settings, conditions: Vec<Program>) -> Self {
-        Webhook { name, client, settings, conditions, cache: TtlCache::new(CACHE_SIZE) }
+        Webhook {
+            name,
+            client,
+            settings,
+            conditions,
+            cache: TtlCache::new(CACHE_SIZE),
+        }
     }
 
     /// Compiles a match condition, whose `request` variable is the SubjectAccessReview spec.
@@ -112,7 +118,11 @@ impl Webhook {
         let decision = parse_status(SubjectAccessReviewStatus::of(&status));
         if let Some(key) = key {
             let settings = &self.settings;
-            let ttl = if decision.is_allowed() { settings.authorized_ttl } else { settings.unauthorized_ttl };
+            let ttl = if decision.is_allowed() {
+                settings.authorized_ttl
+            } else {
+                settings.unauthorized_ttl
+            };
             self.cache.put(key, decision.clone(), ttl);
         }
         Ok(decision)
@@ -126,13 +136,16 @@ impl Webhook {
         let request = with_empty_fields(spec);
         let started = Instant::now();
         let mut failure = None;
-        let is_excluded = self.conditions.iter().any(|condition| match condition.evaluate_condition(&request) {
-            Ok(matches) => !matches,
-            Err(error) => {
-                failure.get_or_insert(error);
-                false
-            }
-        });
+        let is_excluded = self
+            .conditions
+            .iter()
+            .any(|condition| match condition.evaluate_condition(&request) {
+                Ok(matches) => !matches,
+                Err(error) => {
+                    failure.get_or_insert(error);
+                    false
+                }
+            });
         evaluation::record_match(&self.name, started.elapsed(), is_excluded, failure.is_some());
         if is_excluded { Ok(false) } else { failure.map_or(Ok(true), Err) }
     }
@@ -164,7 +177,8 @@ impl Authorizer for Webhook {
 
     fn rules(&self, _: &User, _: &str, list: &mut RuleList) {
         list.incomplete = true;
-        list.errors.push("webhook authorizer does not support user rule resolution".to_owned());
+        list.errors
+            .push("webhook authorizer does not support user rule resolution".to_owned());
     }
 }
 
@@ -214,10 +228,18 @@ fn review_spec(a: &Attributes<'_>) -> Value {
     attributes.subresource_mut().set(non_empty(a.subresource));
     attributes.name_mut().set(non_empty(a.name));
     for field in Selector::field_requirements(&a.fields).iter() {
-        attributes.field_selector_mut().or_insert().requirements_mut().push(requirement(field));
+        attributes
+            .field_selector_mut()
+            .or_insert()
+            .requirements_mut()
+            .push(requirement(field));
     }
     for label in Selector::label_requirements(&a.labels).iter() {
-        attributes.label_selector_mut().or_insert().requirements_mut().push(requirement(label));
+        attributes
+            .label_selector_mut()
+            .or_insert()
+            .requirements_mut()
+            .push(requirement(label));
     }
     value
 }
@@ -253,7 +275,9 @@ fn with_empty_fields(spec: &Value) -> Value {
 
 fn requirement(requirement: &Requirement) -> Value {
     let mut value = json!({"key": requirement.key, "operator": requirement.operator.as_str()});
-    LabelSelectorRequirement::of_mut(&mut value).values_mut().set(non_empty(&requirement.values));
+    LabelSelectorRequirement::of_mut(&mut value)
+        .values_mut()
+        .set(non_empty(&requirement.values));
     value
 }
 

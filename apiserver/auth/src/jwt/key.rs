@@ -151,7 +151,9 @@ impl PublicKey {
 
     /// Derives the key ID as kube-apiserver does, from the SHA-256 of the key's DER. Upstream: `keyIDFromPublicKey`.
     fn with_id(material: Material) -> Result<Self, KeyError> {
-        let info = material.to_spki().ok_or_else(|| KeyError::Unusable("invalid public key".to_owned()))?;
+        let info = material
+            .to_spki()
+            .ok_or_else(|| KeyError::Unusable("invalid public key".to_owned()))?;
         let id = super::base64url(digest(&SHA256, info.as_ref()).as_ref());
         Ok(PublicKey { id, material })
     }
@@ -183,9 +185,13 @@ impl PublicKey {
             return Ok(None);
         }
         let part = |name: &str| {
-            let text = jwk[name].as_str().ok_or_else(|| KeyError::Unusable(format!("JWK has no {name:?}")))?;
+            let text = jwk[name]
+                .as_str()
+                .ok_or_else(|| KeyError::Unusable(format!("JWK has no {name:?}")))?;
             let text = text.trim_end_matches('=');
-            URL_SAFE_NO_PAD.decode(text).map_err(|source| KeyError::Jwk { name: name.to_owned(), source })
+            URL_SAFE_NO_PAD
+                .decode(text)
+                .map_err(|source| KeyError::Jwk { name: name.to_owned(), source })
         };
         let mut key = match jwk["kty"].as_str() {
             Some("RSA") => Self::rsa(&part("n")?, &part("e")?)?,
@@ -284,7 +290,9 @@ pub fn keys_in_pem(pem: &[u8]) -> Result<Vec<PublicKey>, KeyError> {
 /// Returns the keys of the `PUBLIC KEY` blocks in a file.
 pub fn public_keys_in_pem(pem: &[u8]) -> Vec<PublicKey> {
     let public = sections(pem).filter(|(kind, _)| *kind == SectionKind::PublicKey);
-    public.filter_map(|(kind, der)| key_in_section(kind, &der).ok().flatten()).collect()
+    public
+        .filter_map(|(kind, der)| key_in_section(kind, &der).ok().flatten())
+        .collect()
 }
 
 fn key_in_section(kind: SectionKind, der: &[u8]) -> Result<Option<PublicKey>, KeyError> {

@@ -52,14 +52,19 @@ impl SigningKey {
     fn rsa(pair: Result<RsaKeyPair, KeyRejected>) -> Result<Self, KeyError> {
         let pair = pair.map_err(|source| KeyError::PrivateKey { algorithm: "RSA", source })?;
         let public = sig::RsaPublicKeyComponents::<Vec<u8>>::from(pair.public_key());
-        Ok(SigningKey { public: PublicKey::rsa(&public.n, &public.e)?, material: Material::Rsa(Box::new(pair)) })
+        Ok(SigningKey {
+            public: PublicKey::rsa(&public.n, &public.e)?,
+            material: Material::Rsa(Box::new(pair)),
+        })
     }
 
     /// Parses a PKCS#8 or SEC 1 key. As in Go, its `parameters` must name a curve instead of describing one.
     fn ec(parameters: &[u8], bytes: &[u8]) -> Result<Self, KeyError> {
-        let curve = der::element(parameters, der::OID).and_then(|(oid, _)| Curve::from_oid(oid)).ok_or_else(|| {
-            KeyError::Unusable("unknown curve of an EC private key, must be P-256, P-384 or P-521".to_owned())
-        })?;
+        let curve = der::element(parameters, der::OID)
+            .and_then(|(oid, _)| Curve::from_oid(oid))
+            .ok_or_else(|| {
+                KeyError::Unusable("unknown curve of an EC private key, must be P-256, P-384 or P-521".to_owned())
+            })?;
         let pair = EcdsaKeyPair::from_private_key_der(curve.signing(), bytes)
             .map_err(|source| KeyError::PrivateKey { algorithm: "EC", source })?;
         let public = PublicKey::ec(curve, pair.public_key().as_ref())?;
@@ -78,7 +83,8 @@ impl SigningKey {
         let signature = match &self.material {
             Material::Rsa(pair) => {
                 let mut out = vec![0; pair.public_modulus_len()];
-                pair.sign(&sig::RSA_PKCS1_SHA256, &SystemRandom::new(), token.as_bytes(), &mut out).ok()?;
+                pair.sign(&sig::RSA_PKCS1_SHA256, &SystemRandom::new(), token.as_bytes(), &mut out)
+                    .ok()?;
                 out
             }
             Material::Ec(pair) => pair.sign(&SystemRandom::new(), token.as_bytes()).ok()?.as_ref().to_vec(),

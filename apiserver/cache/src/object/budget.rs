@@ -18,7 +18,11 @@ pub(super) struct Reservation {
 
 impl Budget {
     pub const fn new(limit: usize) -> Self {
-        Budget { limit: AtomicUsize::new(limit), cap: AtomicUsize::new(usize::MAX), used: AtomicUsize::new(0) }
+        Budget {
+            limit: AtomicUsize::new(limit),
+            cap: AtomicUsize::new(usize::MAX),
+            used: AtomicUsize::new(0),
+        }
     }
 
     pub fn raise_to(&self, limit: usize) {

@@ -81,7 +81,9 @@ impl JsonLine {
     }
 
     pub fn document(&self) -> Cow<'_, Arc<Document>> {
-        let JsonLine::Replica(replica) = self else { return Cow::Borrowed(self.base()) };
+        let JsonLine::Replica(replica) = self else {
+            return Cow::Borrowed(self.base());
+        };
         // The bytes are those of a string.
         let text = String::from_utf8(self.bytes(replica.len).into_owned()).unwrap_or_default();
         Cow::Owned(Document::with_index(text.into(), replica.index.clone()))

@@ -16,7 +16,9 @@ impl LabelSummary {
 
 impl<'a> FromIterator<(&'a str, &'a str)> for LabelSummary {
     fn from_iter<I: IntoIterator<Item = (&'a str, &'a str)>>(labels: I) -> Self {
-        let hashes = labels.into_iter().map(|label| BuildHasherDefault::<DefaultHasher>::default().hash_one(label));
+        let hashes = labels
+            .into_iter()
+            .map(|label| BuildHasherDefault::<DefaultHasher>::default().hash_one(label));
         LabelSummary(hashes.fold(0, |bits, hash| bits | 1 << (hash % 64) | 1 << (hash / 64 % 64)))
     }
 }

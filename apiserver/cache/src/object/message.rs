@@ -119,7 +119,9 @@ impl Object {
     fn cached_fields(&self) -> Option<Vec<u8>> {
         let fields = known(&self.message_lengths.metadata)?..known(&self.message_lengths.whole)?;
         let mut bytes = Vec::with_capacity(fields.len());
-        self.message.get()?.for_each_piece(self, fields, |piece| bytes.extend_from_slice(piece.bytes));
+        self.message
+            .get()?
+            .for_each_piece(self, fields, |piece| bytes.extend_from_slice(piece.bytes));
         Some(bytes)
     }
 
@@ -196,7 +198,9 @@ impl CachedMessage {
         let shared = object.json_line.shared_template().and_then(|template| template.message.get());
         match shared {
             Some((message, _)) => self.delta.for_each_part(range, |part| visit(Piece::of(part, message))),
-            None => self.delta.for_each_part(range, |part| visit(Piece::of(part, object.json_line.base()))),
+            None => self
+                .delta
+                .for_each_part(range, |part| visit(Piece::of(part, object.json_line.base()))),
         }
     }
 }

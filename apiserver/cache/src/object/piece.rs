@@ -33,7 +33,10 @@ pub struct Piece<'o> {
 impl<'o> Piece<'o> {
     #[inline]
     pub fn shared(source: &'o impl Source, range: Range<usize>) -> Self {
-        Piece { origin: Some((source, range.start)), bytes: &source.bytes()[range] }
+        Piece {
+            origin: Some((source, range.start)),
+            bytes: &source.bytes()[range],
+        }
     }
 
     /// Resolves a part of a delta.

@@ -51,10 +51,15 @@ pub struct SelectableAttributes {
 impl SelectableAttributes {
     /// Extracts the attributes. Stored values were validated, so invalid JSON simply yields empty attributes.
     pub fn read(json: &Arc<stored::Document>, fields: &[Field]) -> Self {
-        let Ok(object) = stored::parse(json) else { return SelectableAttributes::default() };
+        let Ok(object) = stored::parse(json) else {
+            return SelectableAttributes::default();
+        };
         let metadata = PartialObjectMetadata::of(&object).metadata();
         let mut labels = String::new();
-        metadata.labels().iter().for_each(|(key, value)| push_label(&mut labels, key, value));
+        metadata
+            .labels()
+            .iter()
+            .for_each(|(key, value)| push_label(&mut labels, key, value));
         SelectableAttributes {
             deleting: metadata.deletion_timestamp().is_some(),
             owned: !metadata.owner_references().is_empty(),

@@ -42,7 +42,11 @@ impl Object {
     /// Returns the latest JSON that [`Object::cache_variant`] stored for `form`, if it still exists.
     pub fn variant<T>(&self, form: &Arc<T>) -> Option<Variant> {
         let variants = self.variants.get()?.lock();
-        variants.iter().rev().filter(|cached| cached.has_form(form)).find_map(|cached| cached.json.upgrade())
+        variants
+            .iter()
+            .rev()
+            .filter(|cached| cached.has_form(form))
+            .find_map(|cached| cached.json.upgrade())
     }
 
     /// Caches JSON for as long as both this object version and `form` exist, if the budget allows. Otherwise it is found
@@ -50,11 +54,18 @@ impl Object {
     #[must_use]
     pub fn cache_variant<T: Send + Sync + 'static>(&self, form: &Arc<T>, json: Bytes) -> Variant {
         let mut variants = self.variants.get_or_init(Box::default).lock();
-        variants.iter_mut().filter(|cached| cached.has_form(form)).for_each(|replaced| replaced.retained = None);
+        variants
+            .iter_mut()
+            .filter(|cached| cached.has_form(form))
+            .for_each(|replaced| replaced.retained = None);
         variants.retain(|cached| cached.form.strong_count() > 0 && cached.json.strong_count() > 0);
         let json = Arc::new(json);
         let retained = BUDGET.reserve(json.len()).map(|reservation| (json.clone(), reservation));
-        variants.push(CachedVariant { form: Arc::<T>::downgrade(form), json: Arc::downgrade(&json), retained });
+        variants.push(CachedVariant {
+            form: Arc::<T>::downgrade(form),
+            json: Arc::downgrade(&json),
+            retained,
+        });
         json
     }
 }

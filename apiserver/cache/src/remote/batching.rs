@@ -59,7 +59,11 @@ impl Batcher {
 
     /// Is ready once `interval` has passed since the last message.
     pub fn poll_elapsed(&mut self, cx: &mut Context<'_>, interval: Duration) -> Poll<()> {
-        match self.sent_at.map(|sent_at| sent_at + interval).filter(|until| Instant::now() < *until) {
+        match self
+            .sent_at
+            .map(|sent_at| sent_at + interval)
+            .filter(|until| Instant::now() < *until)
+        {
             Some(until) => self.timer.get_or_insert_with(|| Box::pin(sleep_until(until))).as_mut().poll(cx),
             None => Poll::Ready(()),
         }

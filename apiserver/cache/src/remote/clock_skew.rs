@@ -29,14 +29,20 @@ impl ClockSkew {
         }
 
         self.last_probe = Some(Sent { at: now, wall_ms: wall_clock_ms() });
-        let host = if self.skew.is_excessive() { kuorum_platform::hostname() } else { None };
+        let host = if self.skew.is_excessive() {
+            kuorum_platform::hostname()
+        } else {
+            None
+        };
         Some(ClockProbe { skew_ms: self.skew.ms, host: host.unwrap_or_default() })
     }
 
     /// Records the answer to the last probe.
     pub fn record(&mut self, median_time_ms: u64) {
         let Some(sent) = self.last_probe else { return };
-        let Some(skew) = Skew::measure(sent.wall_ms, median_time_ms, wall_clock_ms()) else { return };
+        let Some(skew) = Skew::measure(sent.wall_ms, median_time_ms, wall_clock_ms()) else {
+            return;
+        };
         metrics::gauge!("kuorum_front_end_clock_skew_seconds").set(skew.seconds());
 
         let previous = std::mem::replace(&mut self.skew, skew);

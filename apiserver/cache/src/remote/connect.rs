@@ -93,7 +93,11 @@ pub struct TlsFiles {
 
 impl TlsFiles {
     pub fn new(ca: PathBuf, certificate: PathBuf, key: PathBuf) -> Self {
-        TlsFiles { ca, pair: KeyPair::from_files(certificate, key), client: OnceLock::new() }
+        TlsFiles {
+            ca,
+            pair: KeyPair::from_files(certificate, key),
+            client: OnceLock::new(),
+        }
     }
 
     fn client(&self) -> Result<&GrpcClient, LoadError> {
@@ -111,7 +115,9 @@ impl Connect for TlsFiles {
             let client = self.client()?.clone();
             let dialer = Dialer::new(move |url| dial_tls(client.clone(), url).map_ok(TokioIo::new));
             let endpoint = endpoint(&url)?.connect_timeout(2 * CONNECT_TIMEOUT);
-            channel::connect(endpoint, dialer).await.map_err(|source| ConnectError::Transport { url, source })
+            channel::connect(endpoint, dialer)
+                .await
+                .map_err(|source| ConnectError::Transport { url, source })
         })
     }
 }
@@ -145,7 +151,9 @@ impl Connect for PlainText {
             // Check again, because leader hints can contain URLs that were not configured.
             Self::check(&url)?;
             let dialer = Dialer::new(|url| dial(url).map_ok(TokioIo::new));
-            channel::connect(endpoint(&url)?, dialer).await.map_err(|source| ConnectError::Transport { url, source })
+            channel::connect(endpoint(&url)?, dialer)
+                .await
+                .map_err(|source| ConnectError::Transport { url, source })
         })
     }
 }
@@ -200,7 +208,10 @@ mod tests {
         // A socket that is bound and does not listen refuses connections.
         let socket = tokio::net::TcpSocket::new_v4().unwrap();
         socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-        let error = PlainText.connect(format!("http://{}", socket.local_addr().unwrap())).await.unwrap_err();
+        let error = PlainText
+            .connect(format!("http://{}", socket.local_addr().unwrap()))
+            .await
+            .unwrap_err();
         assert!(error.to_string().contains("Connection refused"), "{error}");
     }
 

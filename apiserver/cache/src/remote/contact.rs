@@ -30,7 +30,11 @@ pub(crate) struct LeaderContact {
 impl LeaderContact {
     pub fn new() -> Self {
         let now = Instant::now();
-        LeaderContact { last: Mutex::new(now), progress: Mutex::default(), last_status: Mutex::new(now) }
+        LeaderContact {
+            last: Mutex::new(now),
+            progress: Mutex::default(),
+            last_status: Mutex::new(now),
+        }
     }
 
     /// Records an acknowledged fence.
@@ -93,7 +97,11 @@ impl LeaderContact {
 }
 
 fn timeout_after(silence: Duration) -> Duration {
-    if silence > LEADER_TIMEOUT { LEADERLESS_TIMEOUT } else { LEADER_TIMEOUT }
+    if silence > LEADER_TIMEOUT {
+        LEADERLESS_TIMEOUT
+    } else {
+        LEADER_TIMEOUT
+    }
 }
 
 #[cfg(test)]

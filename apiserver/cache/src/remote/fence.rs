@@ -108,7 +108,11 @@ impl Fences {
 
     fn last_error(&self) -> String {
         let state = self.state.lock();
-        if state.last_error.is_empty() { "no member is responding".to_owned() } else { state.last_error.clone() }
+        if state.last_error.is_empty() {
+            "no member is responding".to_owned()
+        } else {
+            state.last_error.clone()
+        }
     }
 
     /// Starts a session and returns its request stream. Fences of the previous session are resent.
@@ -117,7 +121,11 @@ impl Fences {
         state.session += 1;
         state.retry();
         let first = v1::SessionRequest { request: Some(v1::session_request::Request::Open(open)) };
-        SessionRequests { fences: self.clone(), session: state.session, first: Some(first) }
+        SessionRequests {
+            fences: self.clone(),
+            session: state.session,
+            first: Some(first),
+        }
     }
 
     /// Ends the session. In-flight fences wait for the next one.

@@ -19,18 +19,27 @@ pub(crate) struct Keyspace {
 
 impl Keyspace {
     pub fn new(prefix: Prefix) -> Self {
-        Self { incomplete_key: prefix.key(INCOMPLETE_KEY), restored_key: prefix.key(RESTORED_KEY), prefix }
+        Self {
+            incomplete_key: prefix.key(INCOMPLETE_KEY),
+            restored_key: prefix.key(RESTORED_KEY),
+            prefix,
+        }
     }
 
     /// Returns the store's form of a key or key prefix.
     pub fn stored(&self, key: &[u8]) -> Bytes {
-        key.strip_prefix(REGISTRY.as_bytes()).map_or_else(|| Bytes::copy_from_slice(key), |rest| self.prefix.key(rest))
+        key.strip_prefix(REGISTRY.as_bytes())
+            .map_or_else(|| Bytes::copy_from_slice(key), |rest| self.prefix.key(rest))
     }
 
     /// Returns a request for the keys that a front-end knows under `prefix`.
     pub fn range(&self, prefix: &str) -> v1::RangeRequest {
         let start = self.stored(prefix.as_bytes());
-        v1::RangeRequest { end: prefix_end(&start), start, ..v1::RangeRequest::default() }
+        v1::RangeRequest {
+            end: prefix_end(&start),
+            start,
+            ..v1::RangeRequest::default()
+        }
     }
 
     pub fn map_to_store(&self, txn: &mut Txn) {

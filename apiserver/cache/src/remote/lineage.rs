@@ -68,7 +68,10 @@ impl Lineage {
             let listed = report.members.iter().flat_map(|member| &member.client_urls);
             listed.chain([&report.url]).for_each(|url| self.record_own(members, url));
         }
-        Ok(reports.iter().map(|report| report.history).max_by_key(|history| (history.id, history.cluster_id)))
+        Ok(reports
+            .iter()
+            .map(|report| report.history)
+            .max_by_key(|history| (history.id, history.cluster_id)))
     }
 
     /// Records that `url` belongs to this front-end's store.
@@ -107,7 +110,12 @@ impl Lineage {
         // The refusal is a report too, and a quorum has confirmed it.
         if !reports.iter().any(|report| report.url == url && report.history == other) {
             reports.retain(|report| report.url != url);
-            reports.push(Report { url: url.to_owned(), history: other, leader_id: 0, members: Vec::new() });
+            reports.push(Report {
+                url: url.to_owned(),
+                history: other,
+                leader_id: 0,
+                members: Vec::new(),
+            });
         }
         self.check_reports(&reports, members.configured(), own, other)
     }
@@ -126,13 +134,20 @@ impl Lineage {
                 && report.history.cluster_id == other.cluster_id
                 && successors.iter().any(|successor| successor.leader_id == report.leader_id)
         };
-        let ours: Vec<_> =
-            reports.iter().filter(|report| !report.history.conflicts_with(&own) && !lags(report)).collect();
+        let ours: Vec<_> = reports
+            .iter()
+            .filter(|report| !report.history.conflicts_with(&own) && !lags(report))
+            .collect();
         if ours.iter().any(|report| report.leader_id != 0) {
             return Err("this front-end's history still has a leader");
         }
         let voters = |report: &&Report| report.members.iter().filter(|member| !member.learner).count();
-        if ours.iter().map(voters).max().is_some_and(|voters| voters > 0 && 2 * ours.len() > voters) {
+        if ours
+            .iter()
+            .map(voters)
+            .max()
+            .is_some_and(|voters| voters > 0 && 2 * ours.len() > voters)
+        {
             return Err("a majority of this front-end's members still runs");
         }
         // An address that is not configured was learned from the store itself.
@@ -147,9 +162,18 @@ impl Lineage {
 async fn collect_reports(members: &Members) -> Vec<Report> {
     let report = async |url: &String| {
         let (status, members) = member_status::query(members, url, STATUS_TIMEOUT).await.ok()?;
-        Some(Report { url: url.clone(), history: status.known_history()?, leader_id: status.leader_id, members })
+        Some(Report {
+            url: url.clone(),
+            history: status.known_history()?,
+            leader_id: status.leader_id,
+            members,
+        })
     };
-    join_all(members.urls().iter().map(report)).await.into_iter().flatten().collect()
+    join_all(members.urls().iter().map(report))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 #[cfg(test)]
@@ -169,7 +193,9 @@ mod tests {
         };
         let lineage = Lineage { own_urls: HashSet::from(["a".into()]), ..Lineage::default() };
         let configured = ["a", "b", "c"].map(String::from);
-        lineage.check_reports(&reports.iter().map(report).collect::<Vec<_>>(), &configured, OWN, RESTORED).is_ok()
+        lineage
+            .check_reports(&reports.iter().map(report).collect::<Vec<_>>(), &configured, OWN, RESTORED)
+            .is_ok()
     }
 
     #[test]

@@ -19,7 +19,11 @@ pub(super) async fn query_all(members: &Members) -> Vec<MemberState> {
     let Some((_, listed)) = responses.iter().flatten().max_by_key(|(status, _)| status.applied_index) else {
         let unreachable = urls.iter().cloned().zip(responses);
         return unreachable
-            .map(|(name, response)| MemberState { name, is_voter: true, status: response.map(|(status, _)| status) })
+            .map(|(name, response)| MemberState {
+                name,
+                is_voter: true,
+                status: response.map(|(status, _)| status),
+            })
             .collect();
     };
     let statuses: Vec<_> = responses.iter().flatten().map(|(status, _)| status).collect();
@@ -30,13 +34,18 @@ pub(super) async fn query_all(members: &Members) -> Vec<MemberState> {
 pub(super) async fn size_bytes(members: &Members) -> Option<u64> {
     let channel = members.session().borrow().clone()?.channel;
     let mut client = ClusterClient::new(channel);
-    let status = tokio::time::timeout(TIMEOUT, client.status(StatusRequest {})).await.ok()?.ok()?.into_inner();
+    let status = tokio::time::timeout(TIMEOUT, client.status(StatusRequest {}))
+        .await
+        .ok()?
+        .ok()?
+        .into_inner();
     Some(status.db_size_bytes.max(status.db_in_use_bytes))
 }
 
 async fn member_state(members: &Members, member: &Member, statuses: &[&StatusResponse]) -> MemberState {
-    let reported =
-        statuses.iter().find(|status| status.member.as_ref().is_some_and(|responder| responder.id == member.id));
+    let reported = statuses
+        .iter()
+        .find(|status| status.member.as_ref().is_some_and(|responder| responder.id == member.id));
     let status = match (reported, member.client_urls.first()) {
         (Some(status), _) => Ok((*status).clone()),
         (None, Some(url)) => query(members, url, TIMEOUT).await.map(|(status, _)| status),
@@ -54,7 +63,17 @@ pub(super) async fn query(
         let mut client = ClusterClient::new(members.connect(url).await.map_err(|_| format!("no connection to {url}"))?);
         let to_message = |status: tonic::Status| status.message().to_owned();
         let status = client.status(StatusRequest {}).await.map_err(to_message)?.into_inner();
-        Ok((status, client.member_list(MemberListRequest {}).await.map_err(to_message)?.into_inner().members))
+        Ok((
+            status,
+            client
+                .member_list(MemberListRequest {})
+                .await
+                .map_err(to_message)?
+                .into_inner()
+                .members,
+        ))
     };
-    tokio::time::timeout(timeout, request).await.unwrap_or_else(|_| Err(format!("no response from {url}")))
+    tokio::time::timeout(timeout, request)
+        .await
+        .unwrap_or_else(|_| Err(format!("no response from {url}")))
 }

@@ -99,8 +99,12 @@ impl Members {
     pub fn choose(&self, current: Option<(u64, &str)>) -> Option<String> {
         let hint = self.leader.borrow().clone();
         let leads = |(id, _): &(u64, &str)| *id == hint.member_id;
-        let leader = current.filter(leads).or(hint.confirmed.then_some((hint.member_id, hint.url.as_str())));
-        self.reports().choose(&self.config.members, leader, current.map(|(_, url)| url)).map(str::to_owned)
+        let leader = current
+            .filter(leads)
+            .or(hint.confirmed.then_some((hint.member_id, hint.url.as_str())));
+        self.reports()
+            .choose(&self.config.members, leader, current.map(|(_, url)| url))
+            .map(str::to_owned)
     }
 
     /// Chooses one of a member's addresses: a configured one, or else one with a configured scheme, so that a front-end
@@ -108,13 +112,20 @@ impl Members {
     fn choose_url<'a>(&self, urls: &'a [String]) -> Option<&'a String> {
         let configured = &self.config.members;
         let has_scheme = |url: &str| configured.iter().any(|known| known.split(':').next() == url.split(':').next());
-        urls.iter().find(|url| configured.contains(url)).or_else(|| urls.iter().find(|url| has_scheme(url)))
+        urls.iter()
+            .find(|url| configured.contains(url))
+            .or_else(|| urls.iter().find(|url| has_scheme(url)))
     }
 
     /// Records the leader that another member has named.
     pub fn set_leader_hint(&self, leader: &v1::Leader) {
         if let Some(url) = self.choose_url(&leader.client_urls).cloned() {
-            self.offer(LeaderHint { member_id: leader.member_id, url, term: leader.term, confirmed: false });
+            self.offer(LeaderHint {
+                member_id: leader.member_id,
+                url,
+                term: leader.term,
+                confirmed: false,
+            });
         }
     }
 
@@ -139,7 +150,11 @@ impl Members {
     fn offer(&self, hint: LeaderHint) {
         self.leader.send_if_modified(|current| {
             let is_same_leader = (hint.term, hint.member_id) == (current.term, current.member_id);
-            let is_news = if is_same_leader { hint.confirmed && !current.confirmed } else { hint.term >= current.term };
+            let is_news = if is_same_leader {
+                hint.confirmed && !current.confirmed
+            } else {
+                hint.term >= current.term
+            };
             if is_news {
                 *current = hint;
             }

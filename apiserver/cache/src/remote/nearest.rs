@@ -64,7 +64,11 @@ struct Report {
 
 impl Report {
     fn distance(&self) -> Option<Duration> {
-        self.round_trips.iter().min().copied().filter(|_| self.round_trips.len() >= SAMPLES_MIN)
+        self.round_trips
+            .iter()
+            .min()
+            .copied()
+            .filter(|_| self.round_trips.len() >= SAMPLES_MIN)
     }
 
     fn is_being_measured(&self) -> bool {
@@ -80,21 +84,28 @@ impl Report {
 impl Reports {
     /// Returns whether the next regular request is due. A leader that others have named is to be confirmed soon.
     pub fn is_due(&self, url: &str, is_named_leader: bool) -> bool {
-        let Some(report @ Report { sampled: Some((sampled_at, _)), .. }) = self.0.get(url) else { return true };
+        let Some(report @ Report { sampled: Some((sampled_at, _)), .. }) = self.0.get(url) else {
+            return true;
+        };
         let is_hurried = report.is_being_measured() || (is_named_leader && report.answer.is_some());
         sampled_at.elapsed() >= if is_hurried { SEARCH_INTERVAL / 2 } else { SURVEY_INTERVAL }
     }
 
     /// Returns whether the next sample is to be refined by probes.
     pub fn needs_probes(&self, url: &str) -> bool {
-        self.0.get(url).is_none_or(|report| report.samples < SAMPLES_MIN || report.samples % PROBED_INTERVAL == 0)
+        self.0
+            .get(url)
+            .is_none_or(|report| report.samples < SAMPLES_MIN || report.samples % PROBED_INTERVAL == 0)
     }
 
     /// Records the outcome of a request before which the front-end was at `revision`.
     pub fn record(&mut self, url: &str, answer: Option<Answer>, is_sample: bool, revision: u64) {
         let report = self.0.entry(url.to_owned()).or_default();
         if is_sample {
-            let earlier = report.sampled.replace((Instant::now(), revision)).map_or(0, |(_, revision)| revision);
+            let earlier = report
+                .sampled
+                .replace((Instant::now(), revision))
+                .map_or(0, |(_, revision)| revision);
             report.lags = answer.as_ref().is_some_and(|answer| answer.status.revision < earlier);
             report.samples += usize::from(answer.is_some());
             report.round_trips.extend(answer.as_ref().map(|answer| answer.round_trip));
@@ -144,10 +155,17 @@ impl Reports {
     ) -> Option<&'a str> {
         let is_named = |url: &str| named.iter().any(|named| named == url);
         let named_leader = leader.and_then(|(id, url)| {
-            let is_leader =
-                |url: &&str| self.0.get(*url).and_then(|r| r.answer.as_ref()).is_some_and(|a| a.member_id() == id);
+            let is_leader = |url: &&str| {
+                self.0
+                    .get(*url)
+                    .and_then(|r| r.answer.as_ref())
+                    .is_some_and(|a| a.member_id() == id)
+            };
             // The leader may have been confirmed at another of its addresses.
-            [url].into_iter().find(|url| is_named(url)).or_else(|| named.iter().map(String::as_str).find(is_leader))
+            [url]
+                .into_iter()
+                .find(|url| is_named(url))
+                .or_else(|| named.iter().map(String::as_str).find(is_leader))
         });
         let mut choice = named_leader
             .or(current.filter(|url| is_named(url)))
@@ -158,12 +176,18 @@ impl Reports {
         if let Some(current) = current.filter(|current| is_undecided || self.is_nearer(current, choice, 2)) {
             choice = current;
         }
-        Some(self.nearest(|_| true).filter(|nearest| self.is_nearer(nearest, choice, 1)).unwrap_or(choice))
+        Some(
+            self.nearest(|_| true)
+                .filter(|nearest| self.is_nearer(nearest, choice, 1))
+                .unwrap_or(choice),
+        )
     }
 
     fn nearest(&self, is_allowed: impl Fn(&str) -> bool) -> Option<&str> {
         let usable = self.0.iter().filter(|(url, report)| is_allowed(url) && report.is_usable());
-        usable.min_by_key(|(_, report)| report.distance().unwrap_or(Duration::MAX)).map(|(url, _)| url.as_str())
+        usable
+            .min_by_key(|(_, report)| report.distance().unwrap_or(Duration::MAX))
+            .map(|(url, _)| url.as_str())
     }
 
     /// Returns whether `url` has at least the `fraction`-th part of the advantage over `other` that justifies a move.
@@ -183,8 +207,17 @@ mod tests {
 
     fn answer(id: u64, micros: u64) -> Answer {
         let member = Some(Member { id, ..Member::default() });
-        let status = StatusResponse { member, leader_id: 1, revision: 10, ..StatusResponse::default() };
-        Answer { status, asked_at: Instant::now(), round_trip: Duration::from_micros(micros) }
+        let status = StatusResponse {
+            member,
+            leader_id: 1,
+            revision: 10,
+            ..StatusResponse::default()
+        };
+        Answer {
+            status,
+            asked_at: Instant::now(),
+            round_trip: Duration::from_micros(micros),
+        }
     }
 
     fn measured(micros: [u64; 3]) -> Reports {

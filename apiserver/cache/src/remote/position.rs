@@ -49,9 +49,15 @@ impl Position {
 
     /// Starts over after a load. `newest` is the key that was written last.
     pub fn reset(&self, history: HistoryIdentity, revision: u64, newest: Option<&v1::KeyValue>) {
-        let fingerprints = newest.iter().map(|kv| Fingerprint::new(kv.mod_revision, &kv.key, &kv.value)).collect();
+        let fingerprints = newest
+            .iter()
+            .map(|kv| Fingerprint::new(kv.mod_revision, &kv.key, &kv.value))
+            .collect();
         let mut loaded = self.0.lock();
-        let known = loaded.as_ref().map(|loaded| loaded.history).filter(|known| !known.conflicts_with(&history));
+        let known = loaded
+            .as_ref()
+            .map(|loaded| loaded.history)
+            .filter(|known| !known.conflicts_with(&history));
         let history = known.filter(|known| known.id != 0).unwrap_or(history);
         *loaded = Some(Loaded { history, revision, fingerprints });
     }
@@ -70,7 +76,9 @@ impl Position {
             if loaded.fingerprints.len() == FINGERPRINTS_MAX {
                 loaded.fingerprints.pop_front();
             }
-            loaded.fingerprints.push_back(Fingerprint::new(event.revision, &event.key, &event.value));
+            loaded
+                .fingerprints
+                .push_back(Fingerprint::new(event.revision, &event.key, &event.value));
             loaded.revision = event.revision;
         }
     }

@@ -59,7 +59,9 @@ impl Remote {
             bytes_max: bytes_max as u64,
             position: self.position.history_only(),
         };
-        let mut past = self.read(after, |client| Box::pin(read_events(client, request.clone()))).await?;
+        let mut past = self
+            .read(after, |client| Box::pin(read_events(client, request.clone())))
+            .await?;
         self.keyspace.map_events(&mut past.events);
         Ok(past)
     }
@@ -82,7 +84,9 @@ impl Remote {
             loop {
                 let entrance = session.borrow_and_update().clone();
                 let on_session = async {
-                    let Some(entrance) = entrance else { return std::future::pending().await };
+                    let Some(entrance) = entrance else {
+                        return std::future::pending().await;
+                    };
                     attempt(read_client(entrance.channel, &self.contact)).await
                 };
                 let outcome = tokio::select! {
@@ -100,7 +104,11 @@ impl Remote {
                 }
             }
         };
-        match self.contact.unless_silent(Instant::now() + DURATION_MAX, || None, Box::pin(attempts)).await {
+        match self
+            .contact
+            .unless_silent(Instant::now() + DURATION_MAX, || None, Box::pin(attempts))
+            .await
+        {
             Some(Ok(result)) => Ok(result),
             Some(Err(status)) if status.code() == Code::OutOfRange => {
                 // The session has not reported this compaction yet.

@@ -40,7 +40,10 @@ impl Service<Request<Body>> for Observed {
 
     fn call(&mut self, request: Request<Body>) -> Self::Future {
         let contact = self.contact.clone();
-        self.channel.call(request).map_ok(|response| response.map(|body| observe(body, contact))).boxed()
+        self.channel
+            .call(request)
+            .map_ok(|response| response.map(|body| observe(body, contact)))
+            .boxed()
     }
 }
 

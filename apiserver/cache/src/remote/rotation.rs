@@ -21,7 +21,14 @@ pub(super) struct Rotation {
 
 impl Rotation {
     pub fn new(backoff_min: Duration, backoff_max: Duration) -> Self {
-        Self { tried: Vec::new(), last: String::new(), term: 0, backoff: backoff_min, backoff_min, backoff_max }
+        Self {
+            tried: Vec::new(),
+            last: String::new(),
+            term: 0,
+            backoff: backoff_min,
+            backoff_min,
+            backoff_max,
+        }
     }
 
     /// Starts over after the last member has worked for a while. That member has to wait for the next round.

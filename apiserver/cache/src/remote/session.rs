@@ -180,8 +180,11 @@ impl Session {
     }
 
     async fn try_follow(&mut self, url: &str) -> Result<std::convert::Infallible, SessionEnd> {
-        let channel =
-            self.members.unless_superseded(url, self.members.channel(url)).await.ok_or(SessionEnd::Move(None))??;
+        let channel = self
+            .members
+            .unless_superseded(url, self.members.channel(url))
+            .await
+            .ok_or(SessionEnd::Move(None))??;
         let mut client = read_client(channel.clone(), &self.contact);
         if !self.loaded {
             self.check_resumable(&mut client).await?;
@@ -193,10 +196,26 @@ impl Session {
         let kubernetes_minor = Release::LATEST.minor().into();
         let open = v1::session_request::Open { prefix, after_revision, position, kubernetes_minor };
         let opening = client.session(Negotiation::request(self.fences.open(open)));
-        let response = self.members.unless_superseded(url, opening).await.ok_or(SessionEnd::Move(None))??;
-        let mut responses = self.store.upgrade().ok_or(SessionEnd::Dropped)?.context.negotiation.accept(response);
+        let response = self
+            .members
+            .unless_superseded(url, opening)
+            .await
+            .ok_or(SessionEnd::Move(None))??;
+        let mut responses = self
+            .store
+            .upgrade()
+            .ok_or(SessionEnd::Dropped)?
+            .context
+            .negotiation
+            .accept(response);
         let opened_at = Instant::now();
-        let mut member = Current { url, id: 0, opened_at, heard_at: opened_at, leader: (0, opened_at) };
+        let mut member = Current {
+            url,
+            id: 0,
+            opened_at,
+            heard_at: opened_at,
+            leader: (0, opened_at),
+        };
         let mut checks = tokio::time::interval_at(opened_at + SEARCH_INTERVAL, SEARCH_INTERVAL);
         checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut housekeeping = tokio::time::interval_at(opened_at + HOUSEKEEPING_INTERVAL, HOUSEKEEPING_INTERVAL);
@@ -263,7 +282,8 @@ impl Session {
                     store.context.negotiation.set_request_limit(opened.request_bytes_max);
                     self.lineage.record_own(&self.members, url);
                     store.context.progress.compact(opened.compact_revision);
-                    self.members.set_session(Some(Entrance { url: url.to_owned(), channel: channel.clone() }));
+                    self.members
+                        .set_session(Some(Entrance { url: url.to_owned(), channel: channel.clone() }));
                     self.writer.clear_failure();
                     store.context.progress.set_ready(true);
                     metrics::counter!("kuorum_store_sessions_total").increment(1);

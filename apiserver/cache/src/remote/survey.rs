@@ -76,7 +76,10 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
     if matches!(answer, Ok(None)) {
         members.discard(&url);
     }
-    let mut answer = answer.ok().flatten().filter(|answer| !position.conflicts_with(answer.status.history));
+    let mut answer = answer
+        .ok()
+        .flatten()
+        .filter(|answer| !position.conflicts_with(answer.status.history));
     if answer.is_some() {
         contact.record_status();
     }
@@ -84,7 +87,10 @@ async fn ask(members: &Members, contact: &LeaderContact, position: &Position, ur
         members.confirm_leader(status.leader_id, status.term, &url);
     }
     let needs_probes = is_sample && members.reports().needs_probes(&url);
-    if let Some(answer) = answer.as_mut().filter(|answer| needs_probes && answer.round_trip < PROBES_TIMEOUT) {
+    if let Some(answer) = answer
+        .as_mut()
+        .filter(|answer| needs_probes && answer.round_trip < PROBES_TIMEOUT)
+    {
         let _ = tokio::time::timeout(PROBES_TIMEOUT, probe(members, &url, &mut answer.round_trip)).await;
     }
     members.reports().record(&url, answer, is_sample, revision);

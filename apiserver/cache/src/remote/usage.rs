@@ -23,10 +23,12 @@ impl Remote {
             return Ok(UsageReport::clone(report));
         }
         let fetched = tokio::time::timeout(TIMEOUT, self.fetch_usage()).await;
-        let report = fetched.map_err(|_| "the member took too long")?.map_err(|status| match status.code() {
-            tonic::Code::Unimplemented => "the member runs an earlier release".to_owned(),
-            _ => status.message().to_owned(),
-        })?;
+        let report = fetched
+            .map_err(|_| "the member took too long")?
+            .map_err(|status| match status.code() {
+                tonic::Code::Unimplemented => "the member runs an earlier release".to_owned(),
+                _ => status.message().to_owned(),
+            })?;
         *last = Some((Instant::now(), Box::new(report.clone())));
         Ok(report)
     }
@@ -34,7 +36,11 @@ impl Remote {
     async fn fetch_usage(&self) -> Result<UsageReport, tonic::Status> {
         let unavailable = || tonic::Status::unavailable("no member is responding");
         let channel = self.members.session().borrow().clone().ok_or_else(unavailable)?.channel;
-        let request = UsageRequest { prefix: self.keyspace.prefix.to_string(), limit: ROWS, recursive: false };
+        let request = UsageRequest {
+            prefix: self.keyspace.prefix.to_string(),
+            limit: ROWS,
+            recursive: false,
+        };
         let mut responses = InspectClient::new(channel).usage(request).await?.into_inner();
         loop {
             if let Some(report) = responses.message().await?.ok_or_else(unavailable)?.report {

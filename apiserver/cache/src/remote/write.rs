@@ -111,7 +111,14 @@ impl TxnWriter {
         keyspace: Arc<Keyspace>,
     ) -> Self {
         let client_id = bytes::Bytes::copy_from_slice(&client_id);
-        TxnWriter { client_id, contact, position, keyspace, state: Mutex::default(), work_available: Notify::new() }
+        TxnWriter {
+            client_id,
+            contact,
+            position,
+            keyspace,
+            state: Mutex::default(),
+            work_available: Notify::new(),
+        }
     }
 
     pub async fn commit(
@@ -131,7 +138,9 @@ impl TxnWriter {
         if received.is_none() {
             self.withdraw(seq);
             // A rejection in transit would turn an unknown outcome into a definite "not written".
-            received = tokio::time::timeout_at(deadline.min(Instant::now() + RESPONSE_GRACE), &mut receiver).await.ok();
+            received = tokio::time::timeout_at(deadline.min(Instant::now() + RESPONSE_GRACE), &mut receiver)
+                .await
+                .ok();
         }
         match received {
             Some(Ok(outcome)) => to_commit_outcome(outcome, &self.keyspace, store).await,
@@ -170,9 +179,17 @@ impl TxnWriter {
         state.last_seq += 1;
         let seq = state.last_seq;
         txn.seq = seq;
-        state
-            .pending
-            .insert(seq, PendingTxn { txn, bytes, done, maybe_applied, unknown: false, is_last_attempt: false });
+        state.pending.insert(
+            seq,
+            PendingTxn {
+                txn,
+                bytes,
+                done,
+                maybe_applied,
+                unknown: false,
+                is_last_attempt: false,
+            },
+        );
         let outstanding = state.pending.len();
         state.batcher.record_arrival(outstanding);
         let waker = state.waker.take();
@@ -216,7 +233,10 @@ impl TxnWriter {
 
     /// Returns whether no stream has worked for longer than an election takes.
     pub fn is_failing(&self) -> bool {
-        self.state.lock().failing_since.is_some_and(|since| since.elapsed() > LEADER_TIMEOUT)
+        self.state
+            .lock()
+            .failing_since
+            .is_some_and(|since| since.elapsed() > LEADER_TIMEOUT)
     }
 
     /// Records that a stream works, or that the writes have a new path to try.
@@ -226,7 +246,11 @@ impl TxnWriter {
 
     fn last_error(&self) -> String {
         let state = self.state.lock();
-        if state.last_error.is_empty() { "no leader is responding".to_owned() } else { state.last_error.clone() }
+        if state.last_error.is_empty() {
+            "no leader is responding".to_owned()
+        } else {
+            state.last_error.clone()
+        }
     }
 
     /// Starts a stream. All pending transactions are sent on it.
@@ -407,6 +431,11 @@ impl Stream for WriteRequests {
             true => this.writer.position.with_fingerprints(),
             false => this.writer.position.history_only(),
         };
-        Poll::Ready(Some(v1::WriteRequest { client_id: this.writer.client_id.clone(), acked_below, txns, position }))
+        Poll::Ready(Some(v1::WriteRequest {
+            client_id: this.writer.client_id.clone(),
+            acked_below,
+            txns,
+            position,
+        }))
     }
 }

@@ -115,11 +115,17 @@ impl Resource {
     /// Like [`Resource::kept_part`], but returns the cache's own copy if it has one.
     pub(crate) fn share_if_unchanged(&self, object: Arc<Object>) -> Arc<Object> {
         let kept = self.kept_part(object);
-        self.peek_key(kept.key()).filter(|cached| cached.is_copy_of(&kept)).unwrap_or(kept)
+        self.peek_key(kept.key())
+            .filter(|cached| cached.is_copy_of(&kept))
+            .unwrap_or(kept)
     }
 
     /// Returns as much of an object as the resource keeps in memory.
     pub(crate) fn kept_part(&self, object: Arc<Object>) -> Arc<Object> {
-        if self.drops_bodies() && object.has_body() { Arc::new(object.without_body()) } else { object }
+        if self.drops_bodies() && object.has_body() {
+            Arc::new(object.without_body())
+        } else {
+            object
+        }
     }
 }

@@ -85,7 +85,9 @@ impl Resource {
             // Their revisions may be those of another history.
             self.shared.event_reads.forget_all();
             self.shared.body_reads.forget_all();
-            self.shared.had_unreadable.store(!self.shared.unreadable.is_empty(), Ordering::Relaxed);
+            self.shared
+                .had_unreadable
+                .store(!self.shared.unreadable.is_empty(), Ordering::Relaxed);
         });
     }
 
@@ -121,7 +123,9 @@ impl Resource {
         let removed = changes.iter().filter_map(|change| change.before.as_ref());
         let added = changes.iter().filter_map(|change| change.after.as_ref());
         // Only now, so that no reader finds a repaired object neither among the objects nor among the unreadable values.
-        self.shared.unreadable.remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
+        self.shared
+            .unreadable
+            .remove_repaired(added.clone().map(|object| (object.key(), object.revision())));
         let bytes = self.cached_bytes() + cached_bytes(added.clone());
         self.shared.charge.set(bytes.saturating_sub(cached_bytes(removed.clone())));
         self.shared.pins.record(removed, added);

@@ -31,13 +31,18 @@ pub(crate) enum BucketKey {
 
 /// A collision only gives a watcher an event that its filter rejects.
 pub(super) fn label_hash(namespace: &str, key: &str, value: &str) -> u64 {
-    [namespace, key, value].into_iter().fold(0, |seed, text| xxh3_64_with_seed(text.as_bytes(), seed))
+    [namespace, key, value]
+        .into_iter()
+        .fold(0, |seed, text| xxh3_64_with_seed(text.as_bytes(), seed))
 }
 
 /// Returns the hashes of all label buckets that an object belongs to.
 pub(super) fn label_hashes(object: &Object) -> impl Iterator<Item = u64> {
     let namespaces = ["", object.namespace()];
-    object.labels().iter().flat_map(move |(key, value)| namespaces.map(|namespace| label_hash(namespace, key, value)))
+    object
+        .labels()
+        .iter()
+        .flat_map(move |(key, value)| namespaces.map(|namespace| label_hash(namespace, key, value)))
 }
 
 impl BucketKey {

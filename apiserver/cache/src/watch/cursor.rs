@@ -108,7 +108,9 @@ impl EventCursor {
     pub fn share(&self, batch: &Batch, format: u64, bytes: Bytes) {
         let to = self.subscription.position;
         let from = to - batch.events.len() as u64;
-        self.subscription.bucket.share(SharedChunk { format, from, to, bytes, revision: batch.reached });
+        self.subscription
+            .bucket
+            .share(SharedChunk { format, from, to, bytes, revision: batch.reached });
     }
 
     /// Moves to the newest revision and returns it, unless events are pending or the cache has not reached `start`.
@@ -174,7 +176,10 @@ fn is_one_of_many(key: &BucketKey, bucket: &Bucket) -> bool {
 
 /// Returns the revisions of `events` if they must be read from the store.
 fn incomplete_range(events: &[Arc<Event>], inspects: Inspects) -> Option<Revisions> {
-    let range = Revisions { after: events.first()?.revision() - 1, up_to: events.last()?.revision() };
+    let range = Revisions {
+        after: events.first()?.revision() - 1,
+        up_to: events.last()?.revision(),
+    };
     events.iter().any(|event| event.is_incomplete_for(inspects)).then_some(range)
 }
 

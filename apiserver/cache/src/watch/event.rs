@@ -48,7 +48,13 @@ pub(super) enum Inspects {
 
 impl Event {
     pub(crate) fn new(revision: u64, before: Option<Arc<Object>>, after: Option<Arc<Object>>) -> Self {
-        Event { revision, before, after, owns_after: false, deleted: OnceLock::new() }
+        Event {
+            revision,
+            before,
+            after,
+            owns_after: false,
+            deleted: OnceLock::new(),
+        }
     }
 
     /// Sets whether the new version counts towards this event's memory.
@@ -58,7 +64,9 @@ impl Event {
 
     /// Whether a watcher must read this event from the store, because it may need the evicted previous version.
     pub(super) fn is_incomplete_for(&self, inspects: Inspects) -> bool {
-        let Some(before) = self.before().filter(|before| !before.has_body()) else { return false };
+        let Some(before) = self.before().filter(|before| !before.has_body()) else {
+            return false;
+        };
         match (self.after(), inspects) {
             (None, _) | (_, Inspects::Body) => true,
             // An object that is no longer selected is sent in its previous version.
@@ -101,8 +109,14 @@ impl Event {
     /// Returns every object that [`Event::for_watcher`] may inspect or return. With `filtered`, a modified object can
     /// stop matching.
     pub(crate) fn objects(&self, filtered: bool) -> impl Iterator<Item = &Arc<Object>> {
-        let leaving = self.before.as_ref().filter(|before| before.has_body() && (filtered || self.after.is_none()));
-        self.after.iter().chain(leaving.filter(|_| filtered)).chain(leaving.map(|before| self.last_state(before)))
+        let leaving = self
+            .before
+            .as_ref()
+            .filter(|before| before.has_body() && (filtered || self.after.is_none()));
+        self.after
+            .iter()
+            .chain(leaving.filter(|_| filtered))
+            .chain(leaving.map(|before| self.last_state(before)))
     }
 
     /// Returns the object for a DELETED event: its last state, with this event's revision.
@@ -120,7 +134,10 @@ impl Event {
         // A deletion makes a second copy of the object under the new revision.
         let copies = if self.after.is_none() { 2 } else { 1 };
         let before = self.before().map_or(0, |object| object.memory_bytes() * copies);
-        let after = self.after().filter(|_| self.owns_after).map_or(0, |object| object.memory_bytes());
+        let after = self
+            .after()
+            .filter(|_| self.owns_after)
+            .map_or(0, |object| object.memory_bytes());
         size_of::<Self>() + before + after
     }
 }

@@ -58,7 +58,10 @@ pub(crate) struct Subscription {
 impl Hub {
     pub fn new(fields: &[Field], charge: Charge) -> Self {
         let node_field = node_field(fields);
-        let state = HubState { recent: RecentEvents::new(node_field, 0), buckets: Buckets::default() };
+        let state = HubState {
+            recent: RecentEvents::new(node_field, 0),
+            buckets: Buckets::default(),
+        };
         Hub { node_field, state: Mutex::new(state), charge }
     }
 
@@ -164,7 +167,11 @@ impl Hub {
             count += buckets.by_namespace.get(namespace).map_or(0, |bucket| bucket.watchers());
         }
         if !name.is_empty() && !buckets.by_object.is_empty() {
-            let key = if namespace.is_empty() { name.into() } else { [namespace, "/", name].concat() };
+            let key = if namespace.is_empty() {
+                name.into()
+            } else {
+                [namespace, "/", name].concat()
+            };
             count += buckets.by_object.get(key.as_str()).map_or(0, |bucket| bucket.watchers());
         }
         count
@@ -217,7 +224,12 @@ impl Buckets {
             self.by_object.get(object.key()).into_iter().for_each(&mut visit);
         }
         if event.has_unknown_past() {
-            return self.by_field.iter().flat_map(HashMap::values).chain(self.by_label.values()).for_each(visit);
+            return self
+                .by_field
+                .iter()
+                .flat_map(HashMap::values)
+                .chain(self.by_label.values())
+                .for_each(visit);
         }
         if !self.by_label.is_empty() {
             self.with_labels_of(event).for_each(&mut visit);
@@ -225,14 +237,22 @@ impl Buckets {
         for (index, buckets) in self.by_field.iter().enumerate().filter(|(_, buckets)| !buckets.is_empty()) {
             let value = object.field(index);
             buckets.get(value).into_iter().for_each(&mut visit);
-            let earlier = event.before().map(|before| before.field(index)).filter(|earlier| *earlier != value);
-            earlier.and_then(|earlier| buckets.get(earlier)).into_iter().for_each(&mut visit);
+            let earlier = event
+                .before()
+                .map(|before| before.field(index))
+                .filter(|earlier| *earlier != value);
+            earlier
+                .and_then(|earlier| buckets.get(earlier))
+                .into_iter()
+                .for_each(&mut visit);
         }
     }
 
     /// Returns the label buckets of both versions, each once.
     fn with_labels_of(&self, event: &Event) -> impl Iterator<Item = &Arc<Bucket>> {
-        let relabeled = event.before().filter(|before| Some(before.labels()) != event.after().map(|new| new.labels()));
+        let relabeled = event
+            .before()
+            .filter(|before| Some(before.labels()) != event.after().map(|new| new.labels()));
         let versions = event.after().into_iter().chain(relabeled);
 
         let mut hashes: SmallVec<[u64; 32]> = versions.flat_map(|object| label_hashes(object)).collect();

@@ -86,7 +86,10 @@ impl EventIndex {
     /// Adds `older`, which ends at `up_to`, as far as there is room, unless this index no longer begins there.
     pub fn prepend(&mut self, older: EventIndex, up_to: u64) {
         if self.horizon == up_to {
-            std::mem::replace(self, older).entries.into_iter().for_each(|entry| self.push_entry(entry));
+            std::mem::replace(self, older)
+                .entries
+                .into_iter()
+                .for_each(|entry| self.push_entry(entry));
         }
     }
 
@@ -95,12 +98,24 @@ impl EventIndex {
     pub fn next_run(&self, bucket: &BucketKey, range: Revisions) -> Revisions {
         let wanted = indexed_text(bucket, self.node_field).map(|(column, text)| (column, hash(text)));
         let first = self.entries.partition_point(|entry| entry.revision <= range.after);
-        let end = self.entries.get(first + EXAMINED_MAX).map_or(range, |entry| range.until(entry.revision)).up_to;
-        let mut matching =
-            (self.entries.range(first..).take_while(|entry| entry.revision <= end).enumerate()).filter(|(_, entry)| {
-                wanted.zip(entry.hashes).is_none_or(|((column, hash), hashes)| hashes[column] == hash)
-            });
-        let Some((mut last, entry)) = matching.next() else { return Revisions { after: end, up_to: end } };
+        let end = self
+            .entries
+            .get(first + EXAMINED_MAX)
+            .map_or(range, |entry| range.until(entry.revision))
+            .up_to;
+        let mut matching = (self
+            .entries
+            .range(first..)
+            .take_while(|entry| entry.revision <= end)
+            .enumerate())
+        .filter(|(_, entry)| {
+            wanted
+                .zip(entry.hashes)
+                .is_none_or(|((column, hash), hashes)| hashes[column] == hash)
+        });
+        let Some((mut last, entry)) = matching.next() else {
+            return Revisions { after: end, up_to: end };
+        };
         let mut run = Revisions { after: entry.revision - 1, up_to: entry.revision };
         for (position, entry) in matching {
             if position - last > GAP_ENTRIES_MAX + 1 || entry.revision - run.up_to > GAP_REVISIONS_MAX {
@@ -201,7 +216,9 @@ mod tests {
             older
         };
         let mut index = EventIndex::new(Some(0), 20);
-        (21..).take(ENTRIES_MAX - 7).for_each(|revision| index.push_unreadable(revision));
+        (21..)
+            .take(ENTRIES_MAX - 7)
+            .for_each(|revision| index.push_unreadable(revision));
         index.prepend(older(), 19);
         assert_eq!((index.horizon(), index.is_full()), (20, false));
         // Only one of the two entries of revision 12 fits.

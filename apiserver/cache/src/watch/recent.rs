@@ -34,7 +34,12 @@ impl RecentEvents {
     /// Begins after `revision`.
     pub fn new(node_field: Option<usize>, revision: u64) -> Self {
         let index = EventIndex::new(node_field, revision);
-        RecentEvents { ring: VecDeque::new(), ring_bytes: 0, horizon: revision, index }
+        RecentEvents {
+            ring: VecDeque::new(),
+            ring_bytes: 0,
+            horizon: revision,
+            index,
+        }
     }
 
     pub fn horizon(&self) -> u64 {
@@ -117,7 +122,11 @@ impl RecentEvents {
     pub fn missed(&self, bucket: &BucketKey, range: Revisions) -> Missed {
         if range.after < self.index.horizon() {
             let range = range.until(self.index.horizon());
-            return if self.index.is_full() { Missed::InStore(range) } else { Missed::Unindexed(range) };
+            return if self.index.is_full() {
+                Missed::InStore(range)
+            } else {
+                Missed::Unindexed(range)
+            };
         }
         let run = self.index.next_run(bucket, range);
         if run.after < run.up_to.min(self.horizon) {
@@ -132,6 +141,8 @@ impl RecentEvents {
     /// Returns those events of `range` that are in the ring.
     pub fn in_ring(&self, range: Revisions) -> impl Iterator<Item = &Arc<Event>> {
         let first = self.ring.partition_point(|event| event.revision() <= range.after);
-        self.ring.range(first..).take_while(move |event| event.revision() <= range.up_to)
+        self.ring
+            .range(first..)
+            .take_while(move |event| event.revision() <= range.up_to)
     }
 }

@@ -18,17 +18,26 @@ pub struct Scope {
 impl Scope {
     /// Selects the objects of `namespace`, or all if it is empty.
     pub fn of_namespace(namespace: &str) -> Self {
-        Scope { namespace: (!namespace.is_empty()).then(|| namespace.to_owned()), ..Scope::default() }
+        Scope {
+            namespace: (!namespace.is_empty()).then(|| namespace.to_owned()),
+            ..Scope::default()
+        }
     }
 
     /// Returns the object's key, if the scope has only one.
     pub fn key(&self, namespaced: bool) -> Option<String> {
         let name = self.name.as_deref()?;
-        Some(if namespaced { [self.namespace.as_deref()?, "/", name].concat() } else { name.to_owned() })
+        Some(if namespaced {
+            [self.namespace.as_deref()?, "/", name].concat()
+        } else {
+            name.to_owned()
+        })
     }
 
     pub fn matches(&self, object: &Object) -> bool {
-        self.namespace.as_deref().is_none_or(|namespace| namespace == object.namespace())
+        self.namespace
+            .as_deref()
+            .is_none_or(|namespace| namespace == object.namespace())
             && self.name.as_deref().is_none_or(|name| name == object.name())
             && self.field.as_ref().is_none_or(|(index, value)| value == object.field(*index))
     }
@@ -60,7 +69,11 @@ impl Selection {
             (namespace, Some(_), None) => namespace.is_some() == namespaced,
             _ => false,
         };
-        Selection { shareable: is_whole_bucket && filter.is_none(), scope, filter }
+        Selection {
+            shareable: is_whole_bucket && filter.is_none(),
+            scope,
+            filter,
+        }
     }
 
     pub fn selects(&self, object: &Object) -> bool {
@@ -69,7 +82,11 @@ impl Selection {
 
     /// Like [`Selection::selects`], as far as that can be told without the object's body.
     pub fn may_select(&self, object: &Object) -> bool {
-        if self.inspects() == Inspects::Body { self.scope.matches(object) } else { self.selects(object) }
+        if self.inspects() == Inspects::Body {
+            self.scope.matches(object)
+        } else {
+            self.selects(object)
+        }
     }
 
     pub(super) fn inspects(&self) -> Inspects {
@@ -92,7 +109,10 @@ impl Selection {
         let namespace = self.scope.namespace.as_deref();
         if let Some((key, value)) = self.filter.as_ref().and_then(|filter| filter.required_label.as_deref()) {
             let namespace = namespace.unwrap_or_default();
-            return BucketKey::Label { hash: label_hash(namespace, key, value), namespace: namespace.into() };
+            return BucketKey::Label {
+                hash: label_hash(namespace, key, value),
+                namespace: namespace.into(),
+            };
         }
         namespace.map_or(BucketKey::All, |namespace| BucketKey::Namespace(namespace.into()))
     }

@@ -229,7 +229,12 @@ impl Watcher {
         }
         let mut initial = self.initial.clone();
         let mut objects: Vec<_> = std::iter::from_fn(|| initial.as_mut()?.next_object().cloned()).collect();
-        objects.extend(self.backlog.iter().flat_map(|event| event.objects(self.selection.filter.is_some())).cloned());
+        objects.extend(
+            self.backlog
+                .iter()
+                .flat_map(|event| event.objects(self.selection.filter.is_some()))
+                .cloned(),
+        );
         Poll::Ready(Ok(objects))
     }
 
@@ -240,7 +245,11 @@ impl Watcher {
 
     /// Returns the revision for a bookmark: all events up to it have been delivered. `None` while events are pending.
     pub fn synced_revision(&mut self) -> Option<u64> {
-        if self.initial.is_none() && self.backlog.is_empty() { self.cursor.sync(self.after) } else { None }
+        if self.initial.is_none() && self.backlog.is_empty() {
+            self.cursor.sync(self.after)
+        } else {
+            None
+        }
     }
 
     fn initial_chunk(&mut self, format: &dyn Format, limits: ChunkLimits) -> Chunk {
@@ -251,7 +260,11 @@ impl Watcher {
             // One more than there are objects, so that the chunk finds the end.
             remaining = remaining.min(cursor.remaining() + 1);
             // Without a filter, passing over an object costs next to nothing.
-            let mut examinable = if self.selection.filter.is_some() { EXAMINED_MAX } else { usize::MAX };
+            let mut examinable = if self.selection.filter.is_some() {
+                EXAMINED_MAX
+            } else {
+                usize::MAX
+            };
             while remaining > 0 && out.len() < limits.bytes && examinable > 0 {
                 examinable -= 1;
                 let Some(object) = cursor.next_object() else {

@@ -110,7 +110,9 @@ impl MemoryBackend {
     /// Gives all changes of a transaction one revision, as a store below feature level 3 does.
     pub fn share_revisions(&self) {
         self.data.lock().shares_revisions = true;
-        self.caches.set_feature_level(REVISION_PER_CHANGE_LEVEL - 1).expect(STORE_IS_ALIVE);
+        self.caches
+            .set_feature_level(REVISION_PER_CHANGE_LEVEL - 1)
+            .expect(STORE_IS_ALIVE);
     }
 
     /// Makes each transaction take this long. It is applied halfway.
@@ -290,7 +292,9 @@ impl MemoryBackend {
     /// Returns the current keys under `prefix`.
     pub fn keys(&self, prefix: &str) -> Vec<String> {
         let data = self.data.lock();
-        data.under(prefix).map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
+        data.under(prefix)
+            .map(|kv| String::from_utf8_lossy(&kv.key).into_owned())
+            .collect()
     }
 }
 
@@ -383,7 +387,11 @@ impl MemoryData {
     }
 
     fn check_available(&self) -> Result<(), StoreError> {
-        if self.is_unavailable { Err(StoreError::Unavailable("injected fault".to_owned())) } else { Ok(()) }
+        if self.is_unavailable {
+            Err(StoreError::Unavailable("injected fault".to_owned()))
+        } else {
+            Ok(())
+        }
     }
 
     fn check_not_compacted(&self, revision: u64) -> Result<(), SnapshotError> {

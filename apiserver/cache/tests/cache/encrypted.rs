@@ -43,7 +43,9 @@ impl ValueTransformer for CaesarCipher {
         _key: &[u8],
         stored: &Bytes,
     ) -> Result<(Option<Vec<u8>>, KeyTag), TransformerError> {
-        let Some([key, ciphertext @ ..]) = stored.strip_prefix(b"k8s:enc:rotor:") else { return Ok((None, 0)) };
+        let Some([key, ciphertext @ ..]) = stored.strip_prefix(b"k8s:enc:rotor:") else {
+            return Ok((None, 0));
+        };
         if *key != self.key.load(Ordering::SeqCst) {
             return Err("no matching key was found".into());
         }
@@ -69,7 +71,11 @@ fn fixture(key: u8) -> Fixture {
     let store = Store::memory();
     let cipher = Arc::new(CaesarCipher { key: AtomicU8::new(key) });
     store.set_transformer(cipher.clone());
-    let secrets = store.register(ResourceSpec { prefix: SECRETS.to_owned(), namespaced: true, fields: Vec::new() });
+    let secrets = store.register(ResourceSpec {
+        prefix: SECRETS.to_owned(),
+        namespaced: true,
+        fields: Vec::new(),
+    });
     store.start();
     Fixture { store, secrets, cipher }
 }
@@ -119,14 +125,21 @@ async fn encrypted_values_are_read_transparently() {
     // An old revision is read from the store and decrypted.
     let key = f.secrets.key("default", "a");
     f.commit(Txn::update(key.clone(), first, packed("a"))).await;
-    f.commit(Txn::remove(key, f.secrets.get("default", "a").unwrap().revision())).await;
+    f.commit(Txn::remove(key, f.secrets.get("default", "a").unwrap().revision()))
+        .await;
     let past = f.secrets.snapshot_at(first, deadline()).await.unwrap();
     assert_eq!(past.get("default/a").unwrap().revision(), first);
 
     // A conflict returns the current object, decrypted.
     f.create("b").await;
-    let lost = f.store.commit(Txn::update(f.secrets.key("default", "b"), 1, packed("b")), deadline()).await.unwrap();
-    let CommitOutcome::Conflict { current: Some(current), .. } = lost else { panic!("{lost:?}") };
+    let lost = f
+        .store
+        .commit(Txn::update(f.secrets.key("default", "b"), 1, packed("b")), deadline())
+        .await
+        .unwrap();
+    let CommitOutcome::Conflict { current: Some(current), .. } = lost else {
+        panic!("{lost:?}")
+    };
     assert_eq!(current.stored(), packed("b"));
 }
 
@@ -177,7 +190,11 @@ fn reload(f: &Fixture) -> Resource {
 async fn undecryptable_change_ends_watches_without_a_deletion_event() {
     let f = fixture(7);
     let first = f.create("a").await;
-    let mut watcher = f.secrets.watch(WatchStart::State, Scope::default(), None, deadline()).await.unwrap();
+    let mut watcher = f
+        .secrets
+        .watch(WatchStart::State, Scope::default(), None, deadline())
+        .await
+        .unwrap();
     let limits = Default::default();
     let lines = kuorum_cache::watch::JsonLines;
     let next = std::future::poll_fn(|cx| watcher.poll_chunk(cx, &lines, limits)).await.unwrap();
@@ -187,13 +204,22 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
     f.cipher.key.store(0, Ordering::SeqCst);
     let foreign = Bytes::from_static(b"k8s:enc:rotor:\x09xyz");
     let key = f.secrets.key("default", "a");
-    let second = f.commit(Txn::new().expect(key.clone(), Expect::ModRevision(first)).put(key.clone(), foreign)).await;
+    let second = f
+        .commit(
+            Txn::new()
+                .expect(key.clone(), Expect::ModRevision(first))
+                .put(key.clone(), foreign),
+        )
+        .await;
     assert!(std::future::poll_fn(|cx| watcher.poll_chunk(cx, &lines, limits)).await.is_err());
     assert!(unreadable(f.secrets.check_readable("default", "a")).contains("no matching key"));
     assert!(f.secrets.get("default", "a").is_none());
     let past = f.secrets.snapshot_at(second, deadline()).await;
     assert!(past.is_ok(), "the current revision is served from memory");
-    let after = f.secrets.watch(WatchStart::After(first - 1), Scope::default(), None, deadline()).await;
+    let after = f
+        .secrets
+        .watch(WatchStart::After(first - 1), Scope::default(), None, deadline())
+        .await;
     let after = after.unwrap().chunk(&lines, limits).await;
     assert!(matches!(after, Err(WatchError::Store(StoreError::Unreadable { .. }))));
 
@@ -208,7 +234,10 @@ async fn undecryptable_change_ends_watches_without_a_deletion_event() {
 #[tokio::test]
 async fn nothing_is_written_when_encryption_fails() {
     let f = fixture(u8::MAX);
-    let rejected = f.store.commit(Txn::create(f.secrets.key("default", "a"), packed("a")), deadline()).await;
+    let rejected = f
+        .store
+        .commit(Txn::create(f.secrets.key("default", "a"), packed("a")), deadline())
+        .await;
     assert!(matches!(rejected, Err(StoreError::EncryptionFailed(_))), "{rejected:?}");
     assert!(f.store.memory_backend().unwrap().keys(SECRETS).is_empty());
 }
@@ -221,7 +250,9 @@ async fn an_unreadable_value_among_evicted_bodies_fails_alone_until_its_key_retu
         f.create(name).await;
     }
     f.store.unregister(SECRETS);
-    let secrets = f.store.register_with(f.secrets.spec().clone(), CachePolicy::Never(Evictable::Bodies));
+    let secrets = f
+        .store
+        .register_with(f.secrets.spec().clone(), CachePolicy::Never(Evictable::Bodies));
 
     assert_eq!(unreadable(secrets.check_readable("default", "a")), DECRYPT_ERROR);
     assert_eq!(secrets.read_all("", |_| true, deadline()).await.unwrap().len(), 3);

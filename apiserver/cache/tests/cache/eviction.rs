@@ -28,7 +28,11 @@ impl Fixture {
         store.set_heap_meter(move || metered.load(Ordering::Relaxed));
         store.set_memory(MemoryShares::of(MEMORY_BYTES));
 
-        let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: false, fields: Vec::new() };
+        let spec = ResourceSpec {
+            prefix: "/registry/g/things/".into(),
+            namespaced: false,
+            fields: Vec::new(),
+        };
         let fixture = Fixture { things: store.register_with(spec, policy), store, heap };
         for number in 0..100 {
             fixture.put(&format!("{number:02}"), 1000).await.unwrap();
@@ -43,11 +47,17 @@ impl Fixture {
     }
 
     async fn delete(&self, name: &str) {
-        self.store.commit(Txn::new().delete(self.things.key("", name)), deadline()).await.unwrap();
+        self.store
+            .commit(Txn::new().delete(self.things.key("", name)), deadline())
+            .await
+            .unwrap();
     }
 
     async fn watch(&self, filter: Option<Filter>) -> Watcher {
-        self.things.watch(WatchStart::After(self.store.revision()), Scope::default(), filter, deadline()).await.unwrap()
+        self.things
+            .watch(WatchStart::After(self.store.revision()), Scope::default(), filter, deadline())
+            .await
+            .unwrap()
     }
 
     async fn set_heap(&self, percent: usize) {
@@ -114,7 +124,9 @@ async fn a_watcher_of_a_label_sees_no_other_objects() {
         true
     });
     let required_label = Some(Box::new(("n".to_owned(), "07".to_owned())));
-    let mut watcher = fixture.watch(Some(Filter { accepts, reads_bodies: false, required_label })).await;
+    let mut watcher = fixture
+        .watch(Some(Filter { accepts, reads_bodies: false, required_label }))
+        .await;
 
     for name in ["06", "07", "08"] {
         fixture.put(name, 0).await.unwrap();

@@ -27,7 +27,11 @@ pub fn front_end(cluster: &Cluster) -> (Store, Resource) {
     let members = (0..3).map(Cluster::url).collect();
     let connect = cluster.clone();
     let store = Store::connect(Config::new(members, move |url| connect.clone().connect(url)));
-    let spec = ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() };
+    let spec = ResourceSpec {
+        prefix: "/registry/core/things/".into(),
+        namespaced: false,
+        fields: Vec::new(),
+    };
     let resource = store.register(spec);
     store.start();
     (store, resource)
@@ -103,7 +107,10 @@ async fn nothing_is_lost_or_doubled_under_broken_connections() {
             while !done.load(Ordering::SeqCst) {
                 let name = format!("w{writer}-{}", committed.len());
                 // Applied a second time, a create would be a conflict.
-                match store.commit(Txn::create(resource.key("", &name), packed(&name)), deadline()).await {
+                match store
+                    .commit(Txn::create(resource.key("", &name), packed(&name)), deadline())
+                    .await
+                {
                     Ok(CommitOutcome::Committed(revision)) => drop(committed.insert(name.clone(), revision)),
                     other => panic!("{name}: {other:?}"),
                 }
@@ -225,7 +232,10 @@ async fn register_under_load(store: &Store) {
     store.fence(deadline()).await.unwrap();
     let all: Vec<_> = resource.snapshot().iter().map(|object| object.name().to_owned()).collect();
     assert_eq!(all, (0..200).map(|i| format!("w{i:04}")).collect::<Vec<_>>());
-    let names: Vec<_> = all.iter().map(|name| resource.get("", name).map(|object| object.revision())).collect();
+    let names: Vec<_> = all
+        .iter()
+        .map(|name| resource.get("", name).map(|object| object.revision()))
+        .collect();
     assert!(names.is_sorted() && names.iter().all(Option::is_some));
 
     // Registering again returns the same resource. Unregistering ends its watches and allows a new registration.
@@ -258,7 +268,9 @@ async fn a_lost_quorum_is_noticed_without_any_request() {
     wait::until_true("the loss of the quorum", async || !store.available()).await;
     // Requests now fail without waiting for their deadline.
     assert!(matches!(store.fence(deadline()).await, Err(StoreError::Unavailable(_))));
-    let rejected = store.commit(Txn::create("/registry/core/things/a", packed("a")), deadline()).await;
+    let rejected = store
+        .commit(Txn::create("/registry/core/things/a", packed("a")), deadline())
+        .await;
     assert!(matches!(rejected, Err(StoreError::Unavailable(_))), "{rejected:?}");
     cluster.set_down(&[]);
     wait::until_true("a fence", async || store.fence(deadline()).await.is_ok()).await;
@@ -286,7 +298,10 @@ async fn store_is_unavailable_while_only_writes_work() {
     store.wait_ready().await;
     (0..3).for_each(|member| cluster.break_reads(member, ReadFault::Hang));
     wait::until_true("the store to be unavailable", async || {
-        store.commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline()).await.unwrap();
+        store
+            .commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline())
+            .await
+            .unwrap();
         !store.available()
     })
     .await;
@@ -295,8 +310,11 @@ async fn store_is_unavailable_while_only_writes_work() {
 #[tokio::test(start_paused = true)]
 async fn past_snapshot_is_not_reused_before_a_deletion() {
     let store = Store::memory();
-    let resource =
-        store.register(ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() });
+    let resource = store.register(ResourceSpec {
+        prefix: "/registry/core/things/".into(),
+        namespaced: false,
+        fields: Vec::new(),
+    });
     store.start();
     let key = "/registry/core/things/a";
     let mut revisions = Vec::new();
@@ -314,7 +332,10 @@ async fn a_session_that_began_at_a_follower_moves_to_the_leader() {
     cluster.set_leader(2);
     let (store, _) = front_end(&cluster);
     wait::until_true("a session with the leader", async || {
-        store.commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline()).await.unwrap();
+        store
+            .commit(Txn::new().put("/registry/core/things/a".to_owned(), packed("a")), deadline())
+            .await
+            .unwrap();
         cluster.session_member() == 2
     })
     .await;

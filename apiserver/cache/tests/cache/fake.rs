@@ -108,8 +108,9 @@ impl Cluster {
         let (near, near_end) = tokio::io::duplex(1 << 16);
         let (far_end, far) = tokio::io::duplex(1 << 16);
         let service = Member { id: member, cluster: self.clone() };
-        let router =
-            Server::builder().add_service(StoreServer::new(service.clone())).add_service(StatusService(service));
+        let router = Server::builder()
+            .add_service(StoreServer::new(service.clone()))
+            .add_service(StatusService(service));
         let incoming = stream::once(async { Ok::<_, std::io::Error>(far) }).chain(stream::pending());
         {
             let mut data = self.data.lock().unwrap();
@@ -194,12 +195,22 @@ impl Cluster {
     }
 
     pub fn range_count(&self, start: &str) -> usize {
-        self.data.lock().unwrap().range_starts.iter().filter(|read| read[..] == *start.as_bytes()).count()
+        self.data
+            .lock()
+            .unwrap()
+            .range_starts
+            .iter()
+            .filter(|read| read[..] == *start.as_bytes())
+            .count()
     }
 
     /// Writes a key as another client would.
     pub fn put(&self, key: &str, value: Bytes) -> u64 {
-        let put = v1::op::Put { key: Bytes::copy_from_slice(key.as_bytes()), value, ttl_seconds: 0 };
+        let put = v1::op::Put {
+            key: Bytes::copy_from_slice(key.as_bytes()),
+            value,
+            ttl_seconds: 0,
+        };
         let op = v1::Op { op: Some(v1::op::Op::Put(put)) };
         let mut data = self.data.lock().unwrap();
         data.apply(v1::Txn { seq: 0, compares: Vec::new(), ops: vec![op] });
@@ -286,7 +297,11 @@ pub struct Member {
 impl Member {
     fn leader(&self) -> v1::Leader {
         let leader = self.cluster.data.lock().unwrap().leader;
-        v1::Leader { member_id: leader as u64 + 1, client_urls: vec![Cluster::url(leader)], term: 0 }
+        v1::Leader {
+            member_id: leader as u64 + 1,
+            client_urls: vec![Cluster::url(leader)],
+            term: 0,
+        }
     }
 }
 
@@ -331,8 +346,12 @@ impl Store for Member {
                 send(ResponseKind::Compacted(v1::session_response::Compacted { compact_revision })).await;
                 return;
             }
-            let opened =
-                v1::session_response::Opened { member_id, revision: now, compact_revision, request_bytes_max: 0 };
+            let opened = v1::session_response::Opened {
+                member_id,
+                revision: now,
+                compact_revision,
+                request_bytes_max: 0,
+            };
             send(ResponseKind::Opened(opened)).await;
             send(ResponseKind::Leader(leader)).await;
             send(ResponseKind::Members(v1::session_response::Members { members: vec![Default::default(); 3] })).await;
@@ -451,7 +470,11 @@ impl Store for Member {
         if revision == data.revision {
             snapshot.clone_from(&data.current);
         }
-        for event in data.log.iter().filter(|event| event.revision <= revision && revision < data.revision) {
+        for event in data
+            .log
+            .iter()
+            .filter(|event| event.revision <= revision && revision < data.revision)
+        {
             let kv = v1::KeyValue {
                 key: event.key.clone(),
                 value: event.value.clone(),
@@ -461,7 +484,11 @@ impl Store for Member {
             };
             snapshot.insert(event.key.clone(), kv);
         }
-        let end = if request.end.is_empty() { [&request.start, &b"\0"[..]].concat().into() } else { request.end };
+        let end = if request.end.is_empty() {
+            [&request.start, &b"\0"[..]].concat().into()
+        } else {
+            request.end
+        };
         let kvs: Vec<_> = snapshot.range(request.start..end).map(|(_, kv)| kv.clone()).collect();
         let chunks: Vec<_> = if kvs.is_empty() {
             vec![Ok(v1::RangeResponse { revision, history, ..Default::default() })]

@@ -27,11 +27,18 @@ async fn start() -> (Cluster, Store, Resource, Watcher) {
     let revision = cluster.put(LOST, object());
     let connect = cluster.clone();
     let store = Store::connect(Config::new(vec![Cluster::url(0)], move |url| connect.clone().connect(url)));
-    let spec = ResourceSpec { prefix: "/registry/core/things/".into(), namespaced: false, fields: Vec::new() };
+    let spec = ResourceSpec {
+        prefix: "/registry/core/things/".into(),
+        namespaced: false,
+        fields: Vec::new(),
+    };
     let resource = store.register(spec);
     store.start();
     store.wait_ready().await;
-    let watcher = resource.watch(WatchStart::After(revision), Scope::default(), None, deadline()).await.unwrap();
+    let watcher = resource
+        .watch(WatchStart::After(revision), Scope::default(), None, deadline())
+        .await
+        .unwrap();
     (cluster, store, resource, watcher)
 }
 
@@ -56,7 +63,10 @@ async fn nothing_of_the_old_history_outlives_a_restore() {
     assert!(outcome.is_err(), "{outcome:?}");
 
     assert_expires(watcher).await;
-    store.commit(Txn::create("/registry/core/things/new", object()), deadline()).await.unwrap();
+    store
+        .commit(Txn::create("/registry/core/things/new", object()), deadline())
+        .await
+        .unwrap();
     assert_eq!(store.fence(deadline()).await, Ok(1001));
     let snapshot = resource.snapshot();
     assert_eq!(snapshot.iter().map(|object| object.key()).collect::<Vec<_>>(), ["kept", "new"]);

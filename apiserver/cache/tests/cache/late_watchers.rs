@@ -32,7 +32,8 @@ impl Fixture {
     /// The first call loads the Pods, as a new front-end does, which knows none of their earlier events.
     fn pods(&self) -> Resource {
         let node = Field::new("spec.nodeName", |pod| pod["node"].as_str().unwrap().to_owned());
-        self.0.register(ResourceSpec { prefix: PODS.into(), namespaced: false, fields: vec![node] })
+        self.0
+            .register(ResourceSpec { prefix: PODS.into(), namespaced: false, fields: vec![node] })
     }
 
     /// Writes Pods in one transaction. Each has the name of its node.
@@ -52,8 +53,14 @@ impl Fixture {
     }
 
     async fn watch(&self, after: u64, node: Option<u64>) -> Watcher {
-        let scope = Scope { field: node.map(|node| (0, node.to_string())), ..Scope::default() };
-        self.pods().watch(WatchStart::After(after), scope, None, deadline()).await.unwrap()
+        let scope = Scope {
+            field: node.map(|node| (0, node.to_string())),
+            ..Scope::default()
+        };
+        self.pods()
+            .watch(WatchStart::After(after), scope, None, deadline())
+            .await
+            .unwrap()
     }
 }
 
@@ -71,7 +78,9 @@ impl Format for Revision {
 }
 
 async fn next(watcher: &mut Watcher) -> Result<u64, WatchError> {
-    let chunk = watcher.chunk(&Revision, ChunkLimits { events: 1, ..ChunkLimits::default() }).await?;
+    let chunk = watcher
+        .chunk(&Revision, ChunkLimits { events: 1, ..ChunkLimits::default() })
+        .await?;
     Ok(u64::from_le_bytes(chunk.bytes[..].try_into().unwrap()))
 }
 
@@ -90,7 +99,14 @@ async fn kubelets_share_one_pass_and_then_read_only_their_own_events() {
     cache.churn(300, 100, LARGE).await;
     let mut watchers = join_all((0..500).map(|node| cache.watch(0, Some(node)))).await;
     for (node, seen) in (0..).zip(join_all(watchers.iter_mut().map(drain)).await) {
-        assert_eq!(seen, if node < 100 { vec![node + 1, node + 101, node + 201] } else { Vec::new() });
+        assert_eq!(
+            seen,
+            if node < 100 {
+                vec![node + 1, node + 101, node + 201]
+            } else {
+                Vec::new()
+            }
+        );
     }
     assert!(watchers.iter_mut().all(|watcher| watcher.synced_revision() == Some(300)));
     let reads = cache.backend().take_past_reads();
@@ -128,7 +144,9 @@ async fn stalled_watchers_hold_few_large_batches_and_no_turn() {
     let mut stalled = join_all((1..=100).map(|after| cache.watch(after, None))).await;
     for watcher in &mut stalled {
         assert!(
-            watcher.poll_chunk(&mut Context::from_waker(Waker::noop()), &Revision, ChunkLimits::default()).is_pending()
+            watcher
+                .poll_chunk(&mut Context::from_waker(Waker::noop()), &Revision, ChunkLimits::default())
+                .is_pending()
         );
     }
     assert_eq!(drain(&mut cache.watch(0, None).await).await.len(), 200);

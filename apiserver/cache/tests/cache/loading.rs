@@ -96,7 +96,11 @@ fn put_secrets(cluster: &Cluster, numbers: Range<usize>) {
 async fn small_front_end(cluster: &Cluster, policy: CachePolicy) -> (Store, Resource) {
     let store = connect(cluster);
     store.set_memory(MemoryShares::of(1 << 20));
-    let spec = ResourceSpec { prefix: SECRETS.into(), namespaced: false, fields: Vec::new() };
+    let spec = ResourceSpec {
+        prefix: SECRETS.into(),
+        namespaced: false,
+        fields: Vec::new(),
+    };
     let secrets = store.register_with(spec, policy);
 
     store.start();
@@ -135,7 +139,14 @@ async fn a_reload_needs_no_memory_for_unchanged_objects() {
 
         reload_with(&cluster, &store, 0..5).await;
         let after = secrets.snapshot();
-        assert_eq!(before.iter().zip(after.iter()).filter(|(old, new)| Arc::ptr_eq(old, new)).count(), 65);
+        assert_eq!(
+            before
+                .iter()
+                .zip(after.iter())
+                .filter(|(old, new)| Arc::ptr_eq(old, new))
+                .count(),
+            65
+        );
     }
 }
 

@@ -22,8 +22,11 @@ impl Observer for CountingObserver {
 #[tokio::test]
 async fn observers_run_before_and_event_handlers_after_publication() {
     let store = Store::memory();
-    let resource =
-        store.register(ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: false, fields: vec![] });
+    let resource = store.register(ResourceSpec {
+        prefix: "/registry/g/things/".into(),
+        namespaced: false,
+        fields: vec![],
+    });
     store.start();
     let new_observer = || Arc::new(CountingObserver(resource.clone(), Mutex::default()));
     let before = new_observer();
@@ -51,7 +54,11 @@ impl Observer for RecordingObserver {
 
 #[tokio::test]
 async fn resources_are_observed_whenever_they_are_registered() {
-    let spec = |name: &str| ResourceSpec { prefix: format!("/registry/g/{name}/"), namespaced: false, fields: vec![] };
+    let spec = |name: &str| ResourceSpec {
+        prefix: format!("/registry/g/{name}/"),
+        namespaced: false,
+        fields: vec![],
+    };
     let store = Store::memory();
     store.register(spec("early"));
     let seen = Arc::new(RecordingObserver::default());

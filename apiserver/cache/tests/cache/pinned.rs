@@ -24,7 +24,11 @@ impl Fixture {
     fn with_budget(bytes: usize) -> Self {
         let store = Store::memory();
         store.memory_backend().unwrap().set_pinned_budget(bytes);
-        let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: false, fields: Vec::new() };
+        let spec = ResourceSpec {
+            prefix: "/registry/g/things/".into(),
+            namespaced: false,
+            fields: Vec::new(),
+        };
         let resource = store.register(spec);
         store.start();
         Fixture { store, resource }
@@ -145,7 +149,13 @@ async fn initial_events_are_charged_until_they_are_delivered() {
     let mut watcher = cache.watch(WatchStart::State).await;
     cache.rewrite().await;
     assert!(cache.store.pinned().bytes > 100 * KIB);
-    while watcher.chunk(&JsonLines, ChunkLimits::default()).await.unwrap().initial_end.is_none() {}
+    while watcher
+        .chunk(&JsonLines, ChunkLimits::default())
+        .await
+        .unwrap()
+        .initial_end
+        .is_none()
+    {}
     assert_eq!(cache.store.pinned().bytes, 0);
 }
 

@@ -19,7 +19,11 @@ fn object() -> Bytes {
 }
 
 fn register(store: &Store, plural: &str) -> Resource {
-    store.register(ResourceSpec { prefix: format!("/registry/core/{plural}/"), namespaced: false, fields: Vec::new() })
+    store.register(ResourceSpec {
+        prefix: format!("/registry/core/{plural}/"),
+        namespaced: false,
+        fields: Vec::new(),
+    })
 }
 
 fn start(cluster: &Cluster) -> (Store, Resource) {
@@ -43,11 +47,17 @@ async fn keys_are_mapped_in_both_directions() {
     }
     let (store, resource) = start(&cluster);
     store.wait_ready().await;
-    store.commit(Txn::create("/registry/core/things/written", object()), deadline()).await.unwrap();
+    store
+        .commit(Txn::create("/registry/core/things/written", object()), deadline())
+        .await
+        .unwrap();
     store.fence(deadline()).await.unwrap();
     assert_eq!(names(&resource), ["loaded", "written"]);
 
-    let conflict = store.commit(Txn::create("/registry/core/things/loaded", object()), deadline()).await.unwrap();
+    let conflict = store
+        .commit(Txn::create("/registry/core/things/loaded", object()), deadline())
+        .await
+        .unwrap();
     assert!(matches!(conflict, CommitOutcome::Conflict { current: Some(current), .. } if current.key() == "loaded"));
     let late = register(&store, "lates");
     late.wait_loaded(deadline()).await.unwrap();
@@ -60,7 +70,11 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     let before = cluster.put("/t/a/core/things/old", object());
     let (store, resource) = start(&cluster);
     store.wait_ready().await;
-    let watch = async |after| resource.watch(WatchStart::After(after), Scope::default(), None, deadline()).await;
+    let watch = async |after| {
+        resource
+            .watch(WatchStart::After(after), Scope::default(), None, deadline())
+            .await
+    };
     let mut watcher = watch(before).await.unwrap();
 
     cluster.put(&format!("/t/a/{INCOMPLETE_KEY}"), Bytes::new());
@@ -85,5 +99,8 @@ async fn incomplete_cluster_is_not_served_and_watches_do_not_cross_its_restore()
     timeout_at(deadline(), store.wait_ready()).await.unwrap();
     assert_eq!(names(&resource), ["new"]);
     assert!(matches!(watch(before).await, Err(WatchError::Expired { .. })));
-    store.commit(Txn::create("/registry/core/things/resumed", object()), deadline()).await.unwrap();
+    store
+        .commit(Txn::create("/registry/core/things/resumed", object()), deadline())
+        .await
+        .unwrap();
 }

@@ -140,7 +140,8 @@ impl ModelWatcher {
                     let meta = &event["object"]["metadata"];
                     let text = |v: &kuorum_schema::Value| v.as_str().unwrap().to_owned();
                     let key = format!("{}/{}", text(&meta["namespace"]), text(&meta["name"]));
-                    self.seen.push((text(&event["type"]), key, text(&meta["resourceVersion"]).parse().unwrap()));
+                    self.seen
+                        .push((text(&event["type"]), key, text(&meta["resourceVersion"]).parse().unwrap()));
                 }
                 true
             }
@@ -160,7 +161,10 @@ struct Model {
 
 impl Model {
     fn versions(&self) -> BTreeMap<String, u64> {
-        self.current.iter().map(|(key, (_, revision))| (key.clone(), *revision)).collect()
+        self.current
+            .iter()
+            .map(|(key, (_, revision))| (key.clone(), *revision))
+            .collect()
     }
 
     fn expected(
@@ -204,10 +208,19 @@ impl Fixture {
     fn with_policy(policy: CachePolicy) -> Self {
         let store = Store::memory();
         let field = Field::new("spec.nodeName", |object| object["spec"]["f"].as_str().unwrap_or("").to_owned());
-        let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: true, fields: vec![field] };
+        let spec = ResourceSpec {
+            prefix: "/registry/g/things/".into(),
+            namespaced: true,
+            fields: vec![field],
+        };
         let resource = store.register_with(spec, policy);
         store.start();
-        Fixture { store, resource, model: Model::default(), watchers: Vec::new() }
+        Fixture {
+            store,
+            resource,
+            model: Model::default(),
+            watchers: Vec::new(),
+        }
     }
 
     async fn step(&mut self, step: ModelStep) {
@@ -265,7 +278,9 @@ impl Fixture {
         assert!(matches!(outcome, CommitOutcome::Committed(at) if at == self.model.revision));
         for watcher in &mut self.watchers {
             let model = &self.model;
-            watcher.expected.extend(entries.iter().filter_map(|entry| model.expected(&watcher.selection, entry)));
+            watcher
+                .expected
+                .extend(entries.iter().filter_map(|entry| model.expected(&watcher.selection, entry)));
         }
         self.model.log.extend(entries);
     }
@@ -279,8 +294,14 @@ impl Fixture {
         };
         let expected = match start {
             None => {
-                let selected = self.model.current.iter().filter(|(key, (thing, _))| selection.matches(key, thing));
-                selected.map(|(key, (_, revision))| ("ADDED".to_owned(), key.clone(), *revision)).collect()
+                let selected = self
+                    .model
+                    .current
+                    .iter()
+                    .filter(|(key, (thing, _))| selection.matches(key, thing));
+                selected
+                    .map(|(key, (_, revision))| ("ADDED".to_owned(), key.clone(), *revision))
+                    .collect()
             }
             Some(after) => {
                 let later = self.model.log.iter().filter(|entry| entry.0 > after);
@@ -289,14 +310,22 @@ impl Fixture {
         };
         let start = start.map_or(WatchStart::State, WatchStart::After);
         let watcher = self.resource.watch(start, scope, selection.filter(), deadline()).await.unwrap();
-        self.watchers.push(ModelWatcher { selection, watcher, seen: Vec::new(), expected });
+        self.watchers
+            .push(ModelWatcher { selection, watcher, seen: Vec::new(), expected });
     }
 
     /// Returns the revision in the body of each object.
     async fn versions(&self, snapshot: &Snapshot) -> BTreeMap<String, u64> {
-        let objects = self.resource.load_bodies(snapshot, snapshot.iter().cloned().collect(), deadline()).await;
+        let objects = self
+            .resource
+            .load_bodies(snapshot, snapshot.iter().cloned().collect(), deadline())
+            .await;
         let revision = |object: &Object| object.value()["metadata"]["resourceVersion"].as_str()?.parse().ok();
-        objects.unwrap().iter().map(|object| (object.key().to_owned(), revision(object).unwrap())).collect()
+        objects
+            .unwrap()
+            .iter()
+            .map(|object| (object.key().to_owned(), revision(object).unwrap()))
+            .collect()
     }
 
     async fn finish(&mut self) {
@@ -378,11 +407,24 @@ async fn narrow_watchers_resume_from_before_the_ring() {
         fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
     }
     for field in ['x', 'z'] {
-        fixture.watch(Selection { field: Some(field), ..Selection::default() }, Some(u64::MAX)).await;
+        fixture
+            .watch(Selection { field: Some(field), ..Selection::default() }, Some(u64::MAX))
+            .await;
     }
-    let named = Selection { namespace: Some("ns0".into()), name: Some("o2".into()), ..Selection::default() };
+    let named = Selection {
+        namespace: Some("ns0".into()),
+        name: Some("o2".into()),
+        ..Selection::default()
+    };
     fixture.watch(named, Some(u64::MAX)).await;
-    assert_eq!(fixture.watchers.iter().map(|watcher| watcher.expected.len()).collect::<Vec<_>>(), [2, 3, 2]);
+    assert_eq!(
+        fixture
+            .watchers
+            .iter()
+            .map(|watcher| watcher.expected.len())
+            .collect::<Vec<_>>(),
+        [2, 3, 2]
+    );
     fixture.finish().await;
 }
 
@@ -390,13 +432,22 @@ async fn narrow_watchers_resume_from_before_the_ring() {
 async fn the_node_index_serves_only_the_current_snapshot() {
     let mut fixture = Fixture::new();
     let on = |field| Some(Thing { label: 'x', field });
-    fixture.write(vec![("ns0/o0".into(), on('x')), ("ns0/o1".into(), on('y')), ("ns1/o0".into(), on('x'))]).await;
+    fixture
+        .write(vec![("ns0/o0".into(), on('x')), ("ns0/o1".into(), on('y')), ("ns1/o0".into(), on('x'))])
+        .await;
     let scope = Scope { field: Some((0, "x".into())), ..Scope::default() };
     let old = fixture.resource.snapshot();
     assert_eq!(fixture.resource.node_cursor(&old, &scope, "").unwrap().remaining(), 2);
     fixture.write(vec![("ns0/o0".into(), on('y'))]).await;
     assert!(fixture.resource.node_cursor(&old, &scope, "").is_none());
-    assert_eq!(fixture.resource.node_cursor(&fixture.resource.snapshot(), &scope, "").unwrap().remaining(), 1);
+    assert_eq!(
+        fixture
+            .resource
+            .node_cursor(&fixture.resource.snapshot(), &scope, "")
+            .unwrap()
+            .remaining(),
+        1
+    );
 }
 
 #[tokio::test]
@@ -407,7 +458,11 @@ async fn compacted_revisions_are_rejected() {
         fixture.write(vec![("ns0/o0".into(), Some(thing.clone()))]).await;
     }
     fixture.store.memory_backend().unwrap().compact(100);
-    let watch = |after| fixture.resource.watch(WatchStart::After(after), Scope::default(), None, deadline());
+    let watch = |after| {
+        fixture
+            .resource
+            .watch(WatchStart::After(after), Scope::default(), None, deadline())
+    };
     assert!(watch(99).await.is_err());
     assert!(watch(100).await.is_ok());
     assert!(fixture.resource.snapshot_at(99, deadline()).await.is_err());
@@ -418,13 +473,18 @@ async fn compacted_revisions_are_rejected() {
 #[tokio::test]
 async fn lagging_watcher_reuses_encoded_chunks() {
     let mut fixture = Fixture::new();
-    let watch =
-        || fixture.resource.watch(WatchStart::After(fixture.store.revision()), Scope::default(), None, deadline());
+    let watch = || {
+        fixture
+            .resource
+            .watch(WatchStart::After(fixture.store.revision()), Scope::default(), None, deadline())
+    };
     let mut first = watch().await.unwrap();
     let mut second = watch().await.unwrap();
     let mut encoded = Vec::new();
     for _ in 0..3 {
-        fixture.write(vec![("ns0/o0".into(), Some(Thing { label: 'x', field: 'y' }))]).await;
+        fixture
+            .write(vec![("ns0/o0".into(), Some(Thing { label: 'x', field: 'y' }))])
+            .await;
         encoded.push(first.chunk(&JsonLines, ChunkLimits::default()).await.unwrap());
     }
     for chunk in &encoded {

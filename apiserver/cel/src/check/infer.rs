@@ -31,15 +31,28 @@ pub struct Checker<'a> {
 
 impl<'a> Checker<'a> {
     pub fn new(node_count: usize, variables: Vec<(&'a str, Ty)>, extensions: Extensions) -> Self {
-        let checked = CheckedTypes { types: vec![Ty::Error; node_count], calls: vec![Vec::new(); node_count] };
+        let checked = CheckedTypes {
+            types: vec![Ty::Error; node_count],
+            calls: vec![Vec::new(); node_count],
+        };
         let unifier = Unifier::default();
         let errors = Vec::new();
-        Checker { extensions, scope: variables, unifier, checked, errors, lenient: false }
+        Checker {
+            extensions,
+            scope: variables,
+            unifier,
+            checked,
+            errors,
+            lenient: false,
+        }
     }
 
     /// Returns a checker for a stored expression, which was already checked with all its declarations.
     pub fn lenient(node_count: usize, variables: Vec<(&'a str, Ty)>, extensions: Extensions) -> Self {
-        Checker { lenient: true, ..Checker::new(node_count, variables, extensions) }
+        Checker {
+            lenient: true,
+            ..Checker::new(node_count, variables, extensions)
+        }
     }
 
     /// Checks the expression and returns the inferred types and all errors.
@@ -154,7 +167,11 @@ impl<'a> Checker<'a> {
 
     fn check_select(&mut self, node: &Node, select: &'a Select) -> Ty {
         let field_type = self.check_field(node.offset, &select.operand, &select.field, false);
-        if select.test { Ty::Bool } else { self.unifier.resolve(&field_type, false) }
+        if select.test {
+            Ty::Bool
+        } else {
+            self.unifier.resolve(&field_type, false)
+        }
     }
 
     fn check_field(&mut self, offset: usize, operand: &'a Node, field: &str, optional: bool) -> Ty {
@@ -200,7 +217,11 @@ impl<'a> Checker<'a> {
                 Ty::Dyn
             }
         };
-        if optional || was_optional { Ty::optional(field_type) } else { field_type }
+        if optional || was_optional {
+            Ty::optional(field_type)
+        } else {
+            field_type
+        }
     }
 
     fn check_call(&mut self, node: &Node, call: &'a Call) -> Ty {

@@ -57,7 +57,9 @@ fn validate_homogeneous(node: &Node, checked: &CheckedTypes, errors: &mut Vec<Ch
         Expr::Map(entries) => {
             errors.extend(type_mismatches(entries.iter().map(|entry| (entry.key.offset, ty(&entry.key, false)))));
             errors.extend(type_mismatches(
-                entries.iter().map(|entry| (entry.value.offset, ty(&entry.value, entry.optional))),
+                entries
+                    .iter()
+                    .map(|entry| (entry.value.offset, ty(&entry.value, entry.optional))),
             ));
         }
         _ => {}
@@ -76,7 +78,9 @@ fn type_mismatches(mut types: impl Iterator<Item = (usize, Ty)>) -> impl Iterato
 
 /// Validates a `'…'.format([…])` call.
 fn validate_format_call(node: &Node, call: &Call, checked: &CheckedTypes) -> Option<CheckError> {
-    let (Some(target), [arguments]) = (&call.target, call.args.as_slice()) else { return None };
+    let (Some(target), [arguments]) = (&call.target, call.args.as_slice()) else {
+        return None;
+    };
     let (Expr::Literal(Literal::String(text)), Expr::List(items)) = (&target.expr, &arguments.expr) else {
         return None;
     };
@@ -123,7 +127,11 @@ fn validate_format_argument(verb: char, value: &Node, checked: &CheckedTypes) ->
         ('x' | 'X', Ty::String | Ty::Bytes) | ('f' | 'e', Ty::Double | Ty::String) => true,
         _ => false,
     };
-    if fits { Ok(()) } else { Err((value.offset, format::verb_mismatch(verb, type_name(ty)))) }
+    if fits {
+        Ok(())
+    } else {
+        Err((value.offset, format::verb_mismatch(verb, type_name(ty))))
+    }
 }
 
 /// Returns the name of a type without its parameters.

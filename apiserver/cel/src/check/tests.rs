@@ -5,7 +5,11 @@ use super::*;
 fn check_error(source: &str, expected: &[Type]) -> String {
     let mut variables = Variables::default();
     variables.declare("a", Type::Int);
-    let scope = Scope { names: &["object", "request"], variables: Some(&variables), ..Scope::default() };
+    let scope = Scope {
+        names: &["object", "request"],
+        variables: Some(&variables),
+        ..Scope::default()
+    };
     check_type(source, &scope, expected).err().unwrap_or_default()
 }
 

@@ -67,9 +67,14 @@ impl<'a> Estimator<'a> {
 
     fn estimate_join(&self, target: &Operand<'a>, separator: Option<&Operand<'a>>) -> Estimate {
         let count = target.size();
-        let mut size = self.item(target).map_or(SizeEstimate::exactly(0), |(item, _)| count.times(item));
+        let mut size = self
+            .item(target)
+            .map_or(SizeEstimate::exactly(0), |(item, _)| count.times(item));
         if let Some(separator) = separator {
-            let between = SizeEstimate { min: count.min.saturating_sub(1), max: count.max.saturating_sub(1) };
+            let between = SizeEstimate {
+                min: count.min.saturating_sub(1),
+                max: count.max.saturating_sub(1),
+            };
             size = size.plus(separator.size().times(between));
         }
         (size.cost(TRAVERSAL_COST), Some(size))
@@ -110,8 +115,10 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
         }
         Cost::ToString => (arg(0).cost(TRAVERSAL_COST), Some(SizeEstimate { min: arg(0).min / 4, ..arg(0) })),
         Cost::Quote => {
-            let size =
-                SizeEstimate { min: arg(0).min.wrapping_add(2), max: arg(0).max.wrapping_mul(2).wrapping_add(2) };
+            let size = SizeEstimate {
+                min: arg(0).min.wrapping_add(2),
+                max: arg(0).max.wrapping_mul(2).wrapping_add(2),
+            };
             (arg(0).cost(TRAVERSAL_COST), Some(size))
         }
         Cost::Affix => (arg(0).cost(TRAVERSAL_COST), None),
@@ -130,7 +137,9 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
         Cost::Compare => (scaled(arg(0).max.min(arg(1).max), TRAVERSAL_COST), None),
         Cost::Slice => {
             let at = |index: usize, otherwise: u64| {
-                args.get(index).and_then(|arg| literal(arg.node)).map_or(otherwise, |at| at.max(0) as u64)
+                args.get(index)
+                    .and_then(|arg| literal(arg.node))
+                    .map_or(otherwise, |at| at.max(0) as u64)
             };
             list(1.0, SizeEstimate::exactly(at(1, target.max).wrapping_sub(at(0, 0))))
         }
@@ -140,7 +149,9 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
         }
         Cost::Reverse => list(1.0, target),
         Cost::Flatten => {
-            let depth = args.first().map_or(1, |depth| literal(depth.node).map_or(u64::MAX, |d| d.max(0) as u64));
+            let depth = args
+                .first()
+                .map_or(1, |depth| literal(depth.node).map_or(u64::MAX, |d| d.max(0) as u64));
             list(depth as f64, target)
         }
         Cost::Distinct => list(2.0, target.times(target)),
@@ -152,12 +163,24 @@ fn estimate_from_sizes(cost: Cost, target: Option<&Operand<'_>>, args: &[Operand
             if network {
                 cost += ADDRESS.cost(TRAVERSAL_COST) + 1;
             }
-            (if text { arg(0).cost(TRAVERSAL_COST).saturating_add(cost) } else { cost }, None)
+            (
+                if text {
+                    arg(0).cost(TRAVERSAL_COST).saturating_add(cost)
+                } else {
+                    cost
+                },
+                None,
+            )
         }
         Cost::Validate => (scaled(arg(0).cost(TRAVERSAL_COST), FORMAT_PATTERN), None),
         Cost::Selector => {
             let requirements = scaled(arg(0).cost(0.5), (LIST_COST + STRUCT_COST) as f64);
-            (requirements.saturating_add(arg(0).cost(TRAVERSAL_COST)).saturating_add(LIST_COST), None)
+            (
+                requirements
+                    .saturating_add(arg(0).cost(TRAVERSAL_COST))
+                    .saturating_add(LIST_COST),
+                None,
+            )
         }
         // The remaining costs depend on more than sizes.
         _ => (1, None),
@@ -169,7 +192,11 @@ fn sort_factor(strings: bool) -> f64 {
 }
 
 fn literal(node: &Node) -> Option<i64> {
-    if let Expr::Literal(Literal::Int(value)) = node.expr { Some(value) } else { None }
+    if let Expr::Literal(Literal::Int(value)) = node.expr {
+        Some(value)
+    } else {
+        None
+    }
 }
 
 /// Returns the size of a string after replacing every `old` with `new`.
@@ -189,5 +216,7 @@ fn replaced_size(text: SizeEstimate, old: SizeEstimate, new: SizeEstimate) -> Si
     } else {
         ((text.min as f64 / old.max as f64).ceil() as u64, 0)
     };
-    SizeEstimate { min: shortest, max: longest }.times(new).plus(SizeEstimate { min: kept_least, max: kept })
+    SizeEstimate { min: shortest, max: longest }
+        .times(new)
+        .plus(SizeEstimate { min: kept_least, max: kept })
 }

@@ -20,11 +20,17 @@ impl SizeEstimate {
     }
 
     pub fn plus(self, other: SizeEstimate) -> SizeEstimate {
-        SizeEstimate { min: self.min.saturating_add(other.min), max: self.max.saturating_add(other.max) }
+        SizeEstimate {
+            min: self.min.saturating_add(other.min),
+            max: self.max.saturating_add(other.max),
+        }
     }
 
     pub fn times(self, other: SizeEstimate) -> SizeEstimate {
-        SizeEstimate { min: self.min.saturating_mul(other.min), max: self.max.saturating_mul(other.max) }
+        SizeEstimate {
+            min: self.min.saturating_mul(other.min),
+            max: self.max.saturating_mul(other.max),
+        }
     }
 
     /// Returns the smallest range that covers both.
@@ -53,7 +59,11 @@ pub struct EntrySizes {
 
 impl EntrySizes {
     pub fn union(self, other: EntrySizes) -> EntrySizes {
-        EntrySizes { in_list: self.in_list, key: self.key.union(other.key), value: self.value.union(other.value) }
+        EntrySizes {
+            in_list: self.in_list,
+            key: self.key.union(other.key),
+            value: self.value.union(other.value),
+        }
     }
 }
 
@@ -70,7 +80,11 @@ pub struct ValuePath<'a> {
 
 impl<'a> ValuePath<'a> {
     pub fn root(variable: &'a str) -> ValuePath<'a> {
-        ValuePath { steps: Rc::new(RefCell::new(vec![variable])), length: 1, capacity: 1 }
+        ValuePath {
+            steps: Rc::new(RefCell::new(vec![variable])),
+            length: 1,
+            capacity: 1,
+        }
     }
 
     /// Appends a step like Go's `append`. Without a parent, the step is the whole path.
@@ -87,14 +101,22 @@ impl<'a> ValuePath<'a> {
         }
         let mut steps = path.steps.borrow()[..path.length].to_vec();
         steps.push(step);
-        ValuePath { steps: Rc::new(RefCell::new(steps)), length, capacity: path.capacity * 2 }
+        ValuePath {
+            steps: Rc::new(RefCell::new(steps)),
+            length,
+            capacity: path.capacity * 2,
+        }
     }
 
     /// Returns the path of this list's items.
     pub fn items(&self) -> ValuePath<'a> {
         let mut steps = self.steps.borrow()[..self.length].to_vec();
         steps.push("@items");
-        ValuePath { length: steps.len(), capacity: steps.len(), steps: Rc::new(RefCell::new(steps)) }
+        ValuePath {
+            length: steps.len(),
+            capacity: steps.len(),
+            steps: Rc::new(RefCell::new(steps)),
+        }
     }
 
     /// Looks up the size limit at this path.

@@ -38,7 +38,8 @@ impl<'a> Evaluator<'a, '_> {
             let depth = self.variables.len();
             self.variables.push((&comprehension.accumulator, result));
             self.variables.push((&comprehension.variable, Ok(first)));
-            self.variables.extend(comprehension.second_variable.as_deref().zip(second.map(Ok)));
+            self.variables
+                .extend(comprehension.second_variable.as_deref().zip(second.map(Ok)));
             let condition = self.eval(&comprehension.condition);
             let step = match &condition {
                 Ok(Value::Bool(false)) | Err(_) => None,
@@ -85,14 +86,19 @@ impl<'a> Evaluator<'a, '_> {
             self.budget.spend_steps(read_steps(&first, second.as_ref()))?;
             let depth = self.variables.len();
             self.variables.push((&comprehension.variable, Ok(first)));
-            self.variables.extend(comprehension.second_variable.as_deref().zip(second.map(Ok)));
+            self.variables
+                .extend(comprehension.second_variable.as_deref().zip(second.map(Ok)));
             let result = self.add(collect_step, &mut list, &mut entries);
             self.variables.truncate(depth);
             result?;
         }
         self.spend(1)?;
         let is_list = matches!(collect_step.added, Addition::Item(_));
-        Ok(if is_list { Value::list(list) } else { Value::Map(Map::Built(entries.into())) })
+        Ok(if is_list {
+            Value::list(list)
+        } else {
+            Value::Map(Map::Built(entries.into()))
+        })
     }
 
     fn add(
@@ -130,7 +136,9 @@ impl<'a> Evaluator<'a, '_> {
                 insert(key, self.eval(value)?)?;
             }
             Addition::Entries(map) => {
-                let Value::Map(map) = self.eval(map)? else { return Err(Error::no_overload()) };
+                let Value::Map(map) = self.eval(map)? else {
+                    return Err(Error::no_overload());
+                };
                 for (key, value) in map.entries() {
                     insert(key, value)?;
                 }

@@ -139,7 +139,11 @@ fn traversal_cost(value: &Value<'_>, budget: &Budget) -> Result<u64, Error> {
     match value {
         Value::String(_) | Value::Bytes(_) => Ok((value.bytes() as f64 * TRAVERSAL_COST) as u64),
         Value::List(list) => list.iter().map(|item| traversal_cost(&item, budget)).sum(),
-        Value::Map(map) => map.entries().flat_map(<[_; 2]>::from).map(|part| traversal_cost(&part, budget)).sum(),
+        Value::Map(map) => map
+            .entries()
+            .flat_map(<[_; 2]>::from)
+            .map(|part| traversal_cost(&part, budget))
+            .sum(),
         _ => Ok(1),
     }
 }

@@ -15,7 +15,10 @@ use crate::value::{TIMESTAMP_RANGE, Value};
 pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget) -> EvalResult<'a> {
     let ordered = |test: fn(Ordering) -> bool| match a.compare(b) {
         Some(order) => Ok(Value::Bool(test(order))),
-        None if [a, b].iter().any(|value| matches!(value, Value::Double(number) if number.is_nan())) => {
+        None if [a, b]
+            .iter()
+            .any(|value| matches!(value, Value::Double(number) if number.is_nan())) =>
+        {
             Err(Error::new("NaN values cannot be ordered"))
         }
         None => Err(Error::no_overload()),
@@ -38,7 +41,10 @@ pub(super) fn binary<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &
 
 pub(super) fn negate<'a>(value: &Value<'a>) -> EvalResult<'a> {
     match value {
-        Value::Int(value) => value.checked_neg().map(Value::Int).ok_or_else(|| Error::new("integer overflow")),
+        Value::Int(value) => value
+            .checked_neg()
+            .map(Value::Int)
+            .ok_or_else(|| Error::new("integer overflow")),
         Value::Double(value) => Ok(Value::Double(-value)),
         _ => Err(Error::no_overload()),
     }
@@ -68,7 +74,11 @@ fn list_index(key: &Value<'_>) -> Result<i64, Error> {
 
 /// The error for a key that [`lookup`] has not found.
 pub(super) fn missing_key_error(value: &Value<'_>, key: &Value<'_>) -> Error {
-    let problem = if matches!(value, Value::List(_)) { "index out of bounds" } else { "no such key" };
+    let problem = if matches!(value, Value::List(_)) {
+        "index out of bounds"
+    } else {
+        "no such key"
+    };
     Error::new(format!("{problem}: {}", functions::format_value(key)))
 }
 
@@ -132,7 +142,9 @@ fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget)
         }
         (Value::Time(a, _), Value::Time(b, _)) if operator == operators::SUBTRACT => {
             let nanos = |time: &Timestamp| i128::from(time.seconds) * 1_000_000_000 + i128::from(time.nanos);
-            i64::try_from(nanos(a) - nanos(b)).map(Value::Duration).map_err(|_| overflow("integer"))
+            i64::try_from(nanos(a) - nanos(b))
+                .map(Value::Duration)
+                .map_err(|_| overflow("integer"))
         }
         _ => Err(Error::no_overload()),
     }
@@ -141,7 +153,8 @@ fn arithmetic<'a>(operator: &str, a: &Value<'a>, b: &Value<'a>, budget: &Budget)
 fn add_duration<'a>(time: Timestamp, offset: i32, by: i64) -> EvalResult<'a> {
     let nanos = i64::from(time.nanos) + by % 1_000_000_000;
     let seconds = time.seconds.checked_add(by / 1_000_000_000 + nanos.div_euclid(1_000_000_000));
-    let seconds =
-        seconds.filter(|seconds| TIMESTAMP_RANGE.contains(seconds)).ok_or_else(|| Error::new("timestamp overflow"))?;
+    let seconds = seconds
+        .filter(|seconds| TIMESTAMP_RANGE.contains(seconds))
+        .ok_or_else(|| Error::new("timestamp overflow"))?;
     Ok(Value::Time(Timestamp { seconds, nanos: nanos.rem_euclid(1_000_000_000) as u32 }, offset))
 }

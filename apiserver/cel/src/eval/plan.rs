@@ -44,7 +44,9 @@ fn comprehension_variables(root: &Node) -> HashSet<&String> {
     root.visit(&mut |node| {
         if let Expr::Comprehension(comprehension) = &node.expr {
             names.extend(
-                [&comprehension.variable, &comprehension.accumulator].into_iter().chain(&comprehension.second_variable),
+                [&comprehension.variable, &comprehension.accumulator]
+                    .into_iter()
+                    .chain(&comprehension.second_variable),
             );
         }
     });

@@ -54,7 +54,9 @@ impl<'a> ReferenceEvaluator<'a> {
             )),
             Expr::Select(select) => self.index(&eval(&select.operand)?, &text(&select.field), false),
             Expr::List(items) => {
-                let items = items.iter().map(|item| unwrap_optional_element(eval(&item.value)?, item.optional, None));
+                let items = items
+                    .iter()
+                    .map(|item| unwrap_optional_element(eval(&item.value)?, item.optional, None));
                 Ok(Value::list(items.collect::<Result<Vec<_>, _>>()?.into_iter().flatten()))
             }
             Expr::Map(entries) => {
@@ -88,7 +90,10 @@ impl<'a> ReferenceEvaluator<'a> {
     fn map(&self, entries: impl IntoIterator<Item = (Value<'a>, Value<'a>)>) -> EvalResult<'a> {
         let mut built = Entries::default();
         for (key, value) in entries {
-            built.insert(key, value, &self.budget)?.then_some(()).ok_or_else(Error::no_overload)?;
+            built
+                .insert(key, value, &self.budget)?
+                .then_some(())
+                .ok_or_else(Error::no_overload)?;
         }
         Ok(Value::Map(Map::Built(built.into())))
     }
@@ -168,7 +173,9 @@ fn fill(form: &str, fixed: Option<(usize, &str)>, depth: usize, rng: &mut StdRng
     for (hole, part) in parts.enumerate() {
         let (_, forms) = FORMS.iter().find(|(kind, _)| part.starts_with(*kind)).unwrap();
         let forms: Vec<&str> = forms.iter().copied().filter(|form| depth > 0 || !form.contains('$')).collect();
-        let inner = fixed.filter(|(at, _)| *at == hole).map_or_else(|| *forms.choose(rng).unwrap(), |(_, form)| form);
+        let inner = fixed
+            .filter(|(at, _)| *at == hole)
+            .map_or_else(|| *forms.choose(rng).unwrap(), |(_, form)| form);
         source += &format!("({}){}", fill(inner, None, depth.saturating_sub(1), rng), &part[1..]);
     }
     source
@@ -179,8 +186,10 @@ fn assert_agreement(source: &str) -> bool {
     let object = json!({"yes": true, "no": false, "n": 1, "l": [2, 0, 1], "m": {"a": 0, "b": 1}});
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
     let variables = [("self", Value::dynamic(&object)), ("x", Value::Int(2))];
-    let reference =
-        ReferenceEvaluator { budget: Budget::new(u64::MAX), patterns: Patterns::new(&program.plan.patterns) };
+    let reference = ReferenceEvaluator {
+        budget: Budget::new(u64::MAX),
+        patterns: Patterns::new(&program.plan.patterns),
+    };
     let expected =
         reference.eval(&program.plan.root, &variables.iter().map(|(name, value)| (*name, Ok(value.clone()))).collect());
     let actual = program.evaluate(&variables, &Budget::new(Budget::PER_CALL));
@@ -214,7 +223,11 @@ fn every_pair_of_forms_matches_the_reference() {
 #[test]
 fn random_expressions_match_the_reference() {
     let mut rng = StdRng::seed_from_u64(2);
-    let sources = all_forms().filter(|form| form.contains('$')).flat_map(|form| std::iter::repeat_n(form, 40));
-    let values = sources.filter(|form| assert_agreement(&fill(form, None, rng.random_range(1..4), &mut rng))).count();
+    let sources = all_forms()
+        .filter(|form| form.contains('$'))
+        .flat_map(|form| std::iter::repeat_n(form, 40));
+    let values = sources
+        .filter(|form| assert_agreement(&fill(form, None, rng.random_range(1..4), &mut rng)))
+        .count();
     assert!(values > 500, "{values} values");
 }

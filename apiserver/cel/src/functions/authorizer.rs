@@ -24,7 +24,13 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
 }
 
 fn with_attribute(mut check: AuthorizationCheck, call: &FunctionCall<'_, '_>) -> Result<AuthorizationCheck, Error> {
-    let text = |at: usize| call.arguments.get(at).ok_or_else(Error::no_overload)?.as_text().map(str::to_owned);
+    let text = |at: usize| {
+        call.arguments
+            .get(at)
+            .ok_or_else(Error::no_overload)?
+            .as_text()
+            .map(str::to_owned)
+    };
     let first = text(0)?;
     let slot = match call.function {
         "serviceAccount" if !names::validate_dns1123_subdomain(&text(1)?).is_empty() => {

@@ -97,7 +97,9 @@ pub fn format(format: &str, values: &List<'_>, budget: &Budget) -> Result<String
             out.push_str(text);
             continue;
         }
-        let value = values.get(count).ok_or_else(|| Error::new(format!("index {count} out of range")))?;
+        let value = values
+            .get(count)
+            .ok_or_else(|| Error::new(format!("index {count} out of range")))?;
         count += 1;
         if let Clause::Value(style) = clause.map_err(Error::new)? {
             budget.spend_steps(style.precision.unwrap_or(0) as u64)?;
@@ -114,7 +116,10 @@ fn charge(value: &Value<'_>, budget: &Budget) -> Result<(), Error> {
     budget.spend_steps(ITEM_STEPS + value.bytes())?;
     match value {
         Value::List(list) => list.iter().try_for_each(|item| charge(&item, budget)),
-        Value::Map(map) => map.entries().flat_map(<[_; 2]>::from).try_for_each(|part| charge(&part, budget)),
+        Value::Map(map) => map
+            .entries()
+            .flat_map(<[_; 2]>::from)
+            .try_for_each(|part| charge(&part, budget)),
         Value::Double(number) => budget.spend_steps(number.abs().log10().clamp(0.0, 310.0) as u64),
         _ => Ok(()),
     }

@@ -85,7 +85,8 @@ fn optional_method<'a>(value: Option<&Value<'a>>, function: &str, arguments: &[V
 fn list_method<'a>(list: &List<'a>, function: &str, arguments: &[Value<'a>], budget: &Budget) -> EvalResult<'a> {
     let index = |index: Option<usize>| Ok(Value::Int(index.map_or(-1, |index| index as i64)));
     if function != "slice" {
-        list.iter().try_for_each(|item| budget.spend_steps(item.valid()?.read_steps()))?;
+        list.iter()
+            .try_for_each(|item| budget.spend_steps(item.valid()?.read_steps()))?;
     }
     match (function, arguments) {
         ("join", rest) => join(list, rest.first(), budget),
@@ -184,7 +185,9 @@ fn join<'a>(list: &List<'a>, separator: Option<&Value<'a>>, budget: &Budget) -> 
 
 fn is_sorted(list: &List<'_>) -> Result<bool, Error> {
     for at in 1..list.len() {
-        let (Some(a), Some(b)) = (list.get(at - 1), list.get(at)) else { break };
+        let (Some(a), Some(b)) = (list.get(at - 1), list.get(at)) else {
+            break;
+        };
         match a.compare(&b) {
             Some(Ordering::Greater) => return Ok(false),
             Some(_) => {}

@@ -18,9 +18,9 @@ pub(super) fn call<'a>(call: &FunctionCall<'_, 'a>) -> Option<EvalResult<'a>> {
     Some(match (call.target, call.function, call.arguments) {
         (None, "ip", [Value::String(text)]) => parse_ip(text).map(Value::Ip).map_err(Error::new),
         (None, "isIP", [Value::String(text)]) => Ok(Value::Bool(parse_ip(text).is_ok())),
-        (None, "ip.isCanonical", [Value::String(text)]) => {
-            parse_ip(text).map(|address| Value::Bool(address.to_string() == **text)).map_err(Error::new)
-        }
+        (None, "ip.isCanonical", [Value::String(text)]) => parse_ip(text)
+            .map(|address| Value::Bool(address.to_string() == **text))
+            .map_err(Error::new),
         (None, "cidr", [Value::String(text)]) => Cidr::parse(text).map(Value::Cidr).map_err(|reason| {
             Error::new(format!("network address parse error during conversion from string: {reason}"))
         }),
@@ -72,13 +72,13 @@ fn cidr_method<'a>(network: &Cidr, function: &str, arguments: &[Value<'a>]) -> O
         ("prefixLength", []) => Ok(Value::Int(network.bits.into())),
         ("masked", []) => Ok(Value::Cidr(network.masked())),
         ("containsIP", [Value::Ip(address)]) => Ok(Value::Bool(network.contains(*address))),
-        ("containsIP", [Value::String(text)]) => {
-            parse_ip(text).map(|address| Value::Bool(network.contains(address))).map_err(|_| Error::no_overload())
-        }
+        ("containsIP", [Value::String(text)]) => parse_ip(text)
+            .map(|address| Value::Bool(network.contains(address)))
+            .map_err(|_| Error::no_overload()),
         ("containsCIDR", [Value::Cidr(other)]) => Ok(Value::Bool(network.covers(other))),
-        ("containsCIDR", [Value::String(text)]) => {
-            Cidr::parse(text).map(|other| Value::Bool(network.covers(&other))).map_err(|_| Error::no_overload())
-        }
+        ("containsCIDR", [Value::String(text)]) => Cidr::parse(text)
+            .map(|other| Value::Bool(network.covers(&other)))
+            .map_err(|_| Error::no_overload()),
         _ => return None,
     })
 }

@@ -90,7 +90,9 @@ fn math<'a>(function: &str, arguments: &[Value<'a>], budget: &Budget) -> Option<
         };
         budget.spend_steps(items.iter().map(Value::read_steps).sum())?;
         let mut items = items.into_iter();
-        let first = items.next().ok_or_else(|| Error::new("math function needs at least one argument"))?;
+        let first = items
+            .next()
+            .ok_or_else(|| Error::new("math function needs at least one argument"))?;
         items.try_fold(first, |best, item| match item.compare(&best) {
             Some(order) => Ok(if order == expected { item } else { best }),
             None => Err(Error::no_overload()),
@@ -99,9 +101,10 @@ fn math<'a>(function: &str, arguments: &[Value<'a>], budget: &Budget) -> Option<
     Some(match (function, arguments) {
         ("greatest", _) => extreme(std::cmp::Ordering::Greater),
         ("least", _) => extreme(std::cmp::Ordering::Less),
-        ("abs", [Value::Int(value)]) => {
-            value.checked_abs().map(Value::Int).ok_or_else(|| Error::new("integer overflow"))
-        }
+        ("abs", [Value::Int(value)]) => value
+            .checked_abs()
+            .map(Value::Int)
+            .ok_or_else(|| Error::new("integer overflow")),
         ("abs", [Value::Double(value)]) => Ok(Value::Double(value.abs())),
         ("abs", [Value::Uint(value)]) => Ok(Value::Uint(*value)),
         ("sign", [Value::Int(value)]) => Ok(Value::Int(value.signum())),

@@ -116,7 +116,8 @@ fn search<'a>(
 ) -> EvalResult<'a> {
     let source = pattern.as_text()?;
     // Slightly less than cel-go charges for the method. cel-go does not charge the global `matches` by size.
-    call.budget.spend_steps((text.len() as u64).saturating_mul(source.len() as u64) / 2)?;
+    call.budget
+        .spend_steps((text.len() as u64).saturating_mul(source.len() as u64) / 2)?;
     call.patterns.with_regex(source, call.budget, find)
 }
 
@@ -154,7 +155,12 @@ fn substring<'a>(text: &str, start: i64, end: &[Value<'a>]) -> EvalResult<'a> {
             return Err(Error::new(format!("index out of range: {at}")));
         }
     }
-    Ok(Value::text(text.chars().skip(start as usize).take((end - start) as usize).collect::<String>()))
+    Ok(Value::text(
+        text.chars()
+            .skip(start as usize)
+            .take((end - start) as usize)
+            .collect::<String>(),
+    ))
 }
 
 fn split<'a>(text: &str, separator: &str, limit: usize) -> Value<'a> {

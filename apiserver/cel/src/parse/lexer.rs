@@ -85,9 +85,16 @@ fn lex(rest: &str) -> Lexed {
             Ok(literals::lex_prefixed_string(rest).unwrap_or_else(|| lex_word(rest)))
         }
         [b'`', name @ ..] => {
-            let length = name.iter().take_while(|b| b.is_ascii_alphanumeric() || b"_.-/ ".contains(b)).count();
+            let length = name
+                .iter()
+                .take_while(|b| b.is_ascii_alphanumeric() || b"_.-/ ".contains(b))
+                .count();
             let is_closed = length > 0 && name.get(length) == Some(&b'`');
-            if is_closed { Ok((Token::QuotedIdent, length + 2)) } else { Err(length + 1) }
+            if is_closed {
+                Ok((Token::QuotedIdent, length + 2))
+            } else {
+                Err(length + 1)
+            }
         }
         // These characters begin a symbol, so the error is in the next one.
         _ => lex_symbol(rest).ok_or(usize::from(rest.starts_with(['=', '&', '|']))),
@@ -108,7 +115,10 @@ fn skip_whitespace(source: &str, mut offset: usize) -> usize {
 }
 
 fn lex_word(rest: &str) -> (Token, usize) {
-    let length = rest.bytes().position(|b| !b.is_ascii_alphanumeric() && b != b'_').unwrap_or(rest.len());
+    let length = rest
+        .bytes()
+        .position(|b| !b.is_ascii_alphanumeric() && b != b'_')
+        .unwrap_or(rest.len());
     let token = match &rest[..length] {
         "true" => Token::Literal(Literal::Bool(true)),
         "false" => Token::Literal(Literal::Bool(false)),
@@ -149,7 +159,9 @@ fn lex_number(source: &str) -> (Token, usize) {
     }
     if matches!(rest.get(end), Some(b'e' | b'E')) {
         let sign = usize::from(matches!(rest.get(end + 1), Some(b'+' | b'-')));
-        let exponent = rest.get(end + 1 + sign).map_or(0, |_| digits(end + 1 + sign, u8::is_ascii_digit));
+        let exponent = rest
+            .get(end + 1 + sign)
+            .map_or(0, |_| digits(end + 1 + sign, u8::is_ascii_digit));
         if exponent > 0 {
             is_integer = false;
             end += 1 + sign + exponent;

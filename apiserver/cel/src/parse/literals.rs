@@ -72,7 +72,9 @@ fn skip_escape(bytes: &[u8], offset: usize) -> Result<usize, usize> {
         _ => return Err(offset),
     };
     let end = offset + 1 + digits;
-    (offset + 1..end).find(|at| !bytes.get(*at).is_some_and(|b| char::from(*b).is_digit(radix))).map_or(Ok(end), Err)
+    (offset + 1..end)
+        .find(|at| !bytes.get(*at).is_some_and(|b| char::from(*b).is_digit(radix)))
+        .map_or(Ok(end), Err)
 }
 
 /// The value of an escape sequence.

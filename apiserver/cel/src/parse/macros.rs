@@ -63,7 +63,11 @@ impl MacroBuilder<'_> {
     }
 
     fn method(&mut self, function: &str, target: Node, args: Vec<Node>) -> Node {
-        self.node(Expr::Call(Call { function: function.to_owned(), target: Some(Box::new(target)), args }))
+        self.node(Expr::Call(Call {
+            function: function.to_owned(),
+            target: Some(Box::new(target)),
+            args,
+        }))
     }
 
     fn list(&mut self, items: Vec<Node>) -> Node {
@@ -319,7 +323,9 @@ fn if_present(
     message: &str,
     wrap: impl Fn(&mut MacroBuilder<'_>, Node) -> Node,
 ) -> ExpandResult {
-    let Expr::Ident(variable) = &args[0].expr else { return Err(SyntaxError::offset(args[0].offset, message)) };
+    let Expr::Ident(variable) = &args[0].expr else {
+        return Err(SyntaxError::offset(args[0].offset, message));
+    };
     let variable = variable.clone();
     target.visit(&mut |node| builder.parser.copied += 1 + text_bytes(node) / size_of::<Node>());
     if builder.parser.copied > COPIED_NODES_MAX {

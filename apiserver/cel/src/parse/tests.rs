@@ -4,7 +4,10 @@ use super::*;
 use crate::ast::{Expr, Literal};
 
 fn root(source: &str) -> Expr {
-    parse(source, Extensions::None).unwrap_or_else(|reason| panic!("{source}: {reason}")).root.expr
+    parse(source, Extensions::None)
+        .unwrap_or_else(|reason| panic!("{source}: {reason}"))
+        .root
+        .expr
 }
 
 #[test]
@@ -86,7 +89,10 @@ fn syntax_errors_are_those_of_cel_go() {
     for line in include_str!("syntax_errors.tsv").lines() {
         let (source, expected) = line.split_once('\t').unwrap();
         let errors = parse(source, Extensions::None).err().unwrap_or_default();
-        let errors: Vec<_> = errors.lines().filter_map(|line| line.strip_prefix("ERROR: <input>:1:")).collect();
+        let errors: Vec<_> = errors
+            .lines()
+            .filter_map(|line| line.strip_prefix("ERROR: <input>:1:"))
+            .collect();
         let actual = errors.join("\t").replace("Syntax error: ", "").replace(LITERALS, "…");
         if actual != expected {
             differences.push(format!("{source}\n  expected {expected}\n  actual   {actual}"));

@@ -33,7 +33,14 @@ pub struct Tokens {
 
 impl Tokens {
     pub fn new(source: &str, tokens: Vec<(Range<usize>, Token)>, errors: Errors) -> Self {
-        Tokens { source: source.to_owned(), tokens, next: 0, follows: Vec::new(), is_recovering: false, errors }
+        Tokens {
+            source: source.to_owned(),
+            tokens,
+            next: 0,
+            follows: Vec::new(),
+            is_recovering: false,
+            errors,
+        }
     }
 
     fn get(&self, ahead: usize) -> &(Range<usize>, Token) {
@@ -98,7 +105,9 @@ impl Tokens {
         let first = self.get(0).0.clone();
         let second = self.get(1).0.clone();
         // The message omits text that is no token.
-        let gap = self.source[first.end..second.start].split(|c: char| !c.is_ascii_whitespace()).next();
+        let gap = self.source[first.end..second.start]
+            .split(|c: char| !c.is_ascii_whitespace())
+            .next();
         let text = [&self.source[first], gap.unwrap_or_default(), &self.source[second]].concat();
         let message = match text.strip_prefix('.') {
             Some(keyword @ ("true" | "false" | "null")) => format!("mismatched input '{keyword}' expecting IDENTIFIER"),
@@ -127,7 +136,9 @@ impl Tokens {
     fn can_follow(&self, follow: Kinds) -> bool {
         let kind = self.kind(0);
         let mut rules = std::iter::once(&follow).chain(self.follows.iter().rev());
-        rules.find(|follow| follow.contains(&kind) || !follow.contains(&OUTER)).is_some_and(|last| last.contains(&kind))
+        rules
+            .find(|follow| follow.contains(&kind) || !follow.contains(&OUTER))
+            .is_some_and(|last| last.contains(&kind))
     }
 
     /// Skips the next token if an expected one follows it.
@@ -158,7 +169,11 @@ impl Tokens {
     }
 
     fn next_text(&self) -> String {
-        quote(if self.kind(0) == END { END } else { &self.source[self.get(0).0.clone()] })
+        quote(if self.kind(0) == END {
+            END
+        } else {
+            &self.source[self.get(0).0.clone()]
+        })
     }
 }
 
@@ -172,7 +187,17 @@ fn quote(text: &str) -> String {
 
 /// Formats `')'` or `{'?', IDENTIFIER}`.
 fn describe(expected: &[&[&str]]) -> String {
-    let name = |kind: &str| if kind.contains(char::is_uppercase) { kind.to_owned() } else { quote(kind) };
+    let name = |kind: &str| {
+        if kind.contains(char::is_uppercase) {
+            kind.to_owned()
+        } else {
+            quote(kind)
+        }
+    };
     let names: Vec<String> = KINDS.split(' ').filter(|kind| contains(expected, kind)).map(name).collect();
-    if names.len() == 1 { names.concat() } else { format!("{{{}}}", names.join(", ")) }
+    if names.len() == 1 {
+        names.concat()
+    } else {
+        format!("{{{}}}", names.join(", "))
+    }
 }

@@ -77,7 +77,10 @@ impl Parser {
     }
 
     pub fn run(mut self) -> Result<Parsed, Errors> {
-        match self.expression(&[END]).and_then(|root| self.tokens.expect(END, &[]).map(|()| root)) {
+        match self
+            .expression(&[END])
+            .and_then(|root| self.tokens.expect(END, &[]).map(|()| root))
+        {
             Ok(root) if self.tokens.errors.0.is_empty() => return Ok(Parsed { root, node_count: self.heights.len() }),
             Err(SyntaxError::Other { offset, message }) => self.tokens.errors.push(offset, message),
             _ => {}
@@ -91,15 +94,20 @@ impl Parser {
         let mut children = Height::default();
         node.for_each_child(&mut |child| {
             let Height { operations, nodes } = self.heights[child.id];
-            children = Height { operations: children.operations.max(operations), nodes: children.nodes.max(nodes) };
+            children = Height {
+                operations: children.operations.max(operations),
+                nodes: children.nodes.max(nodes),
+            };
         });
         let is_operation = match &node.expr {
             Expr::Select(_) | Expr::Comprehension(_) => true,
             Expr::Call(call) => call.target.is_some() || is_deepening(&call.function),
             _ => false,
         };
-        self.heights
-            .push(Height { operations: children.operations + usize::from(is_operation), nodes: children.nodes + 1 });
+        self.heights.push(Height {
+            operations: children.operations + usize::from(is_operation),
+            nodes: children.nodes + 1,
+        });
         node
     }
 
@@ -142,7 +150,9 @@ impl Parser {
     /// `condition ? yes : no`
     fn conditional(&mut self) -> ParseResult {
         let condition = self.disjunction(&["?", OUTER])?;
-        let Some(offset) = self.tokens.take("?") else { return Ok(condition) };
+        let Some(offset) = self.tokens.take("?") else {
+            return Ok(condition);
+        };
         let yes = self.disjunction(&[":"])?;
         self.tokens.expect(":", EXPRESSION)?;
         let no = self.expression(&[OUTER])?;
@@ -161,7 +171,11 @@ impl Parser {
         let mut terms = Vec::new();
         let mut offsets = Vec::new();
         loop {
-            let term = if symbol == "||" { self.logical("&&", operators::AND) } else { self.binary(0) };
+            let term = if symbol == "||" {
+                self.logical("&&", operators::AND)
+            } else {
+                self.binary(0)
+            };
             terms.push(term?);
             match self.tokens.take(symbol) {
                 Some(offset) => offsets.push(offset),
@@ -221,7 +235,11 @@ impl Parser {
             is_negated = !is_negated;
         }
         let operand = self.member()?;
-        Ok(if is_negated { self.operation(offset, function, vec![operand]) } else { operand })
+        Ok(if is_negated {
+            self.operation(offset, function, vec![operand])
+        } else {
+            operand
+        })
     }
 
     /// Parses a primary expression, and the field selections, calls and indexes after it.
@@ -258,7 +276,9 @@ impl Parser {
             let field = self.node(offset, Expr::Literal(Literal::String(name)));
             return Ok(self.operation(offset, operators::OPTIONAL_SELECT, vec![value, field]));
         }
-        let Some(open) = self.tokens.take("(") else { return Ok(self.select(offset, value, name)) };
+        let Some(open) = self.tokens.take("(") else {
+            return Ok(self.select(offset, value, name));
+        };
         let args = self.arguments()?;
         self.method(open, value, name, args)
     }
@@ -282,7 +302,11 @@ impl Parser {
         let offset = self.tokens.offset();
         self.tokens.advance();
         self.tokens.require(&[EXPRESSION, &["?"]])?;
-        let function = if self.tokens.take("?").is_some() { operators::OPTIONAL_INDEX } else { operators::INDEX };
+        let function = if self.tokens.take("?").is_some() {
+            operators::OPTIONAL_INDEX
+        } else {
+            operators::INDEX
+        };
         let index = self.expression(&["]"])?;
         self.tokens.expect("]", AFTER_PRIMARY)?;
         Ok(self.operation(offset, function, vec![value, index]))
@@ -369,7 +393,9 @@ impl Parser {
         if RESERVED.contains(&name.as_str()) {
             self.tokens.errors.push(offset, format!("reserved identifier: {name}"));
         }
-        let Some(open) = self.tokens.take("(") else { return Ok(self.node(offset, Expr::Ident(name))) };
+        let Some(open) = self.tokens.take("(") else {
+            return Ok(self.node(offset, Expr::Ident(name)));
+        };
         let args = self.arguments()?;
         if name == "has" && args.len() == 1 {
             let expansion = macros::has(&mut macros::MacroBuilder { parser: self, offset: open }, args);

@@ -192,7 +192,10 @@ fn a_reserved_word_names_a_field_with_or_without_its_escape() {
         Schema::from_openapi(&json!({"type": "object", "properties": {"namespace": {"type": "string"}}}), false)
             .unwrap();
     let source = "has(self.namespace) && self.namespace == self.__namespace__";
-    let scope = crate::check::Scope { kinds: &[("self", "Thing", schema.clone())], ..Default::default() };
+    let scope = crate::check::Scope {
+        kinds: &[("self", "Thing", schema.clone())],
+        ..Default::default()
+    };
     crate::check::check(source, &scope).unwrap();
     assert_eq!(evaluate_to_string(source, &json!({"namespace": "a"}), Some(&schema)), "true");
 }

@@ -55,14 +55,17 @@ impl<'a> Entries<'a> {
         let Some(at) = self.position(key, budget)? else { return Ok(()) };
         let mut kept = std::mem::take(self).entries;
         kept.remove(at);
-        kept.into_iter().try_for_each(|(key, value)| self.insert(key, value, budget).map(drop))
+        kept.into_iter()
+            .try_for_each(|(key, value)| self.insert(key, value, budget).map(drop))
     }
 
     fn position(&self, key: &Value<'a>, budget: &Budget) -> Result<Option<usize>, Error> {
         if self.index.is_empty() {
             return position(&self.entries, |(known, _)| known.equals(key, budget));
         }
-        let Some(candidates) = self.index.get(&key.fingerprint(budget)?) else { return Ok(None) };
+        let Some(candidates) = self.index.get(&key.fingerprint(budget)?) else {
+            return Ok(None);
+        };
         Ok(position(candidates, |at| self.entries[*at].0.equals(key, budget))?.map(|found| candidates[found]))
     }
 }

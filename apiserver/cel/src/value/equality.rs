@@ -121,7 +121,9 @@ impl<'a> List<'a> {
         }
         let others = self.by_identity(other.iter(), budget)?;
         all(self.iter(), |item| {
-            others.get(&self.identity(&item, budget)?, budget)?.map_or(Ok(false), |other| item.equals(other, budget))
+            others
+                .get(&self.identity(&item, budget)?, budget)?
+                .map_or(Ok(false), |other| item.equals(other, budget))
         })
     }
 
@@ -135,7 +137,9 @@ impl<'a> List<'a> {
 
     /// Returns an item's identity: its keys in a map list, otherwise the item itself.
     fn identity(&self, item: &Value<'a>, budget: &Budget) -> Result<Value<'a>, Error> {
-        let (ListKind::Map(keys), Value::Map(fields)) = (self.kind(), item) else { return Ok(item.clone()) };
+        let (ListKind::Map(keys), Value::Map(fields)) = (self.kind(), item) else {
+            return Ok(item.clone());
+        };
         let value = |key: &String| {
             let name = Value::text(escape(key).unwrap_or_else(|| key.clone()));
             fields.get(&name, budget).map(Value::optional)

@@ -16,7 +16,11 @@ pub struct Version {
 impl Version {
     /// Returns the size of the pre-release and build parts.
     pub fn bytes(&self) -> usize {
-        self.pre_release.iter().map(|part| part.len() + size_of::<String>()).sum::<usize>() + self.build.len()
+        self.pre_release
+            .iter()
+            .map(|part| part.len() + size_of::<String>())
+            .sum::<usize>()
+            + self.build.len()
     }
 
     /// Parses a version. If `lenient`, it is normalized first, so `v1.02` is 1.2.0.
@@ -50,7 +54,11 @@ impl Version {
             }
             parse_identifier("build meta data", part)?;
         }
-        Ok(Version { numbers, pre_release, build: build.unwrap_or_default().to_owned() })
+        Ok(Version {
+            numbers,
+            pre_release,
+            build: build.unwrap_or_default().to_owned(),
+        })
     }
 }
 
@@ -78,7 +86,8 @@ fn parse_number(name: &str, text: &str) -> Result<u64, String> {
         return Err(format!("{name} number must not contain leading zeroes {}", quote(text)));
     }
     let reason = if text.is_empty() { "invalid syntax" } else { "value out of range" };
-    text.parse().map_err(|_| format!("strconv.ParseUint: parsing {}: {reason}", quote(text)))
+    text.parse()
+        .map_err(|_| format!("strconv.ParseUint: parsing {}: {reason}", quote(text)))
 }
 
 fn parse_identifier(part_name: &str, text: &str) -> Result<String, String> {
@@ -124,6 +133,10 @@ impl fmt::Display for Version {
         if !self.pre_release.is_empty() {
             write!(f, "-{}", self.pre_release.join("."))?;
         }
-        if self.build.is_empty() { Ok(()) } else { write!(f, "+{}", self.build) }
+        if self.build.is_empty() {
+            Ok(())
+        } else {
+            write!(f, "+{}", self.build)
+        }
     }
 }

@@ -70,7 +70,9 @@ fn bytes<'a>(text: &str) -> Result<Value<'a>, String> {
 }
 
 fn duration<'a>(text: &str) -> Result<Value<'a>, String> {
-    formats::parse_duration(text).map(Value::Duration).ok_or_else(|| format!("unable to parse {text} as duration"))
+    formats::parse_duration(text)
+        .map(Value::Duration)
+        .ok_or_else(|| format!("unable to parse {text} as duration"))
 }
 
 fn date<'a>(text: &str) -> Result<Value<'a>, String> {
@@ -93,9 +95,12 @@ fn partial_time<'a>(text: &str, layout: &'static str, suffix: &str) -> Result<Va
     let error = match (parse(text), text.split_at_checked(layout.len())) {
         (Ok(time), _) => return Ok(Value::Time(time, 0)),
         (_, Some((start, rest))) if parse(start).is_ok() => TimeError::Extra { value, rest: rest.to_owned() },
-        (Err(TimeError::Layout { rest, element, .. }), _) => {
-            TimeError::Layout { value, layout, rest: rest.strip_suffix(suffix).unwrap_or_default().to_owned(), element }
-        }
+        (Err(TimeError::Layout { rest, element, .. }), _) => TimeError::Layout {
+            value,
+            layout,
+            rest: rest.strip_suffix(suffix).unwrap_or_default().to_owned(),
+            element,
+        },
         (Err(TimeError::Range { element, .. }), _) => TimeError::Range { value, element },
         (Err(error), _) => error,
     };

@@ -42,7 +42,9 @@ impl Controller for Cleanup {
 
         // The cache of Services may be behind that of IPAddresses.
         caches::catch_up(&self.app).await?;
-        let Some(Stale { address, reason, message }) = self.find_stale(name)? else { return Ok(Action::Done) };
+        let Some(Stale { address, reason, message }) = self.find_stale(name)? else {
+            return Ok(Action::Done);
+        };
 
         let client = Client::new(self.app.clone());
         requests::delete(&client, &format!("{PATH}/{}", escape_segment(name)), &address).await?;
@@ -58,7 +60,9 @@ impl Controller for Cleanup {
 impl Cleanup {
     fn find_stale(&self, name: &str) -> Result<Option<Stale>, ControllerError> {
         let (label, allocator) = MANAGED_BY;
-        let Some(object) = self.addresses.get("", name) else { return Ok(None) };
+        let Some(object) = self.addresses.get("", name) else {
+            return Ok(None);
+        };
         if object.deleting() || object.labels().get(label) != Some(allocator) {
             return Ok(None);
         }

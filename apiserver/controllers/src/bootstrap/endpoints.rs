@@ -36,7 +36,11 @@ const SLICES: &str = "/apis/discovery.k8s.io/v1/namespaces/default/endpointslice
 
 /// Describes the leases to the cache.
 pub fn resource_spec() -> ResourceSpec {
-    ResourceSpec { prefix: PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
+    ResourceSpec {
+        prefix: PREFIX.to_owned(),
+        namespaced: false,
+        fields: Vec::new(),
+    }
 }
 
 /// Renews this front-end's lease and reconciles the objects with the current leases.
@@ -97,20 +101,30 @@ impl FrontEnds {
     }
 
     fn subsets(&self) -> Value {
-        let addresses: Vec<Value> =
-            self.addresses.iter().map(|ip| object!(EndpointAddress { IP: ip.to_string() })).collect();
+        let addresses: Vec<Value> = self
+            .addresses
+            .iter()
+            .map(|ip| object!(EndpointAddress { IP: ip.to_string() }))
+            .collect();
         json!([object!(EndpointSubset { ADDRESSES: addresses, PORTS: self.ports() })])
     }
 
     fn endpoints(&self) -> Value {
         let endpoint = |ip: &IpAddr| {
-            object!(Endpoint { ADDRESSES: [ip.to_string()], CONDITIONS: EndpointConditions { READY: true } })
+            object!(Endpoint {
+                ADDRESSES: [ip.to_string()],
+                CONDITIONS: EndpointConditions { READY: true }
+            })
         };
         self.addresses.iter().map(endpoint).collect()
     }
 
     fn family(&self) -> &'static str {
-        if self.addresses.first().is_some_and(IpAddr::is_ipv6) { "IPv6" } else { "IPv4" }
+        if self.addresses.first().is_some_and(IpAddr::is_ipv6) {
+            "IPv6"
+        } else {
+            "IPv4"
+        }
     }
 }
 

@@ -86,15 +86,23 @@ pub async fn is_another_ready(app: &Arc<App>, port: u16) -> bool {
         return false;
     }
     let path = format!("{LEASES}?resourceVersion=0&labelSelector={IDENTITY_LABEL}%3Dkube-apiserver");
-    let Ok(list) = Client::new(app.clone()).get(&path).await else { return false };
+    let Ok(list) = Client::new(app.clone()).get(&path).await else {
+        return false;
+    };
     let own = lease_name(app, port);
-    Items::<&Lease>::of(&list[ITEMS]).iter().any(|lease| lease.metadata().name() != own && is_ready(app, lease))
+    Items::<&Lease>::of(&list[ITEMS])
+        .iter()
+        .any(|lease| lease.metadata().name() != own && is_ready(app, lease))
 }
 
 /// Whether a Lease is that of a ready front-end. Earlier releases do not state their readiness.
 fn is_ready(app: &App, lease: &Lease) -> bool {
     silence(app, lease) <= SILENCE_MAX
-        && lease.metadata().annotations().get(READINESS_ANNOTATION).is_none_or(|readiness| readiness == "ready")
+        && lease
+            .metadata()
+            .annotations()
+            .get(READINESS_ANNOTATION)
+            .is_none_or(|readiness| readiness == "ready")
 }
 
 fn silence(app: &App, lease: &Lease) -> Duration {
@@ -110,7 +118,15 @@ fn annotate(lease: &mut Value, annotations: &[(&str, String)]) {
 /// Returns an address on which this front-end responds. One that is bound to loopback advertises another address.
 fn serving_address(app: &App, port: u16) -> String {
     let bound = app.config.bind_address;
-    SocketAddr::new(if bound.is_loopback() { bound } else { app.config.advertised_address() }, port).to_string()
+    SocketAddr::new(
+        if bound.is_loopback() {
+            bound
+        } else {
+            app.config.advertised_address()
+        },
+        port,
+    )
+    .to_string()
 }
 
 /// Returns the value of [`READINESS_ANNOTATION`].
@@ -126,7 +142,11 @@ fn readiness(app: &App) -> &'static str {
 
 /// Returns the annotations that change while the front-end runs.
 pub fn state(app: &App) -> Vec<(&'static str, String)> {
-    let write_keys = app.encryption.get().map(|encryption| encryption.write_keys()).unwrap_or_default();
+    let write_keys = app
+        .encryption
+        .get()
+        .map(|encryption| encryption.write_keys())
+        .unwrap_or_default();
     let write_keys = serde_json::to_string(&write_keys).unwrap_or_default();
     vec![(READINESS_ANNOTATION, readiness(app).to_owned()), (WRITE_KEYS_ANNOTATION, write_keys)]
 }
@@ -143,8 +163,13 @@ pub async fn delete_expired(app: &App, client: &Client) -> Result<(), LoopbackEr
         return Ok(());
     }
 
-    let list = client.get(&format!("{LEASES}?labelSelector={IDENTITY_LABEL}%3Dkube-apiserver")).await?;
-    for lease in Items::<&Lease>::of(&list[ITEMS]).iter().filter(|lease| is_expired(lease, silence(app, lease))) {
+    let list = client
+        .get(&format!("{LEASES}?labelSelector={IDENTITY_LABEL}%3Dkube-apiserver"))
+        .await?;
+    for lease in Items::<&Lease>::of(&list[ITEMS])
+        .iter()
+        .filter(|lease| is_expired(lease, silence(app, lease)))
+    {
         let name = lease.metadata().name();
         requests::delete(client, &format!("{LEASES}/{name}"), lease).await?;
         tracing::info!(lease = name, "deleted expired API server identity Lease");

@@ -23,10 +23,12 @@ pub async fn ensure(client: &Client, features: Features) -> Result<(), LoopbackE
         code: 500,
         message: error.to_string(),
     })?;
-    let (roles, bindings): (Vec<_>, Vec<_>) =
-        objects.into_iter().partition(|object| matches!(object.kind, Kind::Role | Kind::ClusterRole));
-    let (aggregated, roles): (Vec<_>, Vec<_>) =
-        roles.into_iter().partition(|role| ClusterRole::of(&role.object).aggregation_rule().present().is_some());
+    let (roles, bindings): (Vec<_>, Vec<_>) = objects
+        .into_iter()
+        .partition(|object| matches!(object.kind, Kind::Role | Kind::ClusterRole));
+    let (aggregated, roles): (Vec<_>, Vec<_>) = roles
+        .into_iter()
+        .partition(|role| ClusterRole::of(&role.object).aggregation_rule().present().is_some());
     for phase in [roles, aggregated, bindings] {
         let work = phase.into_iter().map(|object| async move {
             match ensure_one(client, &object).await {
@@ -87,7 +89,10 @@ async fn create(client: &Client, collection: &str, desired: &PolicyObject) -> Re
         None => None,
     };
     let inherited = predecessor.map(|predecessor| policy::inherit(&predecessor, &desired.object));
-    client.post(collection, inherited.as_ref().unwrap_or(&desired.object)).await.map(drop)
+    client
+        .post(collection, inherited.as_ref().unwrap_or(&desired.object))
+        .await
+        .map(drop)
 }
 
 async fn find(client: &Client, path: &str) -> Result<Option<Value>, LoopbackError> {

@@ -51,7 +51,11 @@ pub fn parse_time(text: &str) -> Option<SystemTime> {
 
 pub fn format_time(time: SystemTime) -> String {
     let elapsed = time.duration_since(UNIX_EPOCH).unwrap_or_default();
-    Timestamp { seconds: elapsed.as_secs().cast_signed(), nanos: elapsed.subsec_nanos() }.to_rfc3339_micro()
+    Timestamp {
+        seconds: elapsed.as_secs().cast_signed(),
+        nanos: elapsed.subsec_nanos(),
+    }
+    .to_rfc3339_micro()
 }
 
 /// Whether `time` is less than `age` ago.
@@ -90,7 +94,8 @@ impl Candidate {
     /// client-go answers only a ping that is later than its `renewTime`, which may be in this front-end's future. A ping
     /// must also differ from the previous one, or it would not be observed.
     pub fn ping_time(&self, now: SystemTime) -> SystemTime {
-        self.last_written.map_or(now, |written| now.max(written + Duration::from_micros(1)))
+        self.last_written
+            .map_or(now, |written| now.max(written + Duration::from_micros(1)))
     }
 
     fn has_responded(&self) -> bool {
@@ -113,13 +118,20 @@ pub fn next_step<'a>(
     }
     let is_recent = |time| is_within(time, ELECTION_TIME, now);
     let (present, absent): (Vec<&Candidate>, Vec<_>) = all.iter().partition(|candidate| is_recent(candidate.renewed));
-    let unasked: Vec<_> =
-        absent.into_iter().filter(|candidate| candidate.has_responded() && !is_recent(candidate.pinged)).collect();
+    let unasked: Vec<_> = absent
+        .into_iter()
+        .filter(|candidate| candidate.has_responded() && !is_recent(candidate.pinged))
+        .collect();
     if !unasked.is_empty() {
         return Step::Ping(unasked);
     }
-    let may_respond = all.iter().any(|candidate| !candidate.has_responded() && is_recent(candidate.pinged));
-    match strategy(&present).filter(|_| !may_respond).map(|strategy| decide(spec, holder, strategy, &present, now)) {
+    let may_respond = all
+        .iter()
+        .any(|candidate| !candidate.has_responded() && is_recent(candidate.pinged));
+    match strategy(&present)
+        .filter(|_| !may_respond)
+        .map(|strategy| decide(spec, holder, strategy, &present, now))
+    {
         Some(decided) if decided != **spec => Step::Write(decided),
         _ => Step::Wait,
     }
@@ -128,28 +140,36 @@ pub fn next_step<'a>(
 /// Returns the holder, unless the Lease has expired.
 fn holder(spec: &LeaseSpec, renewed: Option<SystemTime>, now: SystemTime) -> Option<&str> {
     let duration = Duration::from_secs(spec.lease_duration_seconds()?.try_into().ok()?);
-    spec.holder_identity().filter(|holder| !holder.is_empty() && is_within(renewed, duration, now))
+    spec.holder_identity()
+        .filter(|holder| !holder.is_empty() && is_within(renewed, duration, now))
 }
 
 fn needs_election(candidates: &[&Candidate], holder: Option<&str>, now: SystemTime) -> bool {
     let Some(holder) = holder else { return true };
     let best = strategy(candidates).and_then(|strategy| winner(strategy, candidates));
     best.is_some_and(|best| best.name != holder)
-        || candidates.iter().any(|candidate| !is_within(candidate.renewed, CANDIDATE_LIFETIME / 2, now))
+        || candidates
+            .iter()
+            .any(|candidate| !is_within(candidate.renewed, CANDIDATE_LIFETIME / 2, now))
 }
 
 /// Returns the strategy of the newest binaries, if they agree.
 fn strategy<'a>(candidates: &[&'a Candidate]) -> Option<&'a str> {
     let newest = candidates.iter().max_by_key(|candidate| &candidate.binary)?;
-    let agrees = candidates.iter().all(|other| other.binary != newest.binary || other.strategy == newest.strategy);
+    let agrees = candidates
+        .iter()
+        .all(|other| other.binary != newest.binary || other.strategy == newest.strategy);
     agrees.then_some(&newest.strategy)
 }
 
 /// Any other strategy is that of another controller.
 fn winner<'a>(strategy: &str, candidates: &[&'a Candidate]) -> Option<&'a Candidate> {
-    let eligible =
-        candidates.iter().filter(|candidate| strategy == OLDEST_EMULATION_VERSION && candidate.emulation.is_some());
-    eligible.min_by_key(|candidate| (&candidate.emulation, &candidate.binary, candidate.created)).copied()
+    let eligible = candidates
+        .iter()
+        .filter(|candidate| strategy == OLDEST_EMULATION_VERSION && candidate.emulation.is_some());
+    eligible
+        .min_by_key(|candidate| (&candidate.emulation, &candidate.binary, candidate.created))
+        .copied()
 }
 
 fn decide(
@@ -191,15 +211,19 @@ mod tests {
     fn candidate(name: &str, version: &str, pinged: Option<u64>, renewed: u64) -> Candidate {
         let spec = json!({"strategy": OLDEST_EMULATION_VERSION, "binaryVersion": version, "emulationVersion": version});
         let candidate = Candidate::new(&json!({"metadata": {"name": name}, "spec": spec}));
-        Candidate { pinged: pinged.map(at), renewed: Some(at(renewed)), ..candidate }
+        Candidate {
+            pinged: pinged.map(at),
+            renewed: Some(at(renewed)),
+            ..candidate
+        }
     }
 
     fn outcome(candidates: &[Candidate], lease: Option<&Value>, now: u64) -> String {
         match next_step(candidates, lease, Some(at(10)), at(now)) {
             Step::Wait => "wait".to_owned(),
-            Step::Ping(pinged) => {
-                pinged.iter().fold("ping".to_owned(), |text, pinged| format!("{text} {}", pinged.name))
-            }
+            Step::Ping(pinged) => pinged
+                .iter()
+                .fold("ping".to_owned(), |text, pinged| format!("{text} {}", pinged.name)),
             Step::Write(spec) => format!("{} then {}", spec["holderIdentity"], spec["preferredHolder"]),
         }
     }

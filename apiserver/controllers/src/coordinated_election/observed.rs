@@ -41,8 +41,9 @@ impl ObservedElection {
     pub fn localize(&mut self, candidates: &mut [Candidate], now: Now) {
         let mut previous = std::mem::take(&mut self.candidates);
         for candidate in candidates {
-            let mut observed =
-                previous.remove(&candidate.name).unwrap_or_else(|| ObservedCandidate::new(candidate, now));
+            let mut observed = previous
+                .remove(&candidate.name)
+                .unwrap_or_else(|| ObservedCandidate::new(candidate, now));
             candidate.pinged = observed.ping.observe(candidate.pinged, now);
             candidate.renewed = observed.renewal.observe(candidate.renewed, now);
             self.candidates.insert(candidate.name.clone(), observed);

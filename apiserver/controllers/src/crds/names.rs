@@ -77,7 +77,11 @@ impl Entry {
     fn conflicts_with(&self, other: &Entry) -> bool {
         let resources = |names: &CustomResourceDefinitionNames| -> Vec<String> {
             let short = names.short_names().iter();
-            [names.plural(), names.singular()].into_iter().chain(short).map(str::to_owned).collect()
+            [names.plural(), names.singular()]
+                .into_iter()
+                .chain(short)
+                .map(str::to_owned)
+                .collect()
         };
         let kinds = |names: &CustomResourceDefinitionNames| vec![names.kind().to_owned(), names.list_kind().to_owned()];
         let shares = |names: &dyn Fn(&CustomResourceDefinitionNames) -> Vec<String>| {
@@ -98,8 +102,12 @@ impl NameIndex {
 
     pub fn sync_state(&self, name: &str) -> SyncState {
         let groups = self.groups.lock();
-        let Some(group) = groups.get(group_of(name)) else { return SyncState::Settled };
-        let Some(entry) = group.get(name).filter(|entry| !entry.settled) else { return SyncState::Settled };
+        let Some(group) = groups.get(group_of(name)) else {
+            return SyncState::Settled;
+        };
+        let Some(entry) = group.get(name).filter(|entry| !entry.settled) else {
+            return SyncState::Settled;
+        };
         let older = |other: &&Entry| other.created < entry.created && !other.decided;
         match group.values().filter(older).any(|other| other.conflicts_with(entry)) {
             true => SyncState::BlockedByOlder,
@@ -127,7 +135,10 @@ impl NameIndex {
         }
         if !same {
             // A name may have become available to a CRD that is waiting for it.
-            group.iter().filter(|(_, entry)| !entry.settled).for_each(|(waiting, _)| self.queue.add(waiting));
+            group
+                .iter()
+                .filter(|(_, entry)| !entry.settled)
+                .for_each(|(waiting, _)| self.queue.add(waiting));
         }
         if group.is_empty() {
             groups.remove(group_of(name));
@@ -140,7 +151,10 @@ impl Observer for NameIndex {
         // A worker that saw a half-filled index could accept a name that another CRD already has.
         let mut groups = Groups::new();
         for (name, entry) in objects.iter().map(|object| (object.name(), Entry::of(object))) {
-            groups.entry(group_of(name).to_owned()).or_default().insert(name.to_owned(), entry);
+            groups
+                .entry(group_of(name).to_owned())
+                .or_default()
+                .insert(name.to_owned(), entry);
         }
         *self.groups.lock() = groups;
     }
@@ -179,7 +193,11 @@ mod tests {
     #[tokio::test]
     async fn the_older_of_two_conflicting_crds_is_synced_first() {
         let store = Store::memory();
-        let spec = ResourceSpec { prefix: "/registry/g/definitions/".into(), namespaced: false, fields: vec![] };
+        let spec = ResourceSpec {
+            prefix: "/registry/g/definitions/".into(),
+            namespaced: false,
+            fields: vec![],
+        };
         let resource = store.register(spec);
         store.start();
         let queue = Queue::new("crd");

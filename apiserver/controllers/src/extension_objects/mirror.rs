@@ -62,7 +62,10 @@ impl Mirror {
     pub fn count(&self, namespace: &str) -> Option<usize> {
         let state = self.state.lock();
         let prefix = format!("{namespace}/");
-        let keys = state.objects.range(prefix.clone()..).take_while(|(key, _)| key.starts_with(&prefix));
+        let keys = state
+            .objects
+            .range(prefix.clone()..)
+            .take_while(|(key, _)| key.starts_with(&prefix));
         state.is_current.then(|| keys.count())
     }
 
@@ -108,7 +111,9 @@ impl Mirror {
         listener.listed();
         loop {
             let start = version.clone();
-            self.resource.watch(app, user, &start, |event| self.apply(event, &mut version, listener)).await?;
+            self.resource
+                .watch(app, user, &start, |event| self.apply(event, &mut version, listener))
+                .await?;
             *pause = PAUSE_MIN;
             tokio::time::sleep(PAUSE_MIN).await;
         }

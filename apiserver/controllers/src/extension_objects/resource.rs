@@ -47,7 +47,9 @@ impl PartialEq for ExtensionResource {
 
 /// Whether the controllers track a resource. As in kube-controller-manager, read-only ones such as metrics are left out.
 pub fn is_followed(resource: &APIResourceDiscovery) -> bool {
-    ["list", "watch", "delete"].into_iter().all(|verb| resource.verbs().contains(verb))
+    ["list", "watch", "delete"]
+        .into_iter()
+        .all(|verb| resource.verbs().contains(verb))
 }
 
 /// Returns an object's `<namespace>/<name>`, in which the namespace may be empty.
@@ -69,7 +71,9 @@ impl ExtensionResource {
     pub fn of_kind(extension: &Arc<Extension>, is_kind: impl Fn(&str) -> bool) -> Option<Self> {
         let documents = extension.documents.load();
         let mut resources = documents.resources.iter().map(APIResourceDiscovery::of);
-        resources.find(|found| is_kind(found.response_kind().kind())).map(|found| Self::new(extension, found))
+        resources
+            .find(|found| is_kind(found.response_kind().kind()))
+            .map(|found| Self::new(extension, found))
     }
 
     /// Returns the resources that the controllers track, each in its most stable version.
@@ -78,7 +82,11 @@ impl ExtensionResource {
         for extension in app.extensions.all().iter() {
             let documents = extension.documents.load();
             let discovered = documents.resources.iter().map(APIResourceDiscovery::of);
-            all.extend(discovered.filter(|found| is_followed(found)).map(|found| Self::new(extension, found)));
+            all.extend(
+                discovered
+                    .filter(|found| is_followed(found))
+                    .map(|found| Self::new(extension, found)),
+            );
         }
         all.sort_by(Self::by_name_and_preference);
         all.dedup_by(|a, b| (a.group(), &a.plural) == (b.group(), &b.plural));
@@ -87,7 +95,9 @@ impl ExtensionResource {
 
     fn by_name_and_preference(&self, other: &Self) -> Ordering {
         let by_version = || compare_versions(self.extension.group_version().1, other.extension.group_version().1);
-        (self.group(), &self.plural).cmp(&(other.group(), &other.plural)).then_with(by_version)
+        (self.group(), &self.plural)
+            .cmp(&(other.group(), &other.plural))
+            .then_with(by_version)
     }
 
     pub fn group(&self) -> &str {

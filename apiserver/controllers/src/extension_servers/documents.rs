@@ -25,16 +25,19 @@ impl AvailabilityChecker {
     /// Refreshes discovery. Without a healthy replica, the previous data is kept and marked stale.
     pub async fn fetch_discovery(&self, replica: Option<&HealthyReplica<'_>>) {
         let resources = match replica {
-            Some(HealthyReplica { server, resource_list }) => {
-                self.fetch_aggregated(server).await.or_else(|| from_list(&serde_json::from_slice(resource_list).ok()?))
-            }
+            Some(HealthyReplica { server, resource_list }) => self
+                .fetch_aggregated(server)
+                .await
+                .or_else(|| from_list(&serde_json::from_slice(resource_list).ok()?)),
             None => None,
         };
         self.update_documents(|documents| {
             documents.current = resources.is_some();
             if let Some(resources) = resources {
-                documents.resources =
-                    resources.iter().filter_map(|resource| kuorum_schema::value::to_value(resource).ok()).collect();
+                documents.resources = resources
+                    .iter()
+                    .filter_map(|resource| kuorum_schema::value::to_value(resource).ok())
+                    .collect();
             }
         });
     }
@@ -44,8 +47,9 @@ impl AvailabilityChecker {
             .await
             .filter(|document| document[KIND] == "APIGroupDiscoveryList")?;
         let (group, version) = self.extension.group_version();
-        let groups =
-            Items::<&APIGroupDiscovery>::of(&document[ITEMS]).iter().filter(|item| item.metadata().name() == group);
+        let groups = Items::<&APIGroupDiscovery>::of(&document[ITEMS])
+            .iter()
+            .filter(|item| item.metadata().name() == group);
         let group_version = groups.flat_map(|group| group.versions()).find(|item| item.version() == version);
         group_version
             .into_iter()
@@ -146,7 +150,9 @@ fn from_list(list: &Value) -> Option<Vec<DiscoveryResource>> {
                 ..std::mem::take(resource)
             };
         } else {
-            resource.subresources.push(Subresource { subresource: subresource.to_owned(), response_kind, verbs });
+            resource
+                .subresources
+                .push(Subresource { subresource: subresource.to_owned(), response_kind, verbs });
         }
     }
     Some(resources)

@@ -32,11 +32,17 @@ impl WriteLimiter {
     /// Returns how long the next write to a schema must wait, if at all.
     pub fn delay(&mut self, name: &str, now: Instant) -> Option<Duration> {
         self.0.retain(|_, period| now < period.ends);
-        self.0.get(name).filter(|period| period.writes >= WRITES_MAX).map(|period| period.ends - now)
+        self.0
+            .get(name)
+            .filter(|period| period.writes >= WRITES_MAX)
+            .map(|period| period.ends - now)
     }
 
     pub fn record(&mut self, name: &str, now: Instant) {
-        self.0.entry(name.to_owned()).or_insert(Period { ends: now + PERIOD, writes: 0 }).writes += 1;
+        self.0
+            .entry(name.to_owned())
+            .or_insert(Period { ends: now + PERIOD, writes: 0 })
+            .writes += 1;
     }
 }
 
@@ -53,8 +59,11 @@ pub fn desired(schema: &Value, level_exists: bool, now: &str) -> Option<Value> {
         true => ("False", "Found", format!("{prefix} and it exists")),
         false => ("True", "NotFound", format!("{prefix} but there is no such object")),
     };
-    let current =
-        FlowSchema::of(schema).status().conditions().iter().find(|condition| condition.r#type() == "Dangling");
+    let current = FlowSchema::of(schema)
+        .status()
+        .conditions()
+        .iter()
+        .find(|condition| condition.r#type() == "Dangling");
     if let Some(current) = current
         && (current.status(), current.reason(), current.message()) == (status, reason, message.as_str())
     {

@@ -49,7 +49,9 @@ fn next_write(desired: Option<&BootstrapObject>, current: Option<Value>) -> Opti
     match (desired, current) {
         (Some(desired), None) => Some(Write::Create(desired.object.clone())),
         (Some(desired), Some(current)) => reconciled(desired, &current).map(Write::Update),
-        (None, current) => current.filter(|object| auto_update_annotation(object) == Some(true)).map(Write::Delete),
+        (None, current) => current
+            .filter(|object| auto_update_annotation(object) == Some(true))
+            .map(Write::Delete),
     }
 }
 
@@ -72,7 +74,9 @@ fn reconciled(bootstrap_object: &BootstrapObject, object: &Value) -> Option<Valu
         return None;
     }
     let mut object = object.clone();
-    object_meta_mut(&mut object).annotations_mut().insert(AUTO_UPDATE, managed.to_string());
+    object_meta_mut(&mut object)
+        .annotations_mut()
+        .insert(AUTO_UPDATE, managed.to_string());
     if spec_differs {
         object[SPEC] = bootstrap_object.object[SPEC].clone();
     }
@@ -99,7 +103,12 @@ mod tests {
     /// Returns a bootstrap object as it would be stored.
     fn stored(name: &str, annotation: Option<&str>, generation: u64) -> Value {
         let all = bootstrap::priority_levels();
-        let mut object = all.iter().find(|bootstrap_object| bootstrap_object.name == name).unwrap().object.clone();
+        let mut object = all
+            .iter()
+            .find(|bootstrap_object| bootstrap_object.name == name)
+            .unwrap()
+            .object
+            .clone();
         object["metadata"]["generation"] = generation.into();
         match annotation {
             Some(text) => object["metadata"]["annotations"][AUTO_UPDATE] = text.into(),

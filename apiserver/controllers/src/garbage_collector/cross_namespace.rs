@@ -12,14 +12,19 @@ impl GarbageCollector {
     pub(super) async fn report_cross_namespace_owner(&self, item: &GcItem) {
         let namespace = item.namespace();
         let mut owners = item.meta.owner_references.iter();
-        let Some(owner) = owners.find(|owner| self.is_in_other_namespace(owner, namespace)) else { return };
+        let Some(owner) = owners.find(|owner| self.is_in_other_namespace(owner, namespace)) else {
+            return;
+        };
 
         let OwnerReference { api_version, kind, name, uid, .. } = owner;
         let owner = format!("[{api_version}/{kind}, namespace: {namespace}, name: {name}, uid: {uid}]");
         let message = &format!("ownerRef {owner} does not exist in namespace {namespace:?}");
 
-        let warning =
-            Warning { component: "garbage-collector-controller", reason: "OwnerRefInvalidNamespace", message };
+        let warning = Warning {
+            component: "garbage-collector-controller",
+            reason: "OwnerRefInvalidNamespace",
+            message,
+        };
         warning.record(&self.client, &item.object).await;
     }
 
@@ -29,8 +34,12 @@ impl GarbageCollector {
             return false;
         }
         let kind = self.kind_of(owner).filter(|kind| kind.descriptor.scope == Scope::Namespaced);
-        let Some(Ok(resource)) = kind.map(|kind| self.app.resource(&kind)) else { return false };
-        let Ok((_, namespaces)) = self.app.resource_named("", "v1", "namespaces") else { return false };
+        let Some(Ok(resource)) = kind.map(|kind| self.app.resource(&kind)) else {
+            return false;
+        };
+        let Ok((_, namespaces)) = self.app.resource_named("", "v1", "namespaces") else {
+            return false;
+        };
 
         let namespaces = namespaces.snapshot();
         let others = namespaces.iter().filter(|other| other.name() != namespace);

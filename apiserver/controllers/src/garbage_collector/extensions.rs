@@ -94,8 +94,9 @@ impl GarbageCollector {
             return Ok(OwnerState::Present);
         }
 
-        let object =
-            resource.call(&self.app, &self.extensions.user, Method::GET, (namespace, &owner.name), None).await?;
+        let object = resource
+            .call(&self.app, &self.extensions.user, Method::GET, (namespace, &owner.name), None)
+            .await?;
         Ok(object.map_or(OwnerState::Absent, |object| OwnerState::of(&object, owner)))
     }
 
@@ -114,7 +115,9 @@ impl GarbageCollector {
     /// Whether an owner is in an extension API server, and no mirror would report its deletion.
     pub(super) fn is_unmirrored(&self, owner: &OwnerReference, item: &GcItem) -> bool {
         let (group, version) = owner.group_version();
-        let Some(extension) = self.app.extensions.serving(group, version) else { return false };
+        let Some(extension) = self.app.extensions.serving(group, version) else {
+            return false;
+        };
         let resource = ExtensionResource::of_kind(&extension, |kind| owner.has_kind(kind));
         resource.and_then(|resource| self.mirrored_state(&resource, owner, item)) != Some(OwnerState::Present)
     }
@@ -123,7 +126,13 @@ impl GarbageCollector {
     /// mirror has not seen yet would be deleted once the owner is gone. For the same reason, a server that is down is
     /// an error.
     pub(super) async fn orphan_in_extensions(&self, owner: &GcItem) -> Result<(), ControllerError> {
-        if let Some(unknown) = self.app.extensions.all().iter().find(|extension| may_hide_dependents(extension)) {
+        if let Some(unknown) = self
+            .app
+            .extensions
+            .all()
+            .iter()
+            .find(|extension| may_hide_dependents(extension))
+        {
             return Err(ControllerError::Extension(format!("the APIService {} is unavailable", unknown.name).into()));
         }
         for resource in ExtensionResource::followed(&self.app) {
@@ -142,7 +151,11 @@ impl GarbageCollector {
         };
         for resource in ExtensionResource::followed(&self.app) {
             let dependents = self.list_dependents(&resource, owner).await.unwrap_or_default();
-            if dependents.iter().flat_map(|dependent| &dependent.meta.owner_references).any(blocks) {
+            if dependents
+                .iter()
+                .flat_map(|dependent| &dependent.meta.owner_references)
+                .any(blocks)
+            {
                 return true;
             }
         }
@@ -158,7 +171,11 @@ impl GarbageCollector {
         // A namespaced object can only own objects of its namespace.
         if resource.namespaced || owner.namespace().is_empty() {
             let listed = resource.list(&self.app, &self.extensions.user, owner.namespace(), |object| {
-                if object_meta(object).owner_references().iter().any(|reference| reference.uid() == owner.meta.uid) {
+                if object_meta(object)
+                    .owner_references()
+                    .iter()
+                    .any(|reference| reference.uid() == owner.meta.uid)
+                {
                     dependents.extend(GcItem::in_extension(resource, &resource.summarize(object)));
                 }
                 if dependents.len() > DEPENDENTS_MAX {

@@ -26,7 +26,9 @@ impl GarbageCollector {
         for dependent in &dependents {
             if self.is_pending(dependent).await? {
                 // The graph has not queued those that came late.
-                dependents.iter().for_each(|dependent| self.queue.add_unless_stuck(&dependent.key));
+                dependents
+                    .iter()
+                    .for_each(|dependent| self.queue.add_unless_stuck(&dependent.key));
                 return Ok(Action::Poll(cause(dependent)));
             }
         }

@@ -136,7 +136,8 @@ impl OwnerGraph {
     }
 
     pub fn dependents(&self, uid: &str) -> Vec<Dependent> {
-        self.with_owner(uid, |owner| owner.dependents.iter().cloned().collect()).unwrap_or_default()
+        self.with_owner(uid, |owner| owner.dependents.iter().cloned().collect())
+            .unwrap_or_default()
     }
 
     /// Returns a dependent that blocks the deletion of an owner. The owner is queued when none is left, and again when
@@ -172,7 +173,9 @@ impl Links {
     /// new dependent stays until one of those is gone.
     fn defer_latecomer(&mut self, key: &str, links: &[Link]) -> bool {
         let [link] = links else { return false };
-        let Some(owner) = self.owners.get_mut(&link.uid) else { return false };
+        let Some(owner) = self.owners.get_mut(&link.uid) else {
+            return false;
+        };
 
         let is_late = owner.waiting.is_some() && owner.blocker().is_some() && !self.references.contains_key(key);
         owner.has_latecomer |= is_late;
@@ -191,7 +194,11 @@ impl Links {
         }
 
         for link in &links {
-            self.owners.entry(link.uid.clone()).or_default().dependents.insert(dependent(link));
+            self.owners
+                .entry(link.uid.clone())
+                .or_default()
+                .dependents
+                .insert(dependent(link));
         }
         if !links.is_empty() {
             self.references.insert(key.clone(), links);
@@ -219,7 +226,9 @@ mod tests {
     use super::*;
 
     fn set(graph: &OwnerGraph, key: &str, owners: &[(&str, bool)]) -> Vec<Box<str>> {
-        let links = owners.iter().map(|(uid, blocks)| Link { uid: (*uid).into(), blocks: *blocks, digest: 0 });
+        let links = owners
+            .iter()
+            .map(|(uid, blocks)| Link { uid: (*uid).into(), blocks: *blocks, digest: 0 });
         graph.links.lock().set(&key.into(), links.collect())
     }
 
@@ -244,7 +253,12 @@ mod tests {
         set(&graph, "a", &[("uid", true)]);
         graph.record_deletion("uid", || {
             let api_versions = vec!["a.io/v1".to_owned()];
-            Some(DeletedOwner { api_versions, kind: "Widget".into(), namespace: "shop".into(), name: "w".into() })
+            Some(DeletedOwner {
+                api_versions,
+                kind: "Widget".into(),
+                namespace: "shop".into(),
+                name: "w".into(),
+            })
         });
         set(&graph, "a", &[("uid", false)]);
 

@@ -146,7 +146,9 @@ impl GarbageCollector {
         let spec = resource.spec();
         let relative = key.strip_prefix(&spec.prefix).unwrap_or_default();
         let (namespace, name) = relative.split_once('/').filter(|_| spec.namespaced).unwrap_or(("", relative));
-        let Some(object) = resource.read_metadata(namespace, name, caches::deadline()).await? else { return Ok(None) };
+        let Some(object) = resource.read_metadata(namespace, name, caches::deadline()).await? else {
+            return Ok(None);
+        };
 
         let kind = self.kind_at(&spec.prefix).await?;
         let mut partial = object.partial();
@@ -207,7 +209,9 @@ impl GarbageCollector {
     /// Removes a finalizer from an object.
     pub async fn remove_finalizer(&self, item: &GcItem, finalizer: &str) -> Result<(), ControllerError> {
         let remaining = item.meta.finalizers.iter().filter(|name| *name != finalizer);
-        self.patch(item, ObjectMeta::FINALIZERS, remaining.map(|name| name.as_str().into()).collect()).await.map(drop)
+        self.patch(item, ObjectMeta::FINALIZERS, remaining.map(|name| name.as_str().into()).collect())
+            .await
+            .map(drop)
     }
 
     /// Replaces a metadata list, conditional on the object's UID and resource version. Returns `None` if the object is
@@ -229,7 +233,10 @@ impl GarbageCollector {
             Source::Extension(resource) => {
                 let user = &self.extensions.user;
                 let name = (item.namespace(), item.name());
-                resource.call(&self.app, user, method, name, Some(body)).await.map_err(ControllerError::Extension)
+                resource
+                    .call(&self.app, user, method, name, Some(body))
+                    .await
+                    .map_err(ControllerError::Extension)
             }
         }
     }

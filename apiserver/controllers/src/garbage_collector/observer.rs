@@ -57,7 +57,9 @@ impl Observer for GraphObserver {
 
         // A restore brings deleted owners back, with their UIDs.
         if self.graph.has_deletions() {
-            objects.iter().for_each(|object| self.graph.forget_deletion(&GcMetadata::from_object(object).uid));
+            objects
+                .iter()
+                .for_each(|object| self.graph.forget_deletion(&GcMetadata::from_object(object).uid));
         }
 
         // Deletions of owners may have been missed.
@@ -96,7 +98,11 @@ impl GraphObserver {
     }
 
     fn unlink_all_but(&self, objects: &[Arc<Object>]) {
-        let owned: HashSet<&str> = objects.iter().filter(|object| object.owned()).map(|object| object.key()).collect();
+        let owned: HashSet<&str> = objects
+            .iter()
+            .filter(|object| object.owned())
+            .map(|object| object.key())
+            .collect();
         for key in self.graph.owned() {
             if key.strip_prefix(&self.prefix).is_some_and(|key| !owned.contains(key)) {
                 self.graph.link(&key, Vec::new());
@@ -115,7 +121,11 @@ impl GraphObserver {
 
     fn describe(&self, object: &Object) -> Option<DeletedOwner> {
         let served = self.app.upgrade()?.kinds.load_full();
-        let versions: Vec<_> = served.registry.iter().filter(|kind| kind.storage_prefix == self.prefix).collect();
+        let versions: Vec<_> = served
+            .registry
+            .iter()
+            .filter(|kind| kind.storage_prefix == self.prefix)
+            .collect();
         Some(DeletedOwner {
             api_versions: versions.iter().map(|kind| kind.api_version.to_string()).collect(),
             kind: versions.first()?.descriptor.kind.to_owned(),
@@ -127,5 +137,7 @@ impl GraphObserver {
 
 fn references(object: Option<&Object>) -> Vec<OwnerReference> {
     let owned = object.filter(|object| object.owned());
-    owned.map(|object| GcMetadata::from_object(object).owner_references).unwrap_or_default()
+    owned
+        .map(|object| GcMetadata::from_object(object).owner_references)
+        .unwrap_or_default()
 }

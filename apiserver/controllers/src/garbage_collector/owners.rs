@@ -62,9 +62,17 @@ impl GarbageCollector {
     pub fn kind_of(&self, owner: &OwnerReference) -> Option<Arc<Kind>> {
         let (group, version) = owner.group_version();
         let served = self.app.kinds.load();
-        let in_lower_case =
-            || served.registry.version_kinds(group, version).find(|kind| owner.has_kind(kind.descriptor.kind));
-        served.registry.kind(group, version, &owner.kind).or_else(in_lower_case).cloned()
+        let in_lower_case = || {
+            served
+                .registry
+                .version_kinds(group, version)
+                .find(|kind| owner.has_kind(kind.descriptor.kind))
+        };
+        served
+            .registry
+            .kind(group, version, &owner.kind)
+            .or_else(in_lower_case)
+            .cloned()
     }
 
     async fn stored_owner_state(&self, owner: &OwnerReference, item: &GcItem) -> Result<OwnerState, ControllerError> {

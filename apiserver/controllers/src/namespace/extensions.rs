@@ -65,7 +65,10 @@ impl NamespaceController {
 
         self.confirm(namespace).await?;
         for (name, options) in deletions {
-            match resource.call(&self.app, &user, Method::DELETE, (namespace.name(), &name), Some(&options)).await {
+            match resource
+                .call(&self.app, &user, Method::DELETE, (namespace.name(), &name), Some(&options))
+                .await
+            {
                 Err(error) if !error.is_not_served() => return Err(error.into()),
                 _ => {}
             }

@@ -50,18 +50,29 @@ impl RemainingContent {
         }
 
         let conditions = self.conditions();
-        let problems = conditions.iter().map(NamespaceCondition::of).filter(|condition| condition.status() == "True");
+        let problems = conditions
+            .iter()
+            .map(NamespaceCondition::of)
+            .filter(|condition| condition.status() == "True");
         let cause = problems.map(NamespaceCondition::message).collect::<Vec<_>>().join("; ");
 
-        if self.failures.is_empty() { Ok(Action::Poll(cause)) } else { Err(ControllerError::Incomplete(cause)) }
+        if self.failures.is_empty() {
+            Ok(Action::Poll(cause))
+        } else {
+            Err(ControllerError::Incomplete(cause))
+        }
     }
 
     fn conditions(&self) -> Vec<Value> {
         let RemainingContent { resources, finalizers, failures, discovery_errors } = self;
-        let resources: Vec<String> =
-            resources.iter().map(|(name, count)| format!("{name} has {count} resource instances")).collect();
-        let finalizers: Vec<String> =
-            finalizers.iter().map(|(name, count)| format!("{name} in {count} resource instances")).collect();
+        let resources: Vec<String> = resources
+            .iter()
+            .map(|(name, count)| format!("{name} has {count} resource instances"))
+            .collect();
+        let finalizers: Vec<String> = finalizers
+            .iter()
+            .map(|(name, count)| format!("{name} in {count} resource instances"))
+            .collect();
         let not_discovered = format!(
             "Discovery failed for some groups, {} failing: unable to retrieve the complete list of server APIs",
             discovery_errors.len()
@@ -109,6 +120,11 @@ fn condition(kind: &str, (reason, message): (&str, &str), problem: Option<(&str,
         Some((reason, message)) => {
             object!(NamespaceCondition { TYPE: kind, STATUS: "True", REASON: reason, MESSAGE: message })
         }
-        None => object!(NamespaceCondition { TYPE: kind, STATUS: "False", REASON: reason, MESSAGE: message }),
+        None => object!(NamespaceCondition {
+            TYPE: kind,
+            STATUS: "False",
+            REASON: reason,
+            MESSAGE: message
+        }),
     }
 }

@@ -48,7 +48,9 @@ pub fn build(context: &Context, service_account: &str) -> Built {
 impl Controller for UnusedClaims {
     /// Upstream: `updateUnusedCondition`.
     async fn reconcile(&self, key: &str) -> Outcome {
-        let Some(object) = self.claims.get_key(key).filter(|claim| !claim.deleting()) else { return Ok(Action::Done) };
+        let Some(object) = self.claims.get_key(key).filter(|claim| !claim.deleting()) else {
+            return Ok(Action::Done);
+        };
         let (status, reason, message) = match self.pods.find(&object).await? {
             Some(_) => ("False", "PodUsingPVC", "A pod is currently referencing this PVC"),
             None => ("True", "NoPodsUsingPVC", "No pods are currently referencing this PVC"),
@@ -56,14 +58,23 @@ impl Controller for UnusedClaims {
 
         let mut claim = object.value();
         let conditions = PersistentVolumeClaim::of(&claim).status().conditions();
-        if conditions.iter().any(|condition| condition.r#type() == UNUSED && condition.status() == status) {
+        if conditions
+            .iter()
+            .any(|condition| condition.r#type() == UNUSED && condition.status() == status)
+        {
             return Ok(Action::Done);
         }
 
-        let condition =
-            object!(PersistentVolumeClaimCondition { TYPE: UNUSED, STATUS: status, REASON: reason, MESSAGE: message });
+        let condition = object!(PersistentVolumeClaimCondition {
+            TYPE: UNUSED,
+            STATUS: status,
+            REASON: reason,
+            MESSAGE: message
+        });
         set_condition(PersistentVolumeClaim::of_mut(&mut claim).status_mut().or_insert(), condition);
-        self.client.put(&format!("{}/status", requests::object_path(&self.kind, &object)), &claim).await?;
+        self.client
+            .put(&format!("{}/status", requests::object_path(&self.kind, &object)), &claim)
+            .await?;
         Ok(Action::Done)
     }
 }

@@ -89,6 +89,9 @@ impl Source {
 
 fn controller_uid(object: &Object) -> Option<String> {
     let value = object.value();
-    let controller = object_meta(&value).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    let controller = object_meta(&value)
+        .owner_references()
+        .iter()
+        .find(|owner| owner.controller() == Some(true))?;
     Some(controller.uid().to_owned())
 }

@@ -58,7 +58,11 @@ pub fn needed_claims(pod: &Value) -> Vec<Use> {
     };
 
     let has_stopped = pod.metadata().deletion_timestamp().is_some() && containers.into_iter().flatten().all(is_stopped);
-    if has_stopped || is_finished(pod) { Vec::new() } else { claims(pod).collect() }
+    if has_stopped || is_finished(pod) {
+        Vec::new()
+    } else {
+        claims(pod).collect()
+    }
 }
 
 fn claims(pod: &Pod) -> impl Iterator<Item = Use> {
@@ -91,7 +95,10 @@ pub fn itself_if_bound(volume: &Value) -> Vec<Use> {
 /// Returns the current and desired VolumeAttributesClasses of a PVC or PV.
 pub fn referenced_classes(object: &Value) -> Vec<Use> {
     // A volume names its class in the same field of the spec as a claim.
-    attribute_classes(PersistentVolumeClaim::of(object)).into_iter().map(Use::of).collect()
+    attribute_classes(PersistentVolumeClaim::of(object))
+        .into_iter()
+        .map(Use::of)
+        .collect()
 }
 
 #[cfg(test)]

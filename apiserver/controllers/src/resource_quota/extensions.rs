@@ -47,7 +47,9 @@ impl Recounts {
 
 impl Listener for Recounts {
     fn changed(&self, _: &ExtensionResource, key: &str, before: Option<&Bytes>, after: Option<&Bytes>) {
-        let Some(namespace) = key.split('/').next().filter(|namespace| !namespace.is_empty()) else { return };
+        let Some(namespace) = key.split('/').next().filter(|namespace| !namespace.is_empty()) else {
+            return;
+        };
         match (before, after) {
             // A server without quota admission has not charged for the object.
             (None, _) => caches::objects_in(&self.quotas, namespace).for_each(|quota| self.queue.add(quota.key())),
@@ -72,14 +74,25 @@ impl ResourceQuotaController {
         recount: bool,
     ) -> Option<Quantity> {
         let (plural, group) = name.strip_prefix("count/")?.split_once('.')?;
-        let Some(mirror) = self.extensions.mirror(group, plural).filter(|mirror| mirror.resource.namespaced) else {
+        let Some(mirror) = self
+            .extensions
+            .mirror(group, plural)
+            .filter(|mirror| mirror.resource.namespaced)
+        else {
             let extensions = self.app.extensions.all();
             let mut servers = extensions.iter().filter(|extension| extension.group_version().0 == group);
             let is_undiscovered = servers.any(|extension| !extension.documents.load().current);
             return recorded.copied().filter(|_| is_undiscovered && !self.app.serves(group, plural));
         };
-        let Some(count) = mirror.count(namespace) else { return recorded.copied() };
+        let Some(count) = mirror.count(namespace) else {
+            return recorded.copied();
+        };
         let count = Quantity::from_i64(i64::try_from(count).unwrap_or(i64::MAX), Format::DecimalSi);
-        Some(recorded.copied().filter(|recorded| !recount && *recorded > count).unwrap_or(count))
+        Some(
+            recorded
+                .copied()
+                .filter(|recorded| !recount && *recorded > count)
+                .unwrap_or(count),
+        )
     }
 }

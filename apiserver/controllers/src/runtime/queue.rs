@@ -137,6 +137,10 @@ impl Queue {
 impl QueueStatus for Shared {
     fn stuck_keys(&self, limit: usize) -> Vec<StuckKey> {
         let schedule = self.schedule.lock();
-        schedule.iter().flat_map(|schedule| schedule.all_stuck(Instant::now())).take(limit).collect()
+        schedule
+            .iter()
+            .flat_map(|schedule| schedule.all_stuck(Instant::now()))
+            .take(limit)
+            .collect()
     }
 }

@@ -69,6 +69,8 @@ impl Retries {
     }
 
     fn time_to_next_token(&self, now: Instant) -> Duration {
-        self.full_at.saturating_duration_since(now).saturating_sub(TOKEN_INTERVAL * (TOKENS_MAX - 1))
+        self.full_at
+            .saturating_duration_since(now)
+            .saturating_sub(TOKEN_INTERVAL * (TOKENS_MAX - 1))
     }
 }

@@ -244,16 +244,32 @@ impl Schedule {
 
     /// Returns the stuck keys, those that fail first.
     pub fn all_stuck(&self, now: Instant) -> impl Iterator<Item = StuckKey> {
-        let failing = self.obstacles.iter().filter(|(_, obstacle)| obstacle.failures > 0).map(|(key, _)| key);
-        let waiting = self.obstacles.iter().filter(|(_, obstacle)| obstacle.failures == 0).map(|(key, _)| key);
+        let failing = self
+            .obstacles
+            .iter()
+            .filter(|(_, obstacle)| obstacle.failures > 0)
+            .map(|(key, _)| key);
+        let waiting = self
+            .obstacles
+            .iter()
+            .filter(|(_, obstacle)| obstacle.failures == 0)
+            .map(|(key, _)| key);
         let running = self.running.keys().filter(|key| !self.obstacles.contains_key(*key));
-        failing.chain(running).chain(waiting).filter_map(move |key| self.stuck(key, now))
+        failing
+            .chain(running)
+            .chain(waiting)
+            .filter_map(move |key| self.stuck(key, now))
     }
 }
 
 impl Obstacle {
     fn new(cause: &str, since: Instant, failures: usize) -> Self {
-        Obstacle { cause: format!("{cause:.CAUSE_CHARS_MAX$}"), since, failures, has_token: false }
+        Obstacle {
+            cause: format!("{cause:.CAUSE_CHARS_MAX$}"),
+            since,
+            failures,
+            has_token: false,
+        }
     }
 }
 

@@ -148,7 +148,9 @@ async fn attempts_are_bounded_and_retries_leave_room_for_other_keys() {
 #[tokio::test(start_paused = true)]
 async fn lasting_obstacles_are_reported_until_they_end() {
     let fixture = Fixture::start().await;
-    ["waits", "hangs", "panics", "fails", "rechecks"].into_iter().for_each(|key| fixture.queue.add(key));
+    ["waits", "hangs", "panics", "fails", "rechecks"]
+        .into_iter()
+        .for_each(|key| fixture.queue.add(key));
     sleep(SECOND).await;
     assert_eq!(fixture.stuck(), [""; 0]);
 

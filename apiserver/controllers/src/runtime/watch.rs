@@ -92,7 +92,13 @@ impl Observer for Watch {
     fn changed(&self, before: Option<&Arc<Object>>, after: Option<&Arc<Object>>) {
         // A front-end that does not lead need not decode the objects.
         if self.queue.is_open() {
-            (self.handler)(&self.queue, Change { before: before.map(Arc::as_ref), after: after.map(Arc::as_ref) });
+            (self.handler)(
+                &self.queue,
+                Change {
+                    before: before.map(Arc::as_ref),
+                    after: after.map(Arc::as_ref),
+                },
+            );
         }
     }
 }

@@ -26,15 +26,26 @@ pub async fn mark_running(client: &Client, migration: &Migration) -> Result<(), 
 /// Drops the old stored versions, unless the CRD has changed since [`mark_running`]: objects may then have been written
 /// in another version. Upstream: `finishCRDMigration`.
 pub async fn mark_finished(client: &Client, migration: &Migration, succeeded: bool) -> Result<(), ControllerError> {
-    let Some(mut crd) = get(client, migration).await? else { return Ok(()) };
-    let mark = Crd::of(&crd).status().conditions().iter().find(|mark| mark.r#type() == MIGRATING);
-    let Some(mark) = mark.filter(|mark| mark.status() == "True") else { return Ok(()) };
+    let Some(mut crd) = get(client, migration).await? else {
+        return Ok(());
+    };
+    let mark = Crd::of(&crd)
+        .status()
+        .conditions()
+        .iter()
+        .find(|mark| mark.r#type() == MIGRATING);
+    let Some(mark) = mark.filter(|mark| mark.status() == "True") else {
+        return Ok(());
+    };
     if !succeeded {
         return write(client, crd, "False", "MigrationFailed", "The migration has failed").await;
     }
     let message = if mark.observed_generation() == object_meta(&crd).generation() {
         let versions = Crd::of(&crd).spec().versions().iter();
-        let stored: Value = versions.filter(|version| version.storage()).map(|version| version.name()).collect();
+        let stored: Value = versions
+            .filter(|version| version.storage())
+            .map(|version| version.name())
+            .collect();
         Crd::of_mut(&mut crd).status_mut().or_insert().stored_versions_mut().set(stored);
         "The migration has succeeded and the stored versions have been updated"
     } else {
@@ -45,7 +56,10 @@ pub async fn mark_finished(client: &Client, migration: &Migration, succeeded: bo
 
 /// Returns `None` if the resource is not a custom resource.
 async fn get(client: &Client, migration: &Migration) -> Result<Option<Value>, ControllerError> {
-    match client.get(&format!("{PATH}/{}", escape_segment(&qualified_resource(migration)))).await {
+    match client
+        .get(&format!("{PATH}/{}", escape_segment(&qualified_resource(migration))))
+        .await
+    {
         Ok(crd) => Ok(Some(crd)),
         Err(error) if error.code == 404 => Ok(None),
         Err(error) => Err(error.into()),

@@ -65,7 +65,10 @@ impl Progress {
         // A newer object has an old key if its front-end had not reloaded the encryption configuration yet.
         let is_due = |object: &Object| object.revision() <= checkpoint || resource.is_stale(object);
         loop {
-            let encryption = app.encryption.get().and_then(|encryption| encryption.provider(&kind.storage_prefix));
+            let encryption = app
+                .encryption
+                .get()
+                .and_then(|encryption| encryption.provider(&kind.storage_prefix));
             let provider = encryption.unwrap_or_else(|| IDENTITY.to_owned());
             // If the key changes meanwhile, the objects that were rewritten are due again.
             if provider != self.provider {
@@ -77,7 +80,11 @@ impl Progress {
             }
             let is_next = |object: &Object| {
                 object.key() != self.done_until
-                    && if self.is_second_pass { resource.is_stale(object) } else { is_due(object) }
+                    && if self.is_second_pass {
+                        resource.is_stale(object)
+                    } else {
+                        is_due(object)
+                    }
             };
             let batch = resource.find(("", &self.done_until), BATCH_SIZE, is_next).await?;
             let Some(last) = batch.last() else {
@@ -125,7 +132,13 @@ async fn rewrite(client: &Client, kind: &Kind, resource: &Resource, object: &Obj
     let message = format!("{}: {}", object.key(), error.message);
     match error.code {
         // A 404 can also mean that the version is no longer served.
-        404 if resource.read_metadata(object.namespace(), object.name(), caches::deadline()).await?.is_none() => Ok(()),
+        404 if resource
+            .read_metadata(object.namespace(), object.name(), caches::deadline())
+            .await?
+            .is_none() =>
+        {
+            Ok(())
+        }
         // Retrying would not bring back a namespace whose finalizer was removed by force.
         404 if error.message == format!("namespaces {:?} not found", object.namespace()) => {
             Err(RewriteError::Permanent(format!("{message}; create that namespace again, or delete the object")))

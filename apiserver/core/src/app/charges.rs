@@ -91,7 +91,8 @@ impl ChargeQueues {
 
     /// Records how long a commit has taken, which scales the time that a batch waits for more writes.
     pub fn record_latency(&self, latency: Duration) {
-        self.latency_micros.store(latency.min(LATENCY_MAX).as_micros() as u64, Ordering::Relaxed);
+        self.latency_micros
+            .store(latency.min(LATENCY_MAX).as_micros() as u64, Ordering::Relaxed);
     }
 
     fn latency(&self) -> Duration {
@@ -119,8 +120,12 @@ impl ChargeQueues {
 pub fn is_outdated(store: &Store, compares: &[v1::Compare]) -> bool {
     let reached = store.revision();
     compares.iter().any(|compare| {
-        let Some(resource) = store.resource_for_key(&compare.key) else { return false };
-        let key = str::from_utf8(&compare.key).ok().and_then(|key| key.strip_prefix(&resource.spec().prefix));
+        let Some(resource) = store.resource_for_key(&compare.key) else {
+            return false;
+        };
+        let key = str::from_utf8(&compare.key)
+            .ok()
+            .and_then(|key| key.strip_prefix(&resource.spec().prefix));
         match resource.if_cached(|resource| resource.peek_key(key?)) {
             Some(Some(object)) => object.revision() > compare.mod_revision,
             Some(None) => (1..=reached).contains(&compare.mod_revision),

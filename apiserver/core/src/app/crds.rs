@@ -129,7 +129,10 @@ impl CrdTracker {
 
 impl Observer for CrdTracker {
     fn replaced(&self, objects: &[Arc<Object>]) {
-        let objects = objects.iter().map(|object| (object.name().to_owned(), Some(object.clone()))).collect();
+        let objects = objects
+            .iter()
+            .map(|object| (object.name().to_owned(), Some(object.clone())))
+            .collect();
         self.record_change(|changed| *changed = ChangedCrds { objects, all: true });
     }
 
@@ -148,8 +151,11 @@ mod tests {
     use super::*;
 
     fn names(changed: &ChangedCrds) -> Vec<(&str, bool)> {
-        let mut names: Vec<_> =
-            changed.objects.iter().map(|(name, object)| (name.as_str(), object.is_some())).collect();
+        let mut names: Vec<_> = changed
+            .objects
+            .iter()
+            .map(|(name, object)| (name.as_str(), object.is_some()))
+            .collect();
         names.sort_unstable();
         names
     }
@@ -157,7 +163,11 @@ mod tests {
     #[tokio::test]
     async fn change_is_pending_until_applied() {
         let store = Store::memory();
-        let spec = ResourceSpec { prefix: "/registry/g/things/".into(), namespaced: false, fields: vec![] };
+        let spec = ResourceSpec {
+            prefix: "/registry/g/things/".into(),
+            namespaced: false,
+            fields: vec![],
+        };
         let resource = store.register(spec);
         store.start();
         let tracker = CrdTracker::observe(&resource);
@@ -177,7 +187,10 @@ mod tests {
         assert_eq!((names(&batch.changed), batch.changed.all), (vec![("a", true), ("b", true)], false));
         assert!(tracker.is_pending("a") && !tracker.is_pending("c"));
         // Applying the batch fails, and one CRD is deleted in the meantime.
-        store.commit(Txn::new().delete(resource.key("", "b")), Instant::now() + Duration::from_secs(10)).await.unwrap();
+        store
+            .commit(Txn::new().delete(resource.key("", "b")), Instant::now() + Duration::from_secs(10))
+            .await
+            .unwrap();
         tracker.requeue(batch);
         let batch = tracker.take_batch();
         assert_eq!(names(&batch.changed), [("a", true), ("b", false)]);

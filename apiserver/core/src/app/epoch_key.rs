@@ -8,7 +8,11 @@ pub const NAME: &str = "epoch";
 pub const KEY: &str = "/registry/kuorum/admission/epoch";
 
 pub fn resource_spec() -> ResourceSpec {
-    ResourceSpec { prefix: PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
+    ResourceSpec {
+        prefix: PREFIX.to_owned(),
+        namespaced: false,
+        fields: Vec::new(),
+    }
 }
 
 /// Returns a transaction that starts a new epoch.

@@ -79,17 +79,29 @@ impl Extensions {
         if group.is_empty() {
             return None;
         }
-        self.all.load().iter().find(|extension| extension.group_version() == (group, version)).cloned()
+        self.all
+            .load()
+            .iter()
+            .find(|extension| extension.group_version() == (group, version))
+            .cloned()
     }
 
     /// Merges the documents of `served` with those of all extension API servers. Returns `None` if there are no such
     /// servers.
     pub fn merged(&self, served: &Arc<ServedKinds>) -> Option<Arc<MergedDocuments>> {
-        let parts: Vec<_> = self.all.load().iter().map(|extension| extension.documents.load_full()).collect();
+        let parts: Vec<_> = self
+            .all
+            .load()
+            .iter()
+            .map(|extension| extension.documents.load_full())
+            .collect();
         let mut last = self.merged.lock();
         last.take_if(|(kinds, merged)| !Arc::ptr_eq(kinds, served) || !merged.is_built_from(&parts));
-        (!parts.is_empty())
-            .then(|| last.get_or_insert_with(|| (served.clone(), Arc::new(MergedDocuments::new(parts)))).1.clone())
+        (!parts.is_empty()).then(|| {
+            last.get_or_insert_with(|| (served.clone(), Arc::new(MergedDocuments::new(parts))))
+                .1
+                .clone()
+        })
     }
 
     fn parse_api_service(&self, object: &Object) -> Option<Arc<Extension>> {
@@ -100,8 +112,12 @@ impl Extensions {
         if !spec.service().is_object() || spec.group() == "apiregistration.k8s.io" {
             return None;
         }
-        let existing =
-            self.all.load().iter().find(|existing| existing.name == name && existing.spec == **spec).cloned();
+        let existing = self
+            .all
+            .load()
+            .iter()
+            .find(|existing| existing.name == name && existing.spec == **spec)
+            .cloned();
         let extension = existing.unwrap_or_else(|| {
             Arc::new(Extension {
                 name: name.to_owned(),

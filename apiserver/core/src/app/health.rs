@@ -53,7 +53,11 @@ impl Check {
 const CHECKS: &[Check] = &[
     Check { name: "ping", endpoints: ALL_ENDPOINTS, passes: |_| true },
     Check { name: "log", endpoints: ALL_ENDPOINTS, passes: |_| true },
-    Check { name: STORE, endpoints: &["healthz", "readyz"], passes: |app| app.store.ready() && app.store.available() },
+    Check {
+        name: STORE,
+        endpoints: &["healthz", "readyz"],
+        passes: |app| app.store.ready() && app.store.available(),
+    },
     Check {
         name: KMS_PROVIDERS,
         endpoints: ALL_ENDPOINTS,
@@ -99,7 +103,10 @@ pub fn paths(app: &App) -> impl Iterator<Item = String> {
 
 /// Returns the checks that an endpoint, such as `readyz`, runs.
 pub fn checks_of(app: &App, endpoint: &str) -> Vec<&'static Check> {
-    CHECKS.iter().filter(|check| check.exists(app) && check.endpoints.contains(&endpoint)).collect()
+    CHECKS
+        .iter()
+        .filter(|check| check.exists(app) && check.endpoints.contains(&endpoint))
+        .collect()
 }
 
 /// Returns the check that is served at `/<endpoint>/<name>`.
@@ -120,7 +127,11 @@ pub fn is_ready(app: &App) -> bool {
 
 /// Returns the names of the checks that `/readyz` would fail.
 pub fn failing_checks(app: &App) -> Vec<&'static str> {
-    checks_of(app, "readyz").iter().filter(|check| !(check.passes)(app)).map(|check| check.name).collect()
+    checks_of(app, "readyz")
+        .iter()
+        .filter(|check| !(check.passes)(app))
+        .map(|check| check.name)
+        .collect()
 }
 
 /// Sets the gauge of every health check in the current recorder.

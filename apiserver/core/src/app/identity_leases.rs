@@ -43,7 +43,9 @@ impl Observer for IdentityLeases {
         let mut leases = self.0.lock();
         let mut previous = std::mem::take(&mut *leases);
         for lease in objects.iter().filter(|lease| is_identity(lease)) {
-            let unchanged = previous.remove(lease.name()).filter(|observed| observed.revision == lease.revision());
+            let unchanged = previous
+                .remove(lease.name())
+                .filter(|observed| observed.revision == lease.revision());
             leases.insert(lease.name().to_owned(), unchanged.unwrap_or_else(|| Observed::now(lease)));
         }
     }

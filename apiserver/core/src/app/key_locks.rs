@@ -56,13 +56,21 @@ impl KeyLocks {
         let released = CancellationToken::new();
         let expires = Instant::now() + HOLD_TIME_MAX;
         *latest = Some(Holder { released: released.clone(), expires });
-        KeyLockGuard { expires, _release: Arc::new(released.drop_guard()), _queue: queue.clone() }
+        KeyLockGuard {
+            expires,
+            _release: Arc::new(released.drop_guard()),
+            _queue: queue.clone(),
+        }
     }
 
     fn queue(&self, key: String) -> Arc<Queue> {
         let mut queues = self.0.write();
         queues.get(&key).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let queue = Arc::new(Queue { locks: self.clone(), key: key.clone(), latest: Default::default() });
+            let queue = Arc::new(Queue {
+                locks: self.clone(),
+                key: key.clone(),
+                latest: Default::default(),
+            });
             queues.insert(key, Arc::downgrade(&queue));
             queue
         })

@@ -83,6 +83,9 @@ impl App {
             _ => (RETRY_AFTER_GROWTH * self.started.elapsed().as_secs_f64()).exp() as u32,
         };
         let seconds = backoff.clamp(1, RETRY_AFTER_SECONDS_MAX);
-        Undecided::Busy { reason: format!("storage is (re)initializing: {NOT_LOADED}"), retry_after_seconds: seconds }
+        Undecided::Busy {
+            reason: format!("storage is (re)initializing: {NOT_LOADED}"),
+            retry_after_seconds: seconds,
+        }
     }
 }

@@ -19,7 +19,11 @@ pub struct NodeClients {
 impl NodeClients {
     pub fn new(options: &BackendOptions) -> Result<Self, ConfigError> {
         // A slow reader of one log must not hold up the other streams of its node.
-        let route = Route { protocols: Protocols::Http1, connect_timeout: options.kubelet_timeout, ..Route::CLUSTER };
+        let route = Route {
+            protocols: Protocols::Http1,
+            connect_timeout: options.kubelet_timeout,
+            ..Route::CLUSTER
+        };
         let guarded = Route { allowed: is_global_unicast, ..route };
         let workload = Kubeconfig {
             server: "https://workload".to_owned(),

@@ -67,7 +67,11 @@ pub enum ReleaseError {
 }
 
 pub(super) fn resource_spec() -> ResourceSpec {
-    ResourceSpec { prefix: PREFIX.to_owned(), namespaced: false, fields: Vec::new() }
+    ResourceSpec {
+        prefix: PREFIX.to_owned(),
+        namespaced: false,
+        fields: Vec::new(),
+    }
 }
 
 /// Makes the front-end serve the cluster's release, and follows the key until the front-end has to stop.
@@ -197,7 +201,9 @@ impl VersionKey<'_> {
     async fn record_rollback(&self, from: Release, unchanged: Expect) -> Result<bool, StoreError> {
         let deadline = Instant::now() + ROLLBACK_TIMEOUT;
         loop {
-            let mark = Txn::new().expect(KEY, unchanged).put(ROLLBACK_KEY, stored_value(ROLLBACK_KEY, from));
+            let mark = Txn::new()
+                .expect(KEY, unchanged)
+                .put(ROLLBACK_KEY, stored_value(ROLLBACK_KEY, from));
             match self.commit(mark).await {
                 Err(_) if Instant::now() < deadline => tokio::time::sleep(RETRY_INTERVAL).await,
                 result => return result,
@@ -223,7 +229,9 @@ impl VersionKey<'_> {
     }
 
     fn cached(&self) -> Result<(ClusterVersion, Expect), ReleaseError> {
-        let Some(key) = self.keys.get("", NAME) else { return Ok((ClusterVersion::parse(None)?, Expect::Absent)) };
+        let Some(key) = self.keys.get("", NAME) else {
+            return Ok((ClusterVersion::parse(None)?, Expect::Absent));
+        };
         Ok((ClusterVersion::parse(Some(&key.value()))?, Expect::ModRevision(key.revision())))
     }
 

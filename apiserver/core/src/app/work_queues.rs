@@ -35,6 +35,10 @@ impl WorkQueues {
 
     pub fn stuck_keys(&self) -> Vec<StuckKey> {
         let queues = self.0.lock();
-        queues.iter().filter_map(Weak::upgrade).flat_map(|queue| queue.stuck_keys(LISTED_KEYS_MAX)).collect()
+        queues
+            .iter()
+            .filter_map(Weak::upgrade)
+            .flat_map(|queue| queue.stuck_keys(LISTED_KEYS_MAX))
+            .collect()
     }
 }

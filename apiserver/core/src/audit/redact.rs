@@ -18,7 +18,11 @@ pub fn status_without_values(error: &ApiError, info: &RequestInfo<'_>) -> Status
     };
     if status.message != message {
         message.clone_into(&mut status.message);
-        status.details.iter_mut().flat_map(|details| &mut details.causes).for_each(|cause| cause.message.clear());
+        status
+            .details
+            .iter_mut()
+            .flat_map(|details| &mut details.causes)
+            .for_each(|cause| cause.message.clear());
     }
     status
 }
@@ -26,8 +30,9 @@ pub fn status_without_values(error: &ApiError, info: &RequestInfo<'_>) -> Status
 /// Webhooks and policies write their own messages, so for a Secret only what is known to be free of data is kept.
 fn secret_message(error: &ApiError) -> &str {
     let message = error.status().message.as_str();
-    let denial =
-        [" denied the request", " denied request"].iter().filter_map(|text| Some(message.find(text)? + text.len()));
+    let denial = [" denied the request", " denied request"]
+        .iter()
+        .filter_map(|text| Some(message.find(text)? + text.len()));
     match (denial.min(), error.code()) {
         (Some(end), _) => &message[..end],
         (None, StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY | StatusCode::INTERNAL_SERVER_ERROR) => {

@@ -42,7 +42,13 @@ pub fn open(options: &AuditOptions) -> Result<Option<Arc<Auditor>>, AuditError> 
     if let (Some(path), Some((mode, batch, truncate))) = (&options.audit_webhook_config_file, options.webhook()) {
         let client = Client::from_kubeconfig(&Kubeconfig::load(path)?)?;
         let initial_backoff = options.audit_webhook_initial_backoff;
-        sinks.push(Sink::webhook(&WebhookConfig { sender: sender(client), initial_backoff, mode, batch, truncate }));
+        sinks.push(Sink::webhook(&WebhookConfig {
+            sender: sender(client),
+            initial_backoff,
+            mode,
+            batch,
+            truncate,
+        }));
     }
     Ok((!sinks.is_empty()).then(|| Auditor::new(policy, sinks)))
 }

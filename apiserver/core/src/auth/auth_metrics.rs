@@ -70,7 +70,9 @@ impl AuthenticationMetrics {
 
     /// Records the use of a client certificate that is valid for `seconds_left` more seconds.
     pub fn record_certificate(&self, seconds_left: i64) {
-        self.certificates.get_or_init(certificate_lifetimes).record(seconds_left.max(0) as f64);
+        self.certificates
+            .get_or_init(certificate_lifetimes)
+            .record(seconds_left.max(0) as f64);
     }
 }
 

@@ -77,7 +77,9 @@ impl Authorization {
     /// Reloads the configuration file whenever it changes. An invalid file leaves the current configuration in place.
     pub async fn watch_file(&self, options: &AuthorizationOptions) {
         let apply = |contents: Contents| {
-            let result = self.reload(options, &contents).map_err(|error| ReloadError::Invalid(with_causes(&error)));
+            let result = self
+                .reload(options, &contents)
+                .map_err(|error| ReloadError::Invalid(with_causes(&error)));
             std::future::ready(record_reload("authorization", result))
         };
         self.file.watch(apply).await;
@@ -89,8 +91,11 @@ impl Authorization {
         if static_modes(&modes) != self.static_modes {
             bail!("only webhook authorizers can be added or removed without a restart");
         }
-        let shared =
-            AuthorizerState { rbac: self.rbac.clone(), graph: self.graph.clone(), features: self.features.clone() };
+        let shared = AuthorizerState {
+            rbac: self.rbac.clone(),
+            graph: self.graph.clone(),
+            features: self.features.clone(),
+        };
         self.chain.store(Arc::new(config::chain(&modes, &shared)?));
         Ok(())
     }
@@ -202,7 +207,9 @@ impl GraphObserver {
         let Some(before) = before else { return true };
         let has_mutable_references = |pod: &Object| {
             let json = pod.json();
-            MUTABLE_REFERENCES.iter().any(|field| memchr::memmem::find(&json, field).is_some())
+            MUTABLE_REFERENCES
+                .iter()
+                .any(|field| memchr::memmem::find(&json, field).is_some())
         };
         before.create_revision() != after.create_revision()
             || self.node_of(before) != self.node_of(after)
@@ -212,11 +219,15 @@ impl GraphObserver {
 
     fn put(&self, object: &Object) {
         let value = decode(object);
-        let link_to = |node| self.graph.put_direct(self.source.kind(), object.namespace(), object.name(), node);
+        let link_to = |node| {
+            self.graph
+                .put_direct(self.source.kind(), object.namespace(), object.name(), node)
+        };
         match self.source {
             GraphSource::Pods => {
                 let references = PodReferences::from_pod(&value);
-                self.graph.put_pod(object.namespace(), object.name(), self.node_of(object), &references);
+                self.graph
+                    .put_pod(object.namespace(), object.name(), self.node_of(object), &references);
             }
             GraphSource::Volumes => match VolumeReferences::from_volume(&value) {
                 Some(references) => self.graph.put_volume(object.name(), references),

@@ -27,7 +27,10 @@ impl Subject {
     pub fn parse(certificate: &CertificateDer<'_>) -> Result<Self, String> {
         let (_, parsed) = X509Certificate::from_der(certificate).map_err(|e| e.to_string())?;
         let subject = parsed.subject();
-        let uids = subject.iter_attributes().filter(|a| a.attr_type().to_id_string() == UID_OID).map(decode_string);
+        let uids = subject
+            .iter_attributes()
+            .filter(|a| a.attr_type().to_id_string() == UID_OID)
+            .map(decode_string);
         Ok(Subject {
             common_name: decode_all(subject.iter_common_name())?.pop().unwrap_or_default(),
             organizations: decode_all(subject.iter_organization())?,
@@ -55,7 +58,12 @@ impl Subject {
             many => return Err(format!("expected 1 UID, but found multiple: {}", many.len())),
         };
         let extra = [(CREDENTIAL_ID.to_owned(), vec![self.credential_id])].into();
-        Ok(Some(User { name: self.common_name, uid, groups: self.organizations, extra }))
+        Ok(Some(User {
+            name: self.common_name,
+            uid,
+            groups: self.organizations,
+            extra,
+        }))
     }
 }
 
@@ -144,7 +152,18 @@ mod tests {
 
     #[test]
     fn missing_common_name_and_empty_uid_yield_no_user() {
-        assert!(Subject::parse(&certificate(&[(DnType::OrganizationName, "dev")])).unwrap().user().unwrap().is_none());
-        assert!(Subject::parse(&certificate(&[(DnType::CommonName, "a"), (uid(), "")])).unwrap().user().is_err());
+        assert!(
+            Subject::parse(&certificate(&[(DnType::OrganizationName, "dev")]))
+                .unwrap()
+                .user()
+                .unwrap()
+                .is_none()
+        );
+        assert!(
+            Subject::parse(&certificate(&[(DnType::CommonName, "a"), (uid(), "")]))
+                .unwrap()
+                .user()
+                .is_err()
+        );
     }
 }

@@ -27,7 +27,9 @@ pub async fn watch_files(authenticator: &Authenticator) {
 /// A rejected file is tried again, and is accepted once the other file has dropped the shared CA.
 async fn watch_file(ca: Option<&ClientCa>, check: impl Fn(&Roots) -> Result<(), TlsError>) {
     if let Some(ca) = ca {
-        ca.file.watch(|contents| ready(ca.apply(&contents, &check).map_err(ReloadError::transient))).await;
+        ca.file
+            .watch(|contents| ready(ca.apply(&contents, &check).map_err(ReloadError::transient)))
+            .await;
     }
 }
 
@@ -41,8 +43,15 @@ fn check_separate(
     clients: Option<&Roots>,
     proxy: Option<&Roots>,
 ) -> Result<(), TlsError> {
-    let allows_any_name = authenticator.front_proxy.as_ref().is_some_and(|proxy| proxy.allowed_names.is_empty());
-    match clients.zip(proxy).filter(|_| allows_any_name).and_then(|(clients, proxy)| proxy.trusted_ca_in(clients)) {
+    let allows_any_name = authenticator
+        .front_proxy
+        .as_ref()
+        .is_some_and(|proxy| proxy.allowed_names.is_empty());
+    match clients
+        .zip(proxy)
+        .filter(|_| allows_any_name)
+        .and_then(|(clients, proxy)| proxy.trusted_ca_in(clients))
+    {
         Some(subject) => Err(TlsError::SharedCa { subject: subject.to_owned() }),
         None => Ok(()),
     }

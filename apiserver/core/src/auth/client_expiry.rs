@@ -50,7 +50,9 @@ pub fn check_accepted(Subject { common_name: user, expires, .. }: &Subject, now:
 /// Logs and counts an expired certificate from `ca`. Anyone can present other expired certificates, which
 /// must neither fill the log nor raise an alert.
 pub fn check_rejected(leaf: &CertificateDer<'_>, intermediates: &[CertificateDer<'_>], ca: &ClientCa, now: i64) {
-    let Ok(Subject { common_name: user, expires, .. }) = Subject::parse(leaf) else { return };
+    let Ok(Subject { common_name: user, expires, .. }) = Subject::parse(leaf) else {
+        return;
+    };
     let was_trusted =
         |roots: &Roots| roots.has_signed(leaf) || roots.verify(leaf, intermediates, Purpose::Client, expires).is_ok();
     if expires < now && ca.roots().as_deref().is_some_and(was_trusted) {

@@ -82,8 +82,15 @@ fn dropped_restriction(config: &Config, issuer: &JwtSpec) -> Option<&'static str
     let has_prefix = |mapping: Option<&Mapping>, required: &str| {
         required.is_empty() || matches!(mapping, Some(Mapping::Claim { prefix, .. }) if prefix == required)
     };
-    let username_prefix = if flags.oidc_username_prefix == "-" { "" } else { &flags.oidc_username_prefix };
-    let has_algorithms = issuer.signing_algorithms.iter().all(|name| flags.oidc_signing_algs.contains(name));
+    let username_prefix = if flags.oidc_username_prefix == "-" {
+        ""
+    } else {
+        &flags.oidc_username_prefix
+    };
+    let has_algorithms = issuer
+        .signing_algorithms
+        .iter()
+        .all(|name| flags.oidc_signing_algs.contains(name));
     let restrictions = [
         ("oidc-required-claim", flags.required_claims().all(has_rule)),
         ("oidc-username-prefix", has_prefix(Some(&issuer.mappings.username), username_prefix)),
@@ -91,7 +98,10 @@ fn dropped_restriction(config: &Config, issuer: &JwtSpec) -> Option<&'static str
         ("oidc-signing-algs", has_algorithms || !config.is_given("oidc-signing-algs")),
         ("oidc-ca-file", flags.oidc_ca_file.is_none() || issuer.certificate_authority.is_some()),
     ];
-    restrictions.into_iter().find(|(_, is_enforced)| !is_enforced).map(|(flag, _)| flag)
+    restrictions
+        .into_iter()
+        .find(|(_, is_enforced)| !is_enforced)
+        .map(|(flag, _)| flag)
 }
 
 #[cfg(test)]

@@ -37,9 +37,15 @@ pub struct Credentials {
 impl Credentials {
     /// Removes all credentials from `headers` and returns them.
     pub fn take(headers: &mut HeaderMap, names: Option<&RequestHeaderNames>) -> Self {
-        let mut credentials = Credentials { authorization: headers.remove(AUTHORIZATION), ..Self::default() };
+        let mut credentials = Credentials {
+            authorization: headers.remove(AUTHORIZATION),
+            ..Self::default()
+        };
         let is_proxy = |name: &str| name.starts_with(REMOTE_PREFIX) || names.is_some_and(|n| n.contains(name));
-        if headers.keys().any(|name| name.as_str().starts_with(IMPERSONATE) || is_proxy(name.as_str())) {
+        if headers
+            .keys()
+            .any(|name| name.as_str().starts_with(IMPERSONATE) || is_proxy(name.as_str()))
+        {
             credentials.impersonate = split_off(headers, |name| name.starts_with(IMPERSONATE));
             credentials.proxy = split_off(headers, is_proxy);
         }
@@ -94,7 +100,10 @@ fn take_websocket_token(headers: &mut HeaderMap) -> Option<Result<String, &'stat
         if token.is_some() {
             return Some(Err("multiple base64.bearer.authorization tokens specified"));
         }
-        let decoded = URL_SAFE_NO_PAD.decode(encoded).ok().and_then(|bytes| String::from_utf8(bytes).ok());
+        let decoded = URL_SAFE_NO_PAD
+            .decode(encoded)
+            .ok()
+            .and_then(|bytes| String::from_utf8(bytes).ok());
         token = Some(decoded.ok_or("invalid base64.bearer.authorization token encoding"));
     }
     let token = token?;
@@ -152,7 +161,10 @@ pub(super) fn extra(headers: &HeaderMap, prefix: &str) -> BTreeMap<String, Vec<S
     for name in headers.keys() {
         let Some(key) = name.as_str().strip_prefix(prefix) else { continue };
         let key = crate::request::query::unescape(key, false).map_or_else(|| key.to_owned(), |k| k.into_owned());
-        extra.entry(key).or_default().extend(headers.get_all(name).into_iter().map(lossy_string));
+        extra
+            .entry(key)
+            .or_default()
+            .extend(headers.get_all(name).into_iter().map(lossy_string));
     }
     extra
 }
@@ -183,7 +195,10 @@ mod tests {
             ("impersonate-extra-ex.io%2fkey", "v"),
             ("accept", "application/json"),
         ]);
-        let names = RequestHeaderNames { user: vec!["X-My-User".to_owned()], ..RequestHeaderNames::default() };
+        let names = RequestHeaderNames {
+            user: vec!["X-My-User".to_owned()],
+            ..RequestHeaderNames::default()
+        };
         let credentials = Credentials::take(&mut map, Some(&names.lowercased()));
         assert_eq!(map.keys().map(HeaderName::as_str).collect::<Vec<_>>(), ["accept"]);
         assert_eq!(credentials.bearer_token().as_deref(), Some("t1"));

@@ -22,12 +22,18 @@ impl Revocations {
     pub(super) fn load(path: &Path) -> anyhow::Result<Self> {
         let file = WatchedFiles::new("revocation list", [path]);
         let list = RevocationList::parse(file.contents().single()?).with_context(|| path.display().to_string())?;
-        Ok(Revocations { file, list: watch::Sender::new(list), generation: AtomicU64::new(0) })
+        Ok(Revocations {
+            file,
+            list: watch::Sender::new(list),
+            generation: AtomicU64::new(0),
+        })
     }
 
     /// Reloads the file whenever it changes.
     pub async fn watch_file(&self) {
-        self.file.watch(|contents| ready(record_reload("revocation", self.reload(&contents)))).await;
+        self.file
+            .watch(|contents| ready(record_reload("revocation", self.reload(&contents))))
+            .await;
     }
 
     fn reload(&self, contents: &Contents) -> Result<(), ReloadError> {

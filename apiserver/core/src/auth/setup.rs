@@ -70,7 +70,11 @@ pub struct AuthenticationSetup {
 
 /// Returns the API audiences: `--api-audiences`, or else the service account issuers.
 pub fn audiences(config: &Config) -> &[String] {
-    if config.api_audiences.is_empty() { &config.service_account_issuer } else { &config.api_audiences }
+    if config.api_audiences.is_empty() {
+        &config.service_account_issuer
+    } else {
+        &config.api_audiences
+    }
 }
 
 /// Builds the authenticators, reading all files that the configuration names.
@@ -126,9 +130,16 @@ pub fn authenticators(
         revocations: revocations.map_err(SetupError::Revocations)?,
         tokens: TokenChain {
             audiences: audiences(config).to_vec(),
-            static_tokens: config.token_auth_file.as_deref().map(StaticTokens::load).transpose()?.unwrap_or_default(),
+            static_tokens: config
+                .token_auth_file
+                .as_deref()
+                .map(StaticTokens::load)
+                .transpose()?
+                .unwrap_or_default(),
             service_accounts,
-            bootstrap: flags.enable_bootstrap_token_auth.then(|| BootstrapAuthenticator { objects: objects.clone() }),
+            bootstrap: flags
+                .enable_bootstrap_token_auth
+                .then(|| BootstrapAuthenticator { objects: objects.clone() }),
             oidc: ArcSwap::from_pointee(issuers),
             webhook,
             objects,
@@ -148,7 +159,9 @@ pub fn authenticators(
 /// Configures the external signer of `--service-account-signing-endpoint`, if set. The signer need not be running yet.
 pub fn use_signer(config: &Config, authenticator: &mut Authenticator) {
     let socket = &config.authentication.service_account_signing_endpoint;
-    let (Some(socket), Some(name)) = (socket, config.service_account_issuer.first()) else { return };
+    let (Some(socket), Some(name)) = (socket, config.service_account_issuer.first()) else {
+        return;
+    };
     let channel = kuorum_outbound::unix::channel(socket);
     let signer = Arc::new(ExternalSigner::new(channel, authenticator.service_account_keys.clone()));
     if let Some(verifier) = &mut authenticator.tokens.service_accounts {
@@ -159,7 +172,9 @@ pub fn use_signer(config: &Config, authenticator: &mut Authenticator) {
 
 /// Waits for the external signer, if there is one. Fails if its responses are invalid or contradict the flags.
 pub async fn connect_signer(config: &Config, authenticator: &Authenticator) -> Result<(), SetupError> {
-    let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) else { return Ok(()) };
+    let Some(signer) = authenticator.issuer.as_ref().and_then(Issuer::external_signer) else {
+        return Ok(());
+    };
     let requested = config.authentication.service_account_max_token_expiration.as_secs();
     let max = signer.connect().await?;
     if i64::try_from(requested).is_ok_and(|requested| requested > max) {
@@ -206,7 +221,9 @@ fn verifying_keys(config: &Config, signing: Option<&SigningKey>) -> Result<Vec<P
 
 fn front_proxy(config: &Config, features: Features) -> Result<Option<FrontProxy>, SetupError> {
     let flags = &config.authentication;
-    let Some(ca) = &flags.requestheader_client_ca_file else { return Ok(None) };
+    let Some(ca) = &flags.requestheader_client_ca_file else {
+        return Ok(None);
+    };
     let names = RequestHeaderNames {
         user: flags.requestheader_username_headers.clone(),
         uid: flags.uid_headers(features).to_vec(),
@@ -255,13 +272,17 @@ pub async fn run_reload_loop(config: &Config, authenticator: &Authenticator) {
         let Some(file) = &authenticator.file else { return };
         let apply = |contents: Contents| async move {
             let issuers = file.reload(config, contents.single()?).map_err(ReloadError::invalid)?;
-            try_join_all(issuers.iter().map(|issuer| issuer.discover())).await.map_err(ReloadError::Transient)?;
+            try_join_all(issuers.iter().map(|issuer| issuer.discover()))
+                .await
+                .map_err(ReloadError::Transient)?;
             authenticator.tokens.oidc.store(Arc::new(issuers));
             authenticator.tokens.cache.clear();
             replaced.cancel();
             Ok(())
         };
-        file.watched.watch(|contents| apply(contents).map(|result| record_reload("authentication", result))).await;
+        file.watched
+            .watch(|contents| apply(contents).map(|result| record_reload("authentication", result)))
+            .await;
     };
     tokio::join!(initialize, reload);
 }

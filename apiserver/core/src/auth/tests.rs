@@ -35,7 +35,9 @@ impl TestCa {
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, name);
         params.distinguished_name.push(DnType::OrganizationName, "staff");
-        params.distinguished_name.push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), "from-certificate");
+        params
+            .distinguished_name
+            .push(DnType::CustomDnType(vec![1, 3, 6, 1, 4, 1, 57683, 2]), "from-certificate");
         params.extended_key_usages = vec![usage];
         let leaf = params.signed_by(&KeyPair::generate().unwrap(), &self.signer).unwrap();
         Peer::new(([127, 0, 0, 1], 1).into(), vec![leaf.der().clone()])
@@ -52,7 +54,9 @@ fn plain_peer() -> Peer {
 
 fn authenticator(config: &Config, client_ca: Option<&TestCa>) -> Authenticator {
     let ca = ClientCa::load(client_ca.map(|a| a.file.path())).unwrap();
-    let mut built = setup::authenticators(config, &Store::memory(), Arc::new(ca)).unwrap().authenticator;
+    let mut built = setup::authenticators(config, &Store::memory(), Arc::new(ca))
+        .unwrap()
+        .authenticator;
     built.tokens.static_tokens = StaticTokens::parse("t1,alice,u1,\"dev,ops\"\n").unwrap();
     built
 }
@@ -72,7 +76,10 @@ async fn identify(
     list: &[(&'static str, &str)],
 ) -> Result<(String, Vec<String>), u16> {
     let credentials = Credentials::take(&mut headers(list), auth.header_names());
-    let authenticated = auth.authenticate(peer, &credentials, "/api").await.map_err(|e| e.code().as_u16())?;
+    let authenticated = auth
+        .authenticate(peer, &credentials, "/api")
+        .await
+        .map_err(|e| e.code().as_u16())?;
     Ok((authenticated.user.name.clone(), authenticated.user.groups.clone()))
 }
 
@@ -117,7 +124,12 @@ async fn a_certificate_needs_client_usage_and_a_trusted_ca() {
     assert_eq!(name(&auth, &untrusted.client("bob"), &[]).await, Err(401));
     assert_eq!(name(&auth, &trusted.peer("bob", ExtendedKeyUsagePurpose::ServerAuth), &[]).await, Err(401));
     // An untrusted certificate does not invalidate a valid token.
-    assert_eq!(name(&auth, &untrusted.client("bob"), &[("authorization", "Bearer t1")]).await.unwrap(), "alice");
+    assert_eq!(
+        name(&auth, &untrusted.client("bob"), &[("authorization", "Bearer t1")])
+            .await
+            .unwrap(),
+        "alice"
+    );
 }
 
 /// Front proxy headers that claim an administrator's identity.
@@ -231,7 +243,10 @@ async fn gates_decide_whether_uids_are_read() {
         ("AllowParsingUserUIDFromCertAuth=false", ["", "0"]),
         ("RemoteRequestHeaderUID=false", ["from-certificate", ""]),
     ] {
-        let config = Config { feature_gates: vec![gates.to_owned()], ..with_front_proxy(&proxies, &[]) };
+        let config = Config {
+            feature_gates: vec![gates.to_owned()],
+            ..with_front_proxy(&proxies, &[])
+        };
         let auth = authenticator(&config, Some(&clients));
         let credentials = Credentials::take(&mut headers(&SPOOFED), auth.header_names());
         for (peer, uid) in [clients.client("bob"), proxies.client("front")].iter().zip(expected) {
@@ -281,7 +296,10 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     let mut config = Config::default();
     config.authentication.client_ca_crl_file = Some(file.path().to_owned());
     let no_ca = Arc::new(ClientCa::load(None).unwrap());
-    let error = setup::authenticators(&config, &Store::memory(), no_ca).err().unwrap().to_string();
+    let error = setup::authenticators(&config, &Store::memory(), no_ca)
+        .err()
+        .unwrap()
+        .to_string();
     assert!(error.contains("not a revocation list"), "{error}");
 
     let empty = rcgen::CertificateRevocationListParams {
@@ -304,7 +322,9 @@ async fn a_revoked_certificate_is_rejected_on_an_open_connection() {
     let mut revoked = Box::pin(authenticator.revoked(&leaked));
     assert!((&mut revoked).now_or_never().is_none());
 
-    let PeerCredentials::Certificate(certificate) = &leaked.credentials else { panic!("no certificate") };
+    let PeerCredentials::Certificate(certificate) = &leaked.credentials else {
+        panic!("no certificate")
+    };
     let (_, leaf) = x509_parser::parse_x509_certificate(&certificate.chain[0]).unwrap();
     let entry = rcgen::RevokedCertParams {
         serial_number: leaf.raw_serial().to_vec().into(),

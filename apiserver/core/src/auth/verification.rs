@@ -46,26 +46,36 @@ impl<T: Clone> CachedVerification<T> {
     ) -> Result<T, String> {
         let generation = ca.generation();
         let mut last = self.0.lock();
-        if let Some(cached) = last.as_ref().filter(|cached| cached.generation == generation && now < cached.expires) {
+        if let Some(cached) = last
+            .as_ref()
+            .filter(|cached| cached.generation == generation && now < cached.expires)
+        {
             return cached.result.clone();
         }
 
         let (leaf, others) = chain.split_first().ok_or("no certificate")?;
-        let verified =
-            ca.verify(leaf, others, now).inspect_err(|_| client_expiry::check_rejected(leaf, others, ca, now));
+        let verified = ca
+            .verify(leaf, others, now)
+            .inspect_err(|_| client_expiry::check_rejected(leaf, others, ca, now));
         let expires = verified.as_ref().map_or(now + FAILURE_SECONDS, |path| path.expires);
         let subject = verified.as_ref().map_err(String::clone).and_then(|_| Subject::parse(leaf));
-        let result = subject.inspect(|subject| client_expiry::check_accepted(subject, now)).and_then(read);
+        let result = subject
+            .inspect(|subject| client_expiry::check_accepted(subject, now))
+            .and_then(read);
 
         let path = verified.ok().or_else(|| last.take()?.path);
-        last.insert(Cached { generation, expires, result, path, spared_by: None }).result.clone()
+        last.insert(Cached { generation, expires, result, path, spared_by: None })
+            .result
+            .clone()
     }
 
     /// Whether the path that [`Self::verify`] has found is revoked.
     pub fn is_revoked(&self, revocations: &Revocations) -> bool {
         let generation = revocations.generation();
         let mut last = self.0.lock();
-        let Some(Cached { path: Some(path), spared_by, .. }) = last.as_mut() else { return false };
+        let Some(Cached { path: Some(path), spared_by, .. }) = last.as_mut() else {
+            return false;
+        };
 
         if *spared_by != Some(generation) && revocations.revokes(path) {
             return true;
@@ -101,7 +111,9 @@ mod tests {
         std::fs::write(file.path(), root.self_signed(&root_key).unwrap().pem()).unwrap();
         let ca = ClientCa::load(Some(file.path())).unwrap();
         let intermediate = middle.signed_by(&middle_key, &Issuer::new(root, root_key)).unwrap();
-        let leaf = CertificateParams::default().signed_by(&leaf_key, &Issuer::new(middle, middle_key)).unwrap();
+        let leaf = CertificateParams::default()
+            .signed_by(&leaf_key, &Issuer::new(middle, middle_key))
+            .unwrap();
         let chain = [leaf.der().clone(), intermediate.der().clone()];
 
         let verification = CachedVerification::default();

@@ -61,14 +61,19 @@ impl ExtensionEndpoint<'_> {
         if method == Method::PATCH {
             headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"));
         }
-        let endpoint = Endpoint { response_bytes_max: RESPONSE_BYTES_MAX, ..Endpoint::new(url.clone(), TIMEOUT) };
+        let endpoint = Endpoint {
+            response_bytes_max: RESPONSE_BYTES_MAX,
+            ..Endpoint::new(url.clone(), TIMEOUT)
+        };
         let body = body.map(|body| Bytes::from(body.to_string())).unwrap_or_default();
         let verb = if method == Method::GET { "Get" } else { method.as_str() };
         match self.client.call(method.clone(), &endpoint, headers, body).await {
             Ok(response) if response.status().is_success() => Ok(response.into_body()),
-            Ok(response) => {
-                Err(CallError::Status { url: url.to_string(), status: response.status(), body: response.into_body() })
-            }
+            Ok(response) => Err(CallError::Status {
+                url: url.to_string(),
+                status: response.status(),
+                body: response.into_body(),
+            }),
             Err(source) => Err(CallError::NoResponse { url: url.to_string(), verb: verb.to_owned(), source }),
         }
     }
@@ -117,7 +122,13 @@ pub enum CallError {
 impl CallError {
     /// Whether the object is gone, or the server lacks a resource or verb that its discovery document lists.
     pub fn is_not_served(&self) -> bool {
-        matches!(self, CallError::Status { status: StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED, .. })
+        matches!(
+            self,
+            CallError::Status {
+                status: StatusCode::NOT_FOUND | StatusCode::METHOD_NOT_ALLOWED,
+                ..
+            }
+        )
     }
 }
 
@@ -132,7 +143,9 @@ pub fn resolve<'a>(app: &App, extension: &'a Extension) -> Result<ExtensionEndpo
     let spec = APIServiceSpec::of(&extension.spec);
     let service = ServiceRef::from_value(spec.service());
     let client = extension.client.get_or_init(|| {
-        extension.client_series.get_or_init(|| SeriesOwner::Host(service.host()).guard());
+        extension
+            .client_series
+            .get_or_init(|| SeriesOwner::Host(service.host()).guard());
         let settings = Kubeconfig {
             server: format!("https://{}", service.host()),
             tls_server_name: Some(service.host()),

@@ -59,7 +59,12 @@ struct Pipe {
 
 impl Pipe {
     fn new(throttle: Throttle, pings: Option<PingProtocol>) -> Self {
-        Pipe { throttle, pings, backlog: Backlog::default(), owes_pong: AtomicBool::new(false) }
+        Pipe {
+            throttle,
+            pings,
+            backlog: Backlog::default(),
+            owes_pong: AtomicBool::new(false),
+        }
     }
 
     async fn run(&self, client: impl AsyncRead + AsyncWrite, backend: impl AsyncRead + AsyncWrite) {
@@ -163,7 +168,10 @@ pub struct Throttle {
 
 impl Throttle {
     pub fn new(app: &App) -> Self {
-        Throttle { bytes_per_second: app.config.backends.max_connection_bytes_per_sec, free_at: Instant::now() }
+        Throttle {
+            bytes_per_second: app.config.backends.max_connection_bytes_per_sec,
+            free_at: Instant::now(),
+        }
     }
 
     /// Waits until the rate limit allows `bytes` more to be sent.

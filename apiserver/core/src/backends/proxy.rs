@@ -63,7 +63,11 @@ pub fn forwarded_request(request: &Request, url: &str, payload: Payload) -> Resu
     if let Some(protocol) = parts.headers.get(UPGRADE).filter(|_| is_upgrade(&parts.headers)) {
         set_upgrade(headers, protocol.clone());
         // Firefox sends this value. Other tokens could make the next hop drop headers that are set here.
-        if parts.headers.get(CONNECTION).is_some_and(|value| value.as_bytes().starts_with(b"keep-alive")) {
+        if parts
+            .headers
+            .get(CONNECTION)
+            .is_some_and(|value| value.as_bytes().starts_with(b"keep-alive"))
+        {
             set_header(headers, CONNECTION, "keep-alive, Upgrade");
         }
     }
@@ -72,7 +76,11 @@ pub fn forwarded_request(request: &Request, url: &str, payload: Payload) -> Resu
         set_header(headers, HOST, host.as_str());
     }
     let client = request.peer.address.ip().to_canonical().to_string();
-    let hops = parts.headers.get_all("x-forwarded-for").into_iter().filter_map(|hops| hops.to_str().ok());
+    let hops = parts
+        .headers
+        .get_all("x-forwarded-for")
+        .into_iter()
+        .filter_map(|hops| hops.to_str().ok());
     set_header(headers, "x-forwarded-for", &hops.chain([client.as_str()]).collect::<Vec<_>>().join(", "));
     Ok(outgoing)
 }
@@ -198,13 +206,24 @@ pub async fn upgrade(request: &Request, client: &Client, outgoing: OutgoingReque
 fn held_pings(request: &Request, response: &http::HeaderMap) -> Option<pipe::PingProtocol> {
     let info = request.info();
     let is_command = info.resource == "pods" && matches!(info.subresource(), "exec" | "attach");
-    let is_websocket = response.get(http::header::UPGRADE)?.as_bytes().eq_ignore_ascii_case(b"websocket");
-    is_command.then_some(if is_websocket { pipe::PingProtocol::WebSocket } else { pipe::PingProtocol::Spdy })
+    let is_websocket = response
+        .get(http::header::UPGRADE)?
+        .as_bytes()
+        .eq_ignore_ascii_case(b"websocket");
+    is_command.then_some(if is_websocket {
+        pipe::PingProtocol::WebSocket
+    } else {
+        pipe::PingProtocol::Spdy
+    })
 }
 
 /// Relays a backend's rejection of an upgrade, preserving `Connection: close`.
 pub fn relay_rejected_upgrade(request: &Request, backend_response: http::Response<Incoming>) -> Response {
-    let close = backend_response.headers().get(CONNECTION).filter(|value| *value == "close").cloned();
+    let close = backend_response
+        .headers()
+        .get(CONNECTION)
+        .filter(|value| *value == "close")
+        .cloned();
     let mut response = relay_response(request, backend_response);
     response.headers_mut().extend(close.map(|close| (CONNECTION, close)));
     response.extensions_mut().insert(RejectedUpgrade);
@@ -223,7 +242,10 @@ pub fn client_upgrade(request: &Request) -> Result<OnUpgrade, ApiError> {
 }
 
 pub async fn upgraded(backend_response: &mut http::Response<Incoming>) -> Result<TokioIo<Upgraded>, ApiError> {
-    hyper::upgrade::on(backend_response).await.map(TokioIo::new).map_err(ApiError::internal)
+    hyper::upgrade::on(backend_response)
+        .await
+        .map(TokioIo::new)
+        .map_err(ApiError::internal)
 }
 
 /// Reads the start of an error response's body.

@@ -34,25 +34,41 @@ impl ServiceRef {
     }
 
     pub fn service(&self, app: &App) -> Option<Value> {
-        Some(app.resource_named("", "v1", "services").ok()?.1.get(&self.namespace, &self.name)?.value())
+        Some(
+            app.resource_named("", "v1", "services")
+                .ok()?
+                .1
+                .get(&self.namespace, &self.name)?
+                .value(),
+        )
     }
 
     /// Returns the name of the referenced port in `service`.
     pub fn port_name<'a>(&self, service: &'a Value) -> Option<&'a str> {
-        let port = Service::of(service).spec().ports().iter().find(|port| port.port() == i64::from(self.port))?;
+        let port = Service::of(service)
+            .spec()
+            .ports()
+            .iter()
+            .find(|port| port.port() == i64::from(self.port))?;
         Some(port.name())
     }
 
     pub fn slices(&self, app: &App) -> Vec<Value> {
-        let Ok((_, slices)) = app.resource_named("discovery.k8s.io", "v1", "endpointslices") else { return Vec::new() };
+        let Ok((_, slices)) = app.resource_named("discovery.k8s.io", "v1", "endpointslices") else {
+            return Vec::new();
+        };
         let mut cursor = slices.snapshot().cursor(&self.namespace, "");
         let all = std::iter::from_fn(|| cursor.next_object().cloned());
-        all.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(&self.name)).map(|slice| slice.value()).collect()
+        all.filter(|slice| slice.labels().get(SERVICE_NAME) == Some(&self.name))
+            .map(|slice| slice.value())
+            .collect()
     }
 
     /// Picks a `host:port` to dial.
     pub fn resolve(&self, app: &App) -> Result<String, String> {
-        self.addresses(app)?.pop().ok_or_else(|| format!("no endpoints available for service {:?}", self.name))
+        self.addresses(app)?
+            .pop()
+            .ok_or_else(|| format!("no endpoints available for service {:?}", self.name))
     }
 
     /// Returns every `host:port` that could be dialed, in random order.
@@ -68,8 +84,9 @@ impl ServiceRef {
         if !to_endpoints && cluster_ip == "None" {
             return Err("cannot route to service with ClusterIP \"None\"".to_owned());
         }
-        let port_name =
-            self.port_name(&service).ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
+        let port_name = self
+            .port_name(&service)
+            .ok_or_else(|| format!("no service port {port} found for service {name:?}"))?;
         if !to_endpoints {
             return Ok(vec![host_port(cluster_ip, port)]);
         }
@@ -85,12 +102,23 @@ pub fn ready_endpoints(slices: &[Value], port_name: &str) -> Vec<String> {
     for slice in slices.iter().map(EndpointSlice::of) {
         let port = slice.ports().iter().find(|port| port.name().unwrap_or_default() == port_name);
         let Some(port) = port.and_then(|port| port.port()) else { continue };
-        let ready = slice.endpoints().iter().filter(|endpoint| endpoint.conditions().ready() != Some(false));
-        addresses.extend(ready.filter_map(|endpoint| endpoint.addresses().first()).map(|host| host_port(host, port)));
+        let ready = slice
+            .endpoints()
+            .iter()
+            .filter(|endpoint| endpoint.conditions().ready() != Some(false));
+        addresses.extend(
+            ready
+                .filter_map(|endpoint| endpoint.addresses().first())
+                .map(|host| host_port(host, port)),
+        );
     }
     addresses
 }
 
 pub fn host_port(host: &str, port: impl std::fmt::Display) -> String {
-    if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    if host.contains(':') {
+        format!("[{host}]:{port}")
+    } else {
+        format!("{host}:{port}")
+    }
 }

@@ -70,12 +70,22 @@ impl Webhook {
             ..credentials
         };
         // As in kube-apiserver, calls use HTTP/1.1 unless the server is local, so that they spread over its replicas.
-        let protocols =
-            if is_loopback_host(url.host().unwrap_or_default()) { Protocols::Any } else { Protocols::Http1 };
-        let route = Route { protocols, ..if service.is_some() { Route::CLUSTER } else { Route::CONTROL_PLANE } };
+        let protocols = if is_loopback_host(url.host().unwrap_or_default()) {
+            Protocols::Any
+        } else {
+            Protocols::Http1
+        };
+        let route = Route {
+            protocols,
+            ..if service.is_some() { Route::CLUSTER } else { Route::CONTROL_PLANE }
+        };
         let client = Client::with_route(route, &settings).map_err(client_error)?;
         let series = SeriesOwner::Host(client.host_label().to_owned()).guard();
-        Ok(Webhook { client, target: Arc::new(Target { url, service }), _series: series })
+        Ok(Webhook {
+            client,
+            target: Arc::new(Target { url, service }),
+            _series: series,
+        })
     }
 
     /// Posts a review. Only the webhook's own `timeout` is its failure; the client chooses `deadline`. The webhook is
@@ -96,12 +106,19 @@ impl Webhook {
         let mut headers = HeaderMap::new();
         span.inject(&mut headers);
         // While the call waits for its turn, time passes and the Service's endpoints may change.
-        let endpoint =
-            move || Ok(Endpoint { headers, response_bytes_max, ..target.resolve(&app, timeout, time_left())? });
+        let endpoint = move || {
+            Ok(Endpoint {
+                headers,
+                response_bytes_max,
+                ..target.resolve(&app, timeout, time_left())?
+            })
+        };
         let exchange = self.client.post_for(&request.user.name, endpoint, review.into());
         let describe = |error| match error {
             CallError::Status { code, text, .. } => WebhookCallError { message: text, code: code.as_u16() },
-            error => error.format_with_request("Post", &self.target.url_at(self.target.host(), initial_timeout)).into(),
+            error => error
+                .format_with_request("Post", &self.target.url_at(self.target.host(), initial_timeout))
+                .into(),
         };
         let result = match timeout_at(deadline, exchange).await {
             // A webhook may give up at the timeout that it was told.
@@ -127,7 +144,10 @@ impl Target {
         let address = address.transpose().map_err(CallError::Transport)?;
         let url = self.url_at(address.as_deref().unwrap_or(self.host()), time_left).parse::<Uri>();
         let url = url.map_err(|error| CallError::Transport(error.to_string()))?;
-        Ok(Endpoint { host: address.and_then(|_| self.host().parse().ok()), ..Endpoint::new(url, timeout) })
+        Ok(Endpoint {
+            host: address.and_then(|_| self.host().parse().ok()),
+            ..Endpoint::new(url, timeout)
+        })
     }
 }
 
@@ -147,7 +167,9 @@ pub fn client_error(error: kuorum_outbound::TrustError) -> String {
 
 /// Returns the first of a webhook's review versions that this server supports.
 pub fn review_version(listed: &[Value]) -> Option<&'static str> {
-    listed.iter().find_map(|version| ["v1", "v1beta1"].into_iter().find(|supported| version == supported))
+    listed
+        .iter()
+        .find_map(|version| ["v1", "v1beta1"].into_iter().find(|supported| version == supported))
 }
 
 /// Formats an object's GroupVersionKind as Go does: `apps/v1, Kind=Deployment`.

@@ -180,7 +180,9 @@ impl Delivery {
         let mut parts = queue.shards[shard].0.lock();
         let id = parts.next_id;
         parts.next_id += 1;
-        parts.by_id.insert(id, QueuedPart { delivery: self.clone(), buffer, progress: None });
+        parts
+            .by_id
+            .insert(id, QueuedPart { delivery: self.clone(), buffer, progress: None });
         if !queue.has_sweeper.load(Ordering::Relaxed) && !queue.has_sweeper.swap(true, Ordering::Relaxed) {
             tokio::spawn(self.deliveries.clone().sweep_until_empty());
         }
@@ -190,7 +192,11 @@ impl Delivery {
     /// Ready when no part is queued.
     pub fn poll_drained(&self, cx: &mut Context<'_>) -> Poll<()> {
         self.drained.register(cx.waker());
-        if self.queued_parts.load(Ordering::Acquire) == 0 { Poll::Ready(()) } else { Poll::Pending }
+        if self.queued_parts.load(Ordering::Acquire) == 0 {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
     }
 
     fn exceeded_limit(&self, now: Instant, idle: Duration) -> Option<AbortCause> {
@@ -295,7 +301,10 @@ mod tests {
     const MIB: usize = 1 << 20;
 
     fn queue(deliveries: &Deliveries, deadline: Option<Instant>, part: &Bytes) -> (AbortHandles, QueuedPartGuard) {
-        let abort = AbortHandles { stream: Some(AbortHandle::new_pair().0), connection: AbortHandle::new_pair().0 };
+        let abort = AbortHandles {
+            stream: Some(AbortHandle::new_pair().0),
+            connection: AbortHandle::new_pair().0,
+        };
         let limits = SendLimits { deadline, ..SendLimits::default() };
         (abort.clone(), deliveries.begin(limits, abort).enqueue(part))
     }
@@ -329,8 +338,9 @@ mod tests {
         let idle_timeout = 10 * GRACE;
         let abort = AbortHandles { stream: None, connection: AbortHandle::new_pair().0 };
         let deadline = Instant::now();
-        let guard =
-            deliveries.begin(SendLimits { idle_timeout, ..SendLimits::until(deadline) }, abort.clone()).enqueue(&part);
+        let guard = deliveries
+            .begin(SendLimits { idle_timeout, ..SendLimits::until(deadline) }, abort.clone())
+            .enqueue(&part);
         for (seconds, bytes, is_aborted) in [(2, 0, false), (11, MIB / 4, false), (20, 1, false), (21, 0, true)] {
             guard.record_sent(bytes);
             deliveries.0.sweep(deadline + seconds * GRACE, MIB);

@@ -124,7 +124,9 @@ impl PartBuilder {
     /// Makes room for a little more than `copied_bytes`, which is what the previous part of a body has copied.
     pub fn expecting(copied_bytes: usize) -> Self {
         let mut builder = PartBuilder::default();
-        builder.copied().reserve((copied_bytes + copied_bytes / 4).min(RESERVED_BYTES_MAX));
+        builder
+            .copied()
+            .reserve((copied_bytes + copied_bytes / 4).min(RESERVED_BYTES_MAX));
         builder
     }
 
@@ -168,7 +170,10 @@ impl PartBuilder {
             return BodyPart::One(self.sources.copied.into());
         }
         let remaining = self.bytes();
-        BodyPart::Many { slices: Gathered::new(self.sources, |sources| sources.interleave(self.shared)), remaining }
+        BodyPart::Many {
+            slices: Gathered::new(self.sources, |sources| sources.interleave(self.shared)),
+            remaining,
+        }
     }
 }
 

@@ -49,7 +49,10 @@ impl http_body::Body for DrainOnDrop {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<hyper::Result<Frame<Bytes>>>> {
         self.polled = true;
-        let frame = self.incoming.as_mut().map_or(Poll::Ready(None), |incoming| Pin::new(incoming).poll_frame(cx));
+        let frame = self
+            .incoming
+            .as_mut()
+            .map_or(Poll::Ready(None), |incoming| Pin::new(incoming).poll_frame(cx));
         if matches!(frame, Poll::Ready(None)) {
             self.incoming = None;
         }
@@ -66,7 +69,9 @@ const DISCARD_TIME_MAX: Duration = Duration::from_secs(5);
 
 impl Drop for DrainOnDrop {
     fn drop(&mut self) {
-        let Some(incoming) = self.incoming.take().filter(|body| !http_body::Body::is_end_stream(body)) else { return };
+        let Some(incoming) = self.incoming.take().filter(|body| !http_body::Body::is_end_stream(body)) else {
+            return;
+        };
         if let Some(unread) = self.unread.take() {
             let _ = unread.send((!self.polled).then_some(incoming));
         } else if !self.polled
@@ -79,7 +84,9 @@ impl Drop for DrainOnDrop {
 
 /// Returns whether the body has ended within the limits.
 async fn drain(mut incoming: Incoming) -> bool {
-    tokio::time::timeout(DISCARD_TIME_MAX, discard(&mut incoming, 0)).await.unwrap_or(false)
+    tokio::time::timeout(DISCARD_TIME_MAX, discard(&mut incoming, 0))
+        .await
+        .unwrap_or(false)
 }
 
 /// Maximum size of a request body, as in kube-apiserver.

@@ -81,7 +81,9 @@ pub async fn convert(
             .map_err(|message| ("conversion_webhook_invalid_converted_object_failure", message)),
         Err(error) => Err(("conversion_webhook_call_failure", format!("failed: {}", error.into_failure()?))),
     };
-    let (result, failure) = conversion.as_ref().map_or_else(|(failure, _)| ("failure", *failure), |_| ("success", ""));
+    let (result, failure) = conversion
+        .as_ref()
+        .map_or_else(|(failure, _)| ("failure", *failure), |_| ("success", ""));
     let labels = [("result", result), ("failure_type", failure)];
     metrics::counter!("apiserver_conversion_webhook_request_total", &labels).increment(1);
     metrics::histogram!("apiserver_conversion_webhook_duration_seconds", &labels).record(started.elapsed());
@@ -135,8 +137,10 @@ impl ConversionWebhook {
             ));
         }
         // The catalog has no ConversionReview.
-        let response =
-            response_review.get("response").filter(|response| response.is_object()).ok_or("no response provided")?;
+        let response = response_review
+            .get("response")
+            .filter(|response| response.is_object())
+            .ok_or("no response provided")?;
         if strict && response["uid"] != uid {
             return Err(format!(
                 "expected response.uid={uid:?}, got {:?}",

@@ -116,7 +116,9 @@ impl CrdReconciler<'_> {
                 Some(served) => {
                     groups.extend(served.kinds.iter().map(|kind| kind.descriptor.group));
                     let identity = served.identity.clone();
-                    self.served.insert(name.clone(), served).filter(|before| before.identity != identity)
+                    self.served
+                        .insert(name.clone(), served)
+                        .filter(|before| before.identity != identity)
                 }
                 None => self.served.remove(&name),
             };
@@ -130,7 +132,10 @@ impl CrdReconciler<'_> {
             // End the watches, so that clients reconnect and get the new schema.
             self.app.crds.cancel_schema_token(&name);
             if !self.served.contains_key(&name) {
-                before.kinds.iter().for_each(|kind| self.app.store.unregister(&kind.storage_prefix));
+                before
+                    .kinds
+                    .iter()
+                    .for_each(|kind| self.app.store.unregister(&kind.storage_prefix));
                 monitoring::remove_crd(&name);
             }
         }
@@ -140,7 +145,10 @@ impl CrdReconciler<'_> {
     /// Parses the changed CRDs. `None` means that a CRD is not served.
     async fn parse(&self, changed: &ChangedCrds) -> Result<HashMap<String, Option<ServedCrd>>, ServingError> {
         let existing = |name: &str| self.served.get(name).cloned();
-        let objects = changed.objects.iter().map(|(name, object)| (name.clone(), object.clone(), existing(name)));
+        let objects = changed
+            .objects
+            .iter()
+            .map(|(name, object)| (name.clone(), object.clone(), existing(name)));
         let objects: Vec<_> = objects.collect();
         let app = self.app.clone();
         // Parsing a large CRD takes milliseconds, so it runs off the worker threads.
@@ -162,7 +170,10 @@ impl CrdReconciler<'_> {
         for kind in kinds.filter(|kind| kind.descriptor.storage.is_none()) {
             monitoring::add_crd(format!("{}.{}", kind.descriptor.plural, kind.descriptor.group));
             let spec = resource_spec(kind);
-            if store.resource(&spec.prefix).is_some_and(|existing| !is_same_spec(existing.spec(), &spec)) {
+            if store
+                .resource(&spec.prefix)
+                .is_some_and(|existing| !is_same_spec(existing.spec(), &spec))
+            {
                 store.unregister(&spec.prefix);
             }
             resources.push(caching::register(store, &self.app.config, kind));
@@ -180,17 +191,28 @@ impl CrdReconciler<'_> {
         let descriptors = served.kinds.iter().map(|kind| &kind.descriptor);
         let hidden: Vec<&str> = descriptors
             .filter(|custom| {
-                kinds.registry.version_kinds(custom.group, custom.version).any(|kind| kind.custom.is_none())
+                kinds
+                    .registry
+                    .version_kinds(custom.group, custom.version)
+                    .any(|kind| kind.custom.is_none())
             })
             .map(|custom| custom.version)
             .collect();
-        let mut resources = served.kinds.iter().filter_map(|kind| self.app.store.resource(&kind.storage_prefix));
+        let mut resources = served
+            .kinds
+            .iter()
+            .filter_map(|kind| self.app.store.resource(&kind.storage_prefix));
         if hidden.is_empty() || resources.any(|resource| resource.if_cached(|r| r.snapshot().is_empty()) != Some(true))
         {
             return;
         }
         let mut crd = object.value();
-        for version in CustomResourceDefinition::of_mut(&mut crd).spec_mut().or_insert().versions_mut().items() {
+        for version in CustomResourceDefinition::of_mut(&mut crd)
+            .spec_mut()
+            .or_insert()
+            .versions_mut()
+            .items()
+        {
             if hidden.contains(&version.name()) {
                 version.served_mut().set(false);
             }
@@ -229,7 +251,11 @@ impl ServedCrd {
         let existing = existing.filter(|existing| existing.identity == identity);
         let parsed_crd = existing.as_ref().and_then(ServedCrd::parsed_crd);
         let kinds = custom::build_kinds(&crd, object.shared_json(), parsed_crd);
-        Some(ServedCrd { identity, terminating: object_meta(&crd).deletion_timestamp().is_some(), kinds })
+        Some(ServedCrd {
+            identity,
+            terminating: object_meta(&crd).deletion_timestamp().is_some(),
+            kinds,
+        })
     }
 
     fn parsed_crd(&self) -> Option<Arc<Crd>> {
@@ -250,5 +276,8 @@ pub fn is_built_in(registry: &Registry, crd: &Value) -> bool {
 /// Whether two specs are equivalent, so that the cached objects can be kept.
 fn is_same_spec(a: &ResourceSpec, b: &ResourceSpec) -> bool {
     a.namespaced == b.namespaced
-        && a.fields.iter().map(|field| &field.name).eq(b.fields.iter().map(|field| &field.name))
+        && a.fields
+            .iter()
+            .map(|field| &field.name)
+            .eq(b.fields.iter().map(|field| &field.name))
 }

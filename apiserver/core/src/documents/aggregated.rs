@@ -96,12 +96,23 @@ impl Document {
 fn resource(kind: &Kind) -> ResourceDiscovery<'_> {
     let descriptor = &kind.descriptor;
     // Built-in kinds leave the group and version empty.
-    let (default_group, default_version) =
-        if kind.custom.is_some() { (descriptor.group, descriptor.version) } else { ("", "") };
+    let (default_group, default_version) = if kind.custom.is_some() {
+        (descriptor.group, descriptor.version)
+    } else {
+        ("", "")
+    };
     ResourceDiscovery {
         resource: descriptor.plural,
-        response_kind: ResponseKind { group: default_group, version: default_version, kind: descriptor.kind },
-        scope: if descriptor.scope == Scope::Namespaced { "Namespaced" } else { "Cluster" },
+        response_kind: ResponseKind {
+            group: default_group,
+            version: default_version,
+            kind: descriptor.kind,
+        },
+        scope: if descriptor.scope == Scope::Namespaced {
+            "Namespaced"
+        } else {
+            "Cluster"
+        },
         singular_resource: descriptor.singular,
         verbs: kind.discovered_verbs(),
         short_names: descriptor.short_names,
@@ -112,8 +123,11 @@ fn resource(kind: &Kind) -> ResourceDiscovery<'_> {
             .map(|s| {
                 let (group, version, body) = s.kind.unwrap_or((default_group, default_version, descriptor.kind));
                 let is_same_group_version = group == descriptor.group && version == descriptor.version;
-                let (group, version) =
-                    if is_same_group_version { (default_group, default_version) } else { (group, version) };
+                let (group, version) = if is_same_group_version {
+                    (default_group, default_version)
+                } else {
+                    (group, version)
+                };
                 SubresourceDiscovery {
                     subresource: s.name,
                     response_kind: ResponseKind { group, version, kind: body },

@@ -61,7 +61,11 @@ impl CompressedPart {
     pub fn new(text: &[u8]) -> Self {
         let mut crc = Crc::new();
         crc.update(text);
-        CompressedPart { blocks: deflate_blocks(text, Compression::default()), crc, digest: digest(&SHA512, text) }
+        CompressedPart {
+            blocks: deflate_blocks(text, Compression::default()),
+            crc,
+            digest: digest(&SHA512, text),
+        }
     }
 }
 
@@ -69,7 +73,10 @@ impl CompressedPart {
 pub fn deflate_blocks(text: &[u8], level: Compression) -> Vec<u8> {
     let mut encoder = DeflateEncoder::new(Vec::new(), level);
     // Writing to memory does not fail.
-    let blocks = encoder.write_all(text).and_then(|()| encoder.flush()).map(|()| std::mem::take(encoder.get_mut()));
+    let blocks = encoder
+        .write_all(text)
+        .and_then(|()| encoder.flush())
+        .map(|()| std::mem::take(encoder.get_mut()));
     blocks.unwrap_or_default()
 }
 

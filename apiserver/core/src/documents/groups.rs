@@ -33,7 +33,10 @@ struct Version<'a> {
 
 impl<'a> Version<'a> {
     fn new(version: &'a GroupVersion) -> Self {
-        Version { group_version: &version.api_version, version: &version.version }
+        Version {
+            group_version: &version.api_version,
+            version: &version.version,
+        }
     }
 }
 
@@ -100,7 +103,9 @@ pub fn api_versions(address: &str) -> ApiVersions<'_> {
 /// `/apis`
 pub fn group_list<'a>(groups: impl Iterator<Item = &'a Group>) -> ApiGroupList<'a> {
     let named = groups.filter(|group| !group.name.is_empty());
-    let groups = named.map(|named| ApiGroup { kind: "", api_version: "", ..group(named) }).collect();
+    let groups = named
+        .map(|named| ApiGroup { kind: "", api_version: "", ..group(named) })
+        .collect();
     ApiGroupList { kind: "APIGroupList", api_version: "v1", groups }
 }
 

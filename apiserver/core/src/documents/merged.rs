@@ -76,7 +76,12 @@ struct MergedGroup {
 
 impl MergedDocuments {
     pub fn new(parts: Vec<Arc<ExtensionDocuments>>) -> Self {
-        MergedDocuments { parts, discovery: OnceLock::new(), v2: OnceLock::new(), v3_index: OnceLock::new() }
+        MergedDocuments {
+            parts,
+            discovery: OnceLock::new(),
+            v2: OnceLock::new(),
+            v3_index: OnceLock::new(),
+        }
     }
 
     pub fn is_built_from(&self, parts: &[Arc<ExtensionDocuments>]) -> bool {
@@ -124,10 +129,21 @@ impl MergedDocuments {
         for part in &self.parts {
             let mut group = match groups.iter().position(|group| group.name == part.group) {
                 Some(index) => groups.remove(index),
-                None => MergedGroup { name: part.group.clone(), priority: 0, extended: true, versions: Vec::new() },
+                None => MergedGroup {
+                    name: part.group.clone(),
+                    priority: 0,
+                    extended: true,
+                    versions: Vec::new(),
+                },
             };
             group.extend(part);
-            groups.insert(groups.iter().position(|other| other.rank() > group.rank()).unwrap_or(groups.len()), group);
+            groups.insert(
+                groups
+                    .iter()
+                    .position(|other| other.rank() > group.rank())
+                    .unwrap_or(groups.len()),
+                group,
+            );
         }
         groups
     }
@@ -138,20 +154,26 @@ impl MergedDocuments {
         self.v2.get_or_init(|| {
             let defined = local.v2_definition_names();
             let mut additions = openapi::ExtensionSpecs::default();
-            for part in
-                self.parts.iter().filter(|part| registry.version_kinds(&part.group, &part.version).next().is_none())
+            for part in self
+                .parts
+                .iter()
+                .filter(|part| registry.version_kinds(&part.group, &part.version).next().is_none())
             {
                 let prefix = format!("/apis/{}/{}/", part.group, part.version);
-                for (path, item) in
-                    Entries::<&Value>::of(&part.v2["paths"]).iter().filter(|(path, _)| path.starts_with(&prefix))
+                for (path, item) in Entries::<&Value>::of(&part.v2["paths"])
+                    .iter()
+                    .filter(|(path, _)| path.starts_with(&prefix))
                 {
                     let mut item = item.clone();
                     inline_parameters(&mut item, &part.v2["parameters"]);
                     additions.paths.insert(path.to_owned(), item);
                 }
-                let new =
-                    Entries::<&Value>::of(&part.v2["definitions"]).iter().filter(|(name, _)| !defined.contains(*name));
-                additions.definitions.extend(new.map(|(name, schema)| (name.to_owned(), schema.clone())));
+                let new = Entries::<&Value>::of(&part.v2["definitions"])
+                    .iter()
+                    .filter(|(name, _)| !defined.contains(*name));
+                additions
+                    .definitions
+                    .extend(new.map(|(name, schema)| (name.to_owned(), schema.clone())));
             }
             additions
         })
@@ -194,7 +216,8 @@ impl MergedGroup {
         }
         self.versions.retain(|(_, existing)| name_of(existing) != part.version);
         self.versions.push((part.version_priority, version));
-        self.versions.sort_by(|a, b| b.0.cmp(&a.0).then_with(|| compare_versions(name_of(&a.1), name_of(&b.1))));
+        self.versions
+            .sort_by(|a, b| b.0.cmp(&a.0).then_with(|| compare_versions(name_of(&a.1), name_of(&b.1))));
         self.priority = self.priority.max(part.group_priority);
         self.extended = true;
     }
@@ -203,10 +226,17 @@ impl MergedGroup {
         let names = self.versions.iter().map(|(_, version)| name_of(version));
         let versions: Vec<Value> = names
             .map(|name| {
-                object!(GroupVersionForDiscovery { GROUP_VERSION: format!("{}/{name}", self.name), VERSION: name })
+                object!(GroupVersionForDiscovery {
+                    GROUP_VERSION: format!("{}/{name}", self.name),
+                    VERSION: name
+                })
             })
             .collect();
-        object!(APIGroup { NAME: self.name, VERSIONS: versions, PREFERRED_VERSION: versions.first() })
+        object!(APIGroup {
+            NAME: self.name,
+            VERSIONS: versions,
+            PREFERRED_VERSION: versions.first()
+        })
     }
 
     fn aggregated(&self) -> Bytes {
@@ -221,7 +251,10 @@ fn name_of(version: &Value) -> &str {
 
 /// Inlines references to shared parameters, which are not copied into the merged document.
 fn inline_parameters(value: &mut Value, shared: &Value) {
-    if let Some(parameter) = value["$ref"].as_str().and_then(|name| shared.get(name.strip_prefix("#/parameters/")?)) {
+    if let Some(parameter) = value["$ref"]
+        .as_str()
+        .and_then(|name| shared.get(name.strip_prefix("#/parameters/")?))
+    {
         return value.clone_from(parameter);
     }
     match value {

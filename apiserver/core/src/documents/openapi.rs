@@ -113,9 +113,14 @@ impl Documents {
     /// Creates the documents for a registry, reusing the unchanged ones of `previous`.
     pub fn new(registry: &Registry, previous: Option<&Documents>) -> Self {
         let features = registry.features();
-        let previous = previous.map(|previous| &previous.0).filter(|previous| previous.features == features);
-        let existing: HashMap<&str, &Arc<GroupDocuments>> =
-            previous.iter().flat_map(|previous| &previous.groups).map(|group| (&*group.group.name, group)).collect();
+        let previous = previous
+            .map(|previous| &previous.0)
+            .filter(|previous| previous.features == features);
+        let existing: HashMap<&str, &Arc<GroupDocuments>> = previous
+            .iter()
+            .flat_map(|previous| &previous.groups)
+            .map(|group| (&*group.group.name, group))
+            .collect();
         let group_documents = |group: &Arc<Group>| match existing.get(&*group.name) {
             Some(existing) if Arc::ptr_eq(&existing.group, group) => (*existing).clone(),
             existing => Arc::new(GroupDocuments::new(group.clone(), existing.copied())),
@@ -159,13 +164,19 @@ impl Documents {
         let mut fragments = inner.fragments(encoding, &mut descriptions);
         let hash = inner.v2_hash.get_or_init(|| match encoding {
             Encoding::Json => hash_parts(
-                &fragments.iter().flat_map(|fragment| [&fragment.paths, &fragment.definitions]).collect::<Vec<_>>(),
+                &fragments
+                    .iter()
+                    .flat_map(|fragment| [&fragment.paths, &fragment.definitions])
+                    .collect::<Vec<_>>(),
             ),
             // Both encodings use the hash of the JSON.
             Encoding::Protobuf => {
                 let fragments = inner.fragments(Encoding::Json, &mut descriptions);
                 hash_parts(
-                    &fragments.iter().flat_map(|fragment| [&fragment.paths, &fragment.definitions]).collect::<Vec<_>>(),
+                    &fragments
+                        .iter()
+                        .flat_map(|fragment| [&fragment.paths, &fragment.definitions])
+                        .collect::<Vec<_>>(),
                 )
             }
         });
@@ -210,17 +221,27 @@ impl Documents {
 
 impl Inner {
     fn documents(&self) -> impl Iterator<Item = V3Source<'_>> {
-        let general = self.general.iter().map(|(path, document)| V3Source { path, document, group: None });
+        let general = self
+            .general
+            .iter()
+            .map(|(path, document)| V3Source { path, document, group: None });
         general.chain(self.groups.iter().flat_map(|group_documents| {
             let group = Some(&*group_documents.group);
-            group_documents.v3.iter().map(move |(path, document)| V3Source { path, document, group })
+            group_documents
+                .v3
+                .iter()
+                .map(move |(path, document)| V3Source { path, document, group })
         }))
     }
 
     /// Returns the fragments of the v2 document.
     fn fragments(&self, encoding: Encoding, descriptions: &mut Descriptions) -> Vec<&V2Fragment> {
         let built_in = self.built_in.get(encoding, |encoding| {
-            let kinds = self.groups.iter().flat_map(|group| group.group.kinds()).filter(|kind| kind.custom.is_none());
+            let kinds = self
+                .groups
+                .iter()
+                .flat_map(|group| group.group.kinds())
+                .filter(|kind| kind.custom.is_none());
             let resources: Vec<_> = kinds.map(|kind| resource(kind)).collect();
             let fragment = descriptions.builder(&resources).v2_fragment(encoding, false);
             V2Fragment {
@@ -298,7 +319,9 @@ impl V3Source<'_> {
 
     fn get(&self, encoding: Encoding, descriptions: &mut Descriptions) -> Document {
         let hash = self.hash(descriptions);
-        self.document.get(encoding, |encoding| Document::new(&self.build(encoding, descriptions), hash)).clone()
+        self.document
+            .get(encoding, |encoding| Document::new(&self.build(encoding, descriptions), hash))
+            .clone()
     }
 
     fn build(&self, encoding: Encoding, descriptions: &mut Descriptions) -> Vec<u8> {
@@ -314,8 +337,9 @@ impl V3Source<'_> {
         }
         let custom = self.kinds().next().is_some() && self.kinds().all(|kind| kind.custom.is_some());
         if !custom {
-            let json =
-                self.document.get(Encoding::Json, |encoding| Document::json(&self.build(encoding, descriptions)));
+            let json = self
+                .document
+                .get(Encoding::Json, |encoding| Document::json(&self.build(encoding, descriptions)));
             return json.hash.clone();
         }
         let mut digest = Context::new(&SHA512);
@@ -342,7 +366,9 @@ impl Descriptions {
     }
 
     fn builder<'r>(&mut self, resources: &'r [openapi::Resource]) -> Builder<'r> {
-        self.builder.get_or_insert_with(|| Builder::new(&[], self.features)).with_resources(resources)
+        self.builder
+            .get_or_insert_with(|| Builder::new(&[], self.features))
+            .with_resources(resources)
     }
 }
 
@@ -452,7 +478,10 @@ mod tests {
         let group_documents = |name: &str| documents.0.groups.iter().find(|group| group.group.name == name).unwrap();
         assert_eq!(group_documents("apps").v3["apis/apps/v1"].protobuf.get().unwrap().gzip, apps.gzip);
         assert!(documents.0.built_in.json.get().is_some());
-        let fragments = group_documents("example.com").crds.iter().map(|crd| crd.fragment.json.get().is_some());
+        let fragments = group_documents("example.com")
+            .crds
+            .iter()
+            .map(|crd| crd.fragment.json.get().is_some());
         assert_eq!(fragments.collect::<Vec<_>>(), [false, true]);
 
         let updated = documents.v2(Encoding::Json);
@@ -464,7 +493,12 @@ mod tests {
         assert_ne!(url(&updated, "apis/example.com/v1"), url(&index, "apis/example.com/v1"));
         assert_eq!(url(&updated, "apis/apps/v1"), url(&index, "apis/apps/v1"));
         let custom_document = documents.v3("apis/example.com/v1", Encoding::Json).unwrap();
-        assert!(url(&updated, "apis/example.com/v1").as_str().unwrap().ends_with(&*custom_document.hash));
+        assert!(
+            url(&updated, "apis/example.com/v1")
+                .as_str()
+                .unwrap()
+                .ends_with(&*custom_document.hash)
+        );
         assert!(documents.v2(Encoding::Protobuf).decompress().len() > 1_000_000);
 
         let without =

@@ -31,7 +31,11 @@ struct Buckets {
 impl Default for Exporter {
     fn default() -> Self {
         let counters_and_gauges = PrometheusBuilder::new().build_recorder();
-        Exporter { counters_and_gauges, histograms: RwLock::default(), histogram_descriptions: RwLock::default() }
+        Exporter {
+            counters_and_gauges,
+            histograms: RwLock::default(),
+            histogram_descriptions: RwLock::default(),
+        }
     }
 }
 
@@ -93,7 +97,9 @@ impl Recorder for Exporter {
     }
 
     fn describe_histogram(&self, name: KeyName, _: Option<Unit>, description: SharedString) {
-        self.histogram_descriptions.write().insert(name.as_str().to_owned(), description);
+        self.histogram_descriptions
+            .write()
+            .insert(name.as_str().to_owned(), description);
     }
 
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
@@ -123,11 +129,16 @@ mod tests {
         let record = || {
             metrics::describe_histogram!(NAME, "Sizes");
             let histogram = metrics::histogram!(NAME, "verb" => "a \"b\"\n", "scope" => "");
-            [0.0, 1e3, 1000.5, 1e9, 2e9].into_iter().for_each(|value| histogram.record(value));
+            [0.0, 1e3, 1000.5, 1e9, 2e9]
+                .into_iter()
+                .for_each(|value| histogram.record(value));
             metrics::counter!("requests").increment(2);
         };
         let ours = Exporter::default();
-        let library = PrometheusBuilder::new().set_buckets(buckets::for_metric(NAME)).unwrap().build_recorder();
+        let library = PrometheusBuilder::new()
+            .set_buckets(buckets::for_metric(NAME))
+            .unwrap()
+            .build_recorder();
         metrics::with_local_recorder(&ours, record);
         metrics::with_local_recorder(&library, record);
         assert_eq!(ours.render(), library.handle().render());
@@ -142,7 +153,10 @@ mod tests {
             }
         });
         let text = exporter.render();
-        let lines: Vec<_> = text.lines().filter(|line| line.starts_with('#') || line.contains("_count")).collect();
+        let lines: Vec<_> = text
+            .lines()
+            .filter(|line| line.starts_with('#') || line.contains("_count"))
+            .collect();
         let [a, b] = ["# TYPE a histogram", "# TYPE b histogram"];
         assert_eq!(lines, [a, "a_count{l=\"1\"} 2", "a_count{l=\"2\"} 1", b, "b_count{l=\"1\"} 1"]);
     }

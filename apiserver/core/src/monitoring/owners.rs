@@ -45,7 +45,11 @@ impl SeriesOwner {
     }
 
     pub(super) fn of(key: &Key) -> Option<Self> {
-        let label = |name: &str| key.labels().find(|label| label.key() == name).map(|label| label.value().to_owned());
+        let label = |name: &str| {
+            key.labels()
+                .find(|label| label.key() == name)
+                .map(|label| label.value().to_owned())
+        };
         let has_prefix = |prefix: &str| key.name().starts_with(prefix);
 
         if has_prefix("apiserver_admission_webhook_") || has_prefix("apiserver_admission_match_condition_") {
@@ -57,13 +61,18 @@ impl SeriesOwner {
         } else if let Some(binding) = label("policy_binding") {
             Some(Self::PolicyBinding { policy: label("policy")?, binding })
         } else {
-            label("crd_name").or_else(|| Some([label("resource")?, label("group")?].join("."))).map(Self::Resource)
+            label("crd_name")
+                .or_else(|| Some([label("resource")?, label("group")?].join(".")))
+                .map(Self::Resource)
         }
     }
 
     /// Returns `None` if the owner has no guard.
     pub(super) fn exporter(&self) -> Option<Arc<Exporter>> {
-        OWNERS.read().get(self).map(|series| series.exporter.get_or_init(Arc::default).clone())
+        OWNERS
+            .read()
+            .get(self)
+            .map(|series| series.exporter.get_or_init(Arc::default).clone())
     }
 }
 
@@ -80,5 +89,9 @@ impl Drop for SeriesGuard {
 
 /// Returns the exporters of all owners that have series.
 pub(super) fn exporters() -> Vec<Arc<Exporter>> {
-    OWNERS.read().values().filter_map(|series| series.exporter.get().cloned()).collect()
+    OWNERS
+        .read()
+        .values()
+        .filter_map(|series| series.exporter.get().cloned())
+        .collect()
 }

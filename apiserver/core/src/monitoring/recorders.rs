@@ -48,7 +48,12 @@ impl Recorders {
 
     /// Returns the output of each exporter.
     pub fn render(&self) -> Vec<String> {
-        owners::exporters().iter().map(Arc::as_ref).chain([&self.common]).map(Exporter::render).collect()
+        owners::exporters()
+            .iter()
+            .map(Arc::as_ref)
+            .chain([&self.common])
+            .map(Exporter::render)
+            .collect()
     }
 
     fn keep(&self, owner: SeriesOwner) {
@@ -56,7 +61,9 @@ impl Recorders {
     }
 
     fn register<T>(&self, key: &Key, register: impl FnOnce(&dyn Recorder) -> T) -> T {
-        let Some(owner) = SeriesOwner::of(key) else { return register(&self.common) };
+        let Some(owner) = SeriesOwner::of(key) else {
+            return register(&self.common);
+        };
         if let Some(exporter) = owner.exporter() {
             return register(exporter.as_ref());
         }

@@ -15,7 +15,12 @@ pub struct ResultMetrics<const N: usize> {
 
 impl<const N: usize> ResultMetrics<N> {
     pub fn new(counter: &'static str, histogram: &'static str, results: [&'static str; N]) -> Self {
-        ResultMetrics { counter, histogram, results, handles: std::array::from_fn(|_| OnceLock::new()) }
+        ResultMetrics {
+            counter,
+            histogram,
+            results,
+            handles: std::array::from_fn(|_| OnceLock::new()),
+        }
     }
 
     /// Records one operation. `result` is an index into the results given to [`ResultMetrics::new`].

@@ -31,7 +31,12 @@ impl StatusCharge {
         apply: impl Fn(&[Value]) -> Result<Changes, ApiError> + Send + Sync + 'static,
     ) -> Result<Self, ApiError> {
         let (kind, resource) = request.app.resource_named(group, "v1", plural)?;
-        Ok(StatusCharge { request: request.base.clone(), kind, resource, apply: Box::new(apply) })
+        Ok(StatusCharge {
+            request: request.base.clone(),
+            kind,
+            resource,
+            apply: Box::new(apply),
+        })
     }
 
     /// Returns whether the charge changes a cached object, or fails if one has no room for it. A rejection may be due
@@ -91,7 +96,9 @@ impl Charge for StatusCharge {
             if value.is_null() {
                 return Err(super::unreadable(object, &"invalid JSON"));
             }
-            shared.versions.push((self.resource.key(object.namespace(), object.name()), object.revision()));
+            shared
+                .versions
+                .push((self.resource.key(object.namespace(), object.name()), object.revision()));
             shared.values.push(value);
         }
         Ok(shared)

@@ -39,8 +39,12 @@ mod tests {
         set_condition(&mut status, json!({"type": "A", "status": "False"}));
         assert_ne!(status["conditions"][0]["lastTransitionTime"], time);
         set_condition(&mut status, json!({"type": "C", "status": "True"}));
-        let types: Vec<&Value> =
-            status["conditions"].as_array().map_or(&[][..], Vec::as_slice).iter().map(|c| &c["type"]).collect();
+        let types: Vec<&Value> = status["conditions"]
+            .as_array()
+            .map_or(&[][..], Vec::as_slice)
+            .iter()
+            .map(|c| &c["type"])
+            .collect();
         assert_eq!(types, ["A", "B", "C"]);
     }
 }

@@ -41,7 +41,11 @@ fn missing_kind(json: &[u8]) -> String {
 
 /// Returns the format of the request body. A missing content type means JSON; an unknown one fails with 415.
 pub fn body_format(request: &ResourceRequest<'_>) -> Result<Format, ApiError> {
-    let text = request.headers.get(http::header::CONTENT_TYPE).and_then(|v| v.to_str().ok()).unwrap_or("");
+    let text = request
+        .headers
+        .get(http::header::CONTENT_TYPE)
+        .and_then(|v| v.to_str().ok())
+        .unwrap_or("");
     match text.split(';').next().unwrap_or("").trim().to_ascii_lowercase().as_str() {
         "" | "application/json" => Ok(Format::Json),
         "application/yaml" => Ok(Format::Yaml),
@@ -74,7 +78,11 @@ impl<'a> ExpectedKind<'a> {
     }
 
     fn api_version(self) -> String {
-        if self.group.is_empty() { self.version.to_owned() } else { format!("{}/{}", self.group, self.version) }
+        if self.group.is_empty() {
+            self.version.to_owned()
+        } else {
+            format!("{}/{}", self.group, self.version)
+        }
     }
 
     /// Rejects a body that has this `kind` and `version`. Upstream: `transformDecodeError`.
@@ -201,7 +209,9 @@ fn typed_replacement(
     let mut decoded = decode(body, format, expected.schema, old)
         .map_err(|e| cannot_handle(&reword_decoding_error(&e.to_string(), release)))?;
     if format != Format::Protobuf {
-        decoded.strict_errors.extend(gated::unknown_fields(&decoded.value, expected.schema, old, release));
+        decoded
+            .strict_errors
+            .extend(gated::unknown_fields(&decoded.value, expected.schema, old, release));
     }
     apply_field_validation(&decoded, validation, warnings)
         .map_err(|errors| cannot_handle(&format!("strict decoding error: {errors}")))?;
@@ -236,8 +246,11 @@ fn resolve_gvk<'a>(
     kind: &'a str,
     expected: ExpectedKind<'a>,
 ) -> Option<(&'a str, &'a str, &'a str)> {
-    let (group, version) =
-        if api_version.is_empty() { (expected.group, expected.version) } else { group_version(api_version)? };
+    let (group, version) = if api_version.is_empty() {
+        (expected.group, expected.version)
+    } else {
+        group_version(api_version)?
+    };
     Some((group, version, if kind.is_empty() { expected.kind } else { kind }))
 }
 
@@ -249,7 +262,11 @@ fn wrong_kind_message(
     decode: impl FnOnce(&Schema) -> Result<Decoded, DecodeError>,
 ) -> String {
     let Some(schema) = catalog().kind(group, version, kind) else {
-        let api_version = if group.is_empty() { version.to_owned() } else { format!("{group}/{version}") };
+        let api_version = if group.is_empty() {
+            version.to_owned()
+        } else {
+            format!("{group}/{version}")
+        };
         let [kind, api_version, scheme] = [kind, api_version.as_str(), scheme(expected.group)].map(quote);
         return format!("no kind {kind} is registered for version {api_version} in scheme {scheme}");
     };
@@ -299,7 +316,9 @@ pub fn patched(registry: &Registry, object: &Value, text: &[u8], kind: &Kind, ol
 /// Upstream decodes a patched object without an `apiVersion` into its internal type, whose fields have other names.
 fn as_internal_type(object: &Value) -> Decoded {
     let keys = object.as_object().into_iter().flat_map(|members| members.keys());
-    let unknown = keys.filter(|key| **key != name::API_VERSION && **key != name::KIND).take(codec::STRICT_ERRORS_MAX);
+    let unknown = keys
+        .filter(|key| **key != name::API_VERSION && **key != name::KIND)
+        .take(codec::STRICT_ERRORS_MAX);
     Decoded {
         strict_errors: unknown.map(|key| format!("unknown field {}", quote(key.as_str()))).collect(),
         ..Decoded::default()

@@ -19,7 +19,10 @@ impl AdmissionEpoch {
     /// Returns an epoch whose configuration this front-end's plugins have already observed.
     pub async fn current(request: &ResourceRequest<'_>) -> Result<Self, ApiError> {
         let store = &request.app.store;
-        let revision = store.resource(PREFIX).and_then(|keys| keys.get("", NAME)).map(|key| key.revision());
+        let revision = store
+            .resource(PREFIX)
+            .and_then(|keys| keys.get("", NAME))
+            .map(|key| key.revision());
         // The keys of one transaction reach the caches one at a time, so the configuration may lag the epoch key.
         if revision.is_some_and(|revision| revision > store.revision()) {
             fence(request.app, request.deadline).await?;

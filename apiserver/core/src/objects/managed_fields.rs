@@ -124,7 +124,12 @@ pub struct FieldManager<'a> {
 
 impl<'a> FieldManager<'a> {
     pub fn new(request: &'a ResourceRequest<'a>, subresource: &'a str) -> Self {
-        FieldManager { request, subresource, served: request.app.kinds.load(), now: now() }
+        FieldManager {
+            request,
+            subresource,
+            served: request.app.kinds.load(),
+            now: now(),
+        }
     }
 
     fn with_tracker<T>(&self, run: impl FnOnce(&FieldTracker<'_>) -> T) -> T {
@@ -196,7 +201,9 @@ pub fn record_action(request: &ResourceRequest<'_>, body: &mut Value, schema: &S
 /// Returns the requested kind in another API version, if that exists.
 pub fn kind_in_version(request: &ResourceRequest<'_>, api_version: &str) -> Option<Arc<Kind>> {
     let served = request.app.kinds.load();
-    RegistryVersions { registry: &served.registry, request, kind: request.kind }.sibling(api_version).cloned()
+    RegistryVersions { registry: &served.registry, request, kind: request.kind }
+        .sibling(api_version)
+        .cloned()
 }
 
 /// Converts a server-side apply error into an API error.

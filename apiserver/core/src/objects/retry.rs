@@ -126,14 +126,16 @@ impl<'a> Observed<'a> {
     }
 
     fn key(&self) -> Option<String> {
-        self.namespaced_name.map(|(namespace, name)| self.objects.resource.key(namespace, name))
+        self.namespaced_name
+            .map(|(namespace, name)| self.objects.resource.key(namespace, name))
     }
 
     /// Waits briefly for the event of this front-end's last write of the object, which is cheaper than a conflict.
     async fn await_own_write(&mut self) {
         let request = self.objects.request;
-        let unseen =
-            self.namespaced_name.and_then(|_| request.app.store.unseen_write(|| self.key().unwrap_or_default()));
+        let unseen = self
+            .namespaced_name
+            .and_then(|_| request.app.store.unseen_write(|| self.key().unwrap_or_default()));
         if let Some(revision) = unseen {
             let until = request.deadline.min(tokio::time::Instant::now() + OWN_WRITE_WAIT);
             Box::pin(request.app.store.wait_for_revision(revision, until)).await;
@@ -144,7 +146,13 @@ impl<'a> Observed<'a> {
     /// Lets queued writers go first, so that new ones cannot starve them. The wait is bounded because they may all be
     /// slow; a writer that then conflicts queues without a bound.
     async fn yield_to_queue(&mut self) {
-        if self.objects.request.app.key_locks.is_contended(|| self.key().unwrap_or_default()) {
+        if self
+            .objects
+            .request
+            .app
+            .key_locks
+            .is_contended(|| self.key().unwrap_or_default())
+        {
             let _ = tokio::time::timeout(HOLD_TIME_MAX, self.acquire_lock(self.key())).await;
             self.catch_up();
         }
@@ -159,7 +167,9 @@ impl<'a> Observed<'a> {
 
     /// Switches to the cached object if it is newer, since writers ahead in the queue may have changed it.
     fn catch_up(&mut self) {
-        let cached = self.namespaced_name.and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
+        let cached = self
+            .namespaced_name
+            .and_then(|(namespace, name)| self.objects.resource.get(namespace, name));
         if let Some(cached) = cached.filter(|cached| Some(cached.revision()) > self.revision()) {
             // If the object was observed as absent, the cache may still show it from before its deletion.
             self.confirmed &= self.object.is_some();

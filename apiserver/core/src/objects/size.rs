@@ -50,8 +50,11 @@ impl ObjectStorage<'_> {
             return Ok(());
         }
         let key = self.etcd_key().len();
-        let bytes = if self.stored.is_served_by_extension_server() { json.len() } else { self.protobuf_bytes(json) }
-            + 3 * key
+        let bytes = if self.stored.is_served_by_extension_server() {
+            json.len()
+        } else {
+            self.protobuf_bytes(json)
+        } + 3 * key
             + FRAME_BYTES;
         if bytes > MESSAGE_BYTES_MAX {
             return Err(ApiError::plain_500(format!(

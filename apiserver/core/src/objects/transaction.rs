@@ -125,7 +125,10 @@ impl Transaction {
                 Some(charge) => Box::pin(charge.commit(txn)).await?,
                 None => {
                     let started = tokio::time::Instant::now();
-                    store.commit(txn, deadline).await.inspect(|_| charges.record_latency(started.elapsed()))
+                    store
+                        .commit(txn, deadline)
+                        .await
+                        .inspect(|_| charges.record_latency(started.elapsed()))
                 }
             };
             let revision = committed_revision(outcome, &reasons, span)?;

@@ -32,7 +32,8 @@ impl BodyMemory {
     pub fn set_memory(&self, shares: MemoryShares) {
         self.uploads.set_limits(limits(BYTES_MAX.min(shares.transient() / 2)));
         self.decoded.set_limits(limits(BYTES_MAX.min(shares.transient())));
-        self.lists.set_limits(Limits { total: shares.transient(), per_owner: shares.transient() / 2 });
+        self.lists
+            .set_limits(Limits { total: shares.transient(), per_owner: shares.transient() / 2 });
     }
 
     /// Sets the gauges in the current recorder.
@@ -49,6 +50,9 @@ impl BodyMemory {
 pub fn decoded_bytes(body: &[u8]) -> usize {
     // Sums of bytes without branches become vector instructions.
     let is_item = |byte: &u8| u8::from((*byte == b',') | (*byte < 0x20) | (*byte == 0xa0));
-    let items: usize = body.chunks(128).map(|chunk| usize::from(chunk.iter().map(is_item).sum::<u8>())).sum();
+    let items: usize = body
+        .chunks(128)
+        .map(|chunk| usize::from(chunk.iter().map(is_item).sum::<u8>()))
+        .sum();
     8 * body.len() + 256 * items
 }

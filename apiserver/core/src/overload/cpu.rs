@@ -29,7 +29,11 @@ impl CpuQueues {
     pub fn new(cores: usize) -> Self {
         let by_priority =
             TURNS_PER_CORE.map(|turns| FairQueue::new(Limits { total: turns * cores, per_owner: turns * cores }));
-        CpuQueues { by_priority, delay_micros: AtomicU64::new(0), is_short: AtomicBool::new(false) }
+        CpuQueues {
+            by_priority,
+            delay_micros: AtomicU64::new(0),
+            is_short: AtomicBool::new(false),
+        }
     }
 
     /// Records how long a task currently waits for a worker.
@@ -47,7 +51,9 @@ impl CpuQueues {
 
     /// Returns false if the owner's queue is full, or the turn has not come `until` then.
     pub async fn take_turn(&self, owner: &Owner, priority: Priority, until: Instant) -> bool {
-        let Some(mut turn) = self.by_priority[priority as usize].enqueue(owner, 1, false) else { return false };
+        let Some(mut turn) = self.by_priority[priority as usize].enqueue(owner, 1, false) else {
+            return false;
+        };
         let has_come = timeout_at(until, turn.granted()).await.is_ok();
         // In the request's own task, any further poll would end the pass early.
         tokio::spawn(async move {

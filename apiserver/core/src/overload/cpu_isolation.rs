@@ -103,7 +103,11 @@ impl Executor {
         F: Future<Output = ()> + Send + 'static,
     {
         let this = self.clone();
-        let task = Task { account: Some(self.account_for(name)), expensive: true, tolerated: false };
+        let task = Task {
+            account: Some(self.account_for(name)),
+            expensive: true,
+            tolerated: false,
+        };
         async move { this.drive(Box::pin(work), task).await.0 }
     }
 
@@ -149,7 +153,8 @@ impl Executor {
 
     /// Returns the account of a task whose next poll belongs in the pool.
     fn account_in_pool(&self, task: Task) -> Option<AccountId> {
-        task.account.filter(|account| task.expensive || (!task.tolerated && self.accounts[account.0].is_heavy()))
+        task.account
+            .filter(|account| task.expensive || (!task.tolerated && self.accounts[account.0].is_heavy()))
     }
 
     /// Polls `work` to its end. If this future is dropped, `work` is dropped after the poll that is in progress.
@@ -204,7 +209,11 @@ impl Executor {
         F: Future + Unpin,
     {
         let started = Instant::now();
-        let slice = TimeSlice { task, ends: started + if in_pool { POOL_SLICE } else { WORKER_SLICE }, in_pool };
+        let slice = TimeSlice {
+            task,
+            ends: started + if in_pool { POOL_SLICE } else { WORKER_SLICE },
+            in_pool,
+        };
         let (progress, task) = SLICE.sync_scope(Cell::new(slice), || (work.poll_unpin(cx), SLICE.with(Cell::get).task));
         if let Some(account) = task.account {
             self.accounts[account.0].record_poll(started.elapsed());
@@ -220,7 +229,9 @@ pub async fn blocking(work: impl Future<Output = ()> + Send + 'static) {
     loop {
         let waker = Waker::from(wakeup.clone());
         let poll = move || work.poll_unpin(&mut Context::from_waker(&waker)).is_pending().then_some(work);
-        let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else { return };
+        let Ok(Some(unfinished)) = tokio::task::spawn_blocking(poll).await else {
+            return;
+        };
         work = unfinished;
         wakeup.0.notified().await;
     }

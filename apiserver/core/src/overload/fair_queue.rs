@@ -85,7 +85,13 @@ impl<K: Key> FairQueue<K> {
         account.waiting.insert(position, (amount, grant));
         state.waiting += 1;
         state.reconsider(owner);
-        Some(Permit { queue: self.clone(), owner: owner.clone(), amount, position, granted })
+        Some(Permit {
+            queue: self.clone(),
+            owner: owner.clone(),
+            amount,
+            position,
+            granted,
+        })
     }
 
     /// Returns the amount that has been granted.
@@ -118,7 +124,11 @@ impl<K: Key> State<K> {
         let fits = |held: usize, amount: usize, limit: usize| held == 0 || held.saturating_add(amount) <= limit;
         while let Some(owner) = self.turns.pop_front() {
             let Some(account) = self.accounts.get_mut(&owner) else { continue };
-            match account.waiting.first_entry().filter(|next| fits(account.held, next.get().0, self.limits.per_owner)) {
+            match account
+                .waiting
+                .first_entry()
+                .filter(|next| fits(account.held, next.get().0, self.limits.per_owner))
+            {
                 Some(next) if fits(self.held, next.get().0, self.limits.total) => {
                     let (amount, grant) = next.remove();
                     account.held += amount;
@@ -146,7 +156,9 @@ impl<K: Key> Permit<K> {
     /// holders could wait for each other.
     pub fn resize(&mut self, amount: usize) -> bool {
         let state = &mut *self.queue.0.lock();
-        let Some(account) = state.accounts.get_mut(&self.owner) else { return false };
+        let Some(account) = state.accounts.get_mut(&self.owner) else {
+            return false;
+        };
         let held = state.held - self.amount + amount;
         if amount > self.amount && held > state.limits.total {
             return false;
@@ -163,7 +175,9 @@ impl<K: Key> Permit<K> {
 impl<K: Key> Drop for Permit<K> {
     fn drop(&mut self) {
         let state = &mut *self.queue.0.lock();
-        let Some(account) = state.accounts.get_mut(&self.owner) else { return };
+        let Some(account) = state.accounts.get_mut(&self.owner) else {
+            return;
+        };
         match account.waiting.remove(&self.position) {
             Some(_) => state.waiting -= 1,
             None => (account.held, state.held) = (account.held - self.amount, state.held - self.amount),
@@ -179,7 +193,9 @@ mod tests {
     use super::*;
 
     fn enqueue(queue: &FairQueue, owner: u8, amount: usize) -> Permit {
-        queue.enqueue(&Owner::Address([192, 0, 2, owner].into()), amount, false).unwrap()
+        queue
+            .enqueue(&Owner::Address([192, 0, 2, owner].into()), amount, false)
+            .unwrap()
     }
 
     fn is_granted(permit: &mut Permit) -> bool {

@@ -124,11 +124,17 @@ impl Fairness {
                 let executing = ticket.is_executing();
                 let counted = CountGuard::new(&self.executing, info, executing);
                 let permit = Permit { ticket: Some(ticket), clock: self.clock, watch, counted };
-                if executing { Ok(permit) } else { self.wait(permit, info, request.deadline).await }
+                if executing {
+                    Ok(permit)
+                } else {
+                    self.wait(permit, info, request.deadline).await
+                }
             }
         };
-        result
-            .map_err(|rejection| Overloaded { cause: Cause::Seats, retry_after_seconds: rejection.retry_after_seconds })
+        result.map_err(|rejection| Overloaded {
+            cause: Cause::Seats,
+            retry_after_seconds: rejection.retry_after_seconds,
+        })
     }
 
     /// Returns `None` for a long-running request other than a watch, which takes no seats. Administrators are exempt,
@@ -139,7 +145,12 @@ impl Fairness {
         }
         let flow = self.engine.classify(&info.attributes(user))?;
         let is_default = matches!(flow.schema.as_str(), "global-default" | CATCH_ALL);
-        if is_default && is_administrator(user) { self.engine.flow(EXEMPT) } else { Some(flow) }.map(Classification)
+        if is_default && is_administrator(user) {
+            self.engine.flow(EXEMPT)
+        } else {
+            Some(flow)
+        }
+        .map(Classification)
     }
 
     /// Records the rejection of a request that has waited in another queue than those for seats. Returns its
@@ -236,7 +247,9 @@ impl Drop for Permit {
 /// at a time.
 fn release_later(level: Arc<Level<RequestDetail>>, clock: Clock, release_time: Nanos) {
     // Without a runtime, either the process is exiting or the level's next request releases the seats.
-    let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+    let Ok(runtime) = tokio::runtime::Handle::try_current() else {
+        return;
+    };
     runtime.spawn(async move {
         let mut next = Some(release_time);
         while let Some(release_time) = next {

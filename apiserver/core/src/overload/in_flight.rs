@@ -49,7 +49,11 @@ impl Drop for Permit<'_> {
 
 impl InFlight {
     pub fn new(read_only_max: usize, mutating_max: usize) -> Self {
-        InFlight { read_only_max, mutating_max, current: RequestCounts::default() }
+        InFlight {
+            read_only_max,
+            mutating_max,
+            current: RequestCounts::default(),
+        }
     }
 
     /// Takes a slot, or returns `None` at the limit.
@@ -57,7 +61,11 @@ impl InFlight {
         if info.is_long_running() {
             return Some(Permit(None));
         }
-        let max = if info.is_read_only() { self.read_only_max } else { self.mutating_max };
+        let max = if info.is_read_only() {
+            self.read_only_max
+        } else {
+            self.mutating_max
+        };
         let current = self.current.counter(info.is_read_only());
         let before = current.fetch_add(1, Ordering::Relaxed);
         let permit = Permit(Some(current));

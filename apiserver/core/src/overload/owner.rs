@@ -16,7 +16,11 @@ pub enum Owner {
 
 impl Owner {
     pub fn of(user: &Arc<User>, address: IpAddr) -> Self {
-        if user.is_anonymous() { Owner::Address(address) } else { Owner::User(user.clone()) }
+        if user.is_anonymous() {
+            Owner::Address(address)
+        } else {
+            Owner::User(user.clone())
+        }
     }
 
     fn key(&self) -> Result<&str, IpAddr> {

@@ -59,7 +59,9 @@ impl Throttled {
         }
         let mut entries = self.0.lock();
         let now = Instant::now();
-        let counts = entries.entry((owner.clone(), cause)).or_insert(Counts { delayed: 0, rejected: 0, last: now });
+        let counts = entries
+            .entry((owner.clone(), cause))
+            .or_insert(Counts { delayed: 0, rejected: 0, last: now });
         *if is_rejected { &mut counts.rejected } else { &mut counts.delayed } += 1;
         counts.last = now;
         if entries.len() > ENTRIES_MAX
@@ -72,8 +74,10 @@ impl Throttled {
     /// Returns the latest entries, the newest first.
     pub fn latest(&self) -> Vec<(Owner, Cause, Counts)> {
         let entries = self.0.lock();
-        let mut latest: Vec<_> =
-            entries.iter().map(|((owner, cause), counts)| (owner.clone(), *cause, *counts)).collect();
+        let mut latest: Vec<_> = entries
+            .iter()
+            .map(|((owner, cause), counts)| (owner.clone(), *cause, *counts))
+            .collect();
         latest.sort_by_key(|(.., counts)| std::cmp::Reverse(counts.last));
         latest
     }

@@ -54,7 +54,10 @@ impl Transfer {
         let mut state = self.0.lock();
         state.unsent_bytes = bytes;
         if state.turn.is_none() {
-            match queue.enqueue(owner, 1, continues).map(|mut turn| (turn.granted().now_or_never(), turn)) {
+            match queue
+                .enqueue(owner, 1, continues)
+                .map(|mut turn| (turn.granted().now_or_never(), turn))
+            {
                 Some((Some(()), turn)) => state.turn = Some(turn),
                 queued => {
                     state.postponed = Some(queued.map_or(Postponed::QueueFull, |(_, turn)| Postponed::Queued(turn)))

@@ -87,7 +87,10 @@ impl Mode {
         let name_only = requested.uid.is_empty() && requested.groups.is_empty() && requested.extra.is_empty();
         match self {
             Mode::AssociatedNode => {
-                let caller_nodes = caller.extra.get(NODE_NAME_KEY).filter(|_| split_username(&caller.name).is_some());
+                let caller_nodes = caller
+                    .extra
+                    .get(NODE_NAME_KEY)
+                    .filter(|_| split_username(&caller.name).is_some());
                 name_only
                     && node_name(requested).is_some_and(|node| {
                         caller_nodes.is_some_and(|caller_nodes| caller_nodes[..] == [node.to_owned()])
@@ -103,7 +106,9 @@ impl Mode {
 
 /// Returns the node name if the user is a node.
 fn node_name(user: &User) -> Option<&str> {
-    user.name.strip_prefix(NODE_PREFIX).filter(|name| name_is_dns_subdomain(name, false).is_empty())
+    user.name
+        .strip_prefix(NODE_PREFIX)
+        .filter(|name| name_is_dns_subdomain(name, false).is_empty())
 }
 
 /// Caches each caller's last successful mode. Trying it first saves the other modes' checks, and makes a denial refer
@@ -134,7 +139,12 @@ pub async fn impersonate(request: &Request, last_modes: &LastModes) -> Result<Op
     if headers.is_none() {
         return Ok(None);
     }
-    let requested = User { name: headers.user(), uid: headers.uid(), groups: headers.groups(), extra: headers.extra() };
+    let requested = User {
+        name: headers.user(),
+        uid: headers.uid(),
+        groups: headers.groups(),
+        extra: headers.extra(),
+    };
     let has_modes = request.app.features().enabled(Gate::ConstrainedImpersonation);
     if requested.name.is_empty() {
         if requested == User::default() {
@@ -196,7 +206,10 @@ impl ModeCheck<'_> {
         let masked;
         let caller = if self.mode == Mode::AssociatedNode {
             let keys = caller.extra.keys().cloned().collect();
-            masked = User { extra: [(ASSOCIATED_NODE_KEYS.to_owned(), keys)].into(), ..caller.clone() };
+            masked = User {
+                extra: [(ASSOCIATED_NODE_KEYS.to_owned(), keys)].into(),
+                ..caller.clone()
+            };
             &masked
         } else {
             caller
@@ -208,12 +221,17 @@ impl ModeCheck<'_> {
         let mut user = self.requested.clone();
         self.check_name(caller, &mut user).await?;
         let attributes_for = |resource| Attributes::for_resource(caller, self.mode.verb(), AUTHENTICATION, resource);
-        let uid = Attributes { version: "v1", name: &self.requested.uid, ..attributes_for("uids") };
+        let uid = Attributes {
+            version: "v1",
+            name: &self.requested.uid,
+            ..attributes_for("uids")
+        };
         if !uid.name.is_empty() && checks_uid_first {
             self.authorize(&uid).await?;
         }
         self.check_groups(caller).await?;
-        self.check_extra(Attributes { version: "v1", ..attributes_for("userextras") }).await?;
+        self.check_extra(Attributes { version: "v1", ..attributes_for("userextras") })
+            .await?;
         if !uid.name.is_empty() && !checks_uid_first {
             self.authorize(&uid).await?;
         }
@@ -242,7 +260,9 @@ impl ModeCheck<'_> {
             if self.requested.groups.is_empty() {
                 user.groups = group_names(namespace);
             }
-            return self.authorize(&Attributes { namespace, name, ..attributes_for("serviceaccounts") }).await;
+            return self
+                .authorize(&Attributes { namespace, name, ..attributes_for("serviceaccounts") })
+                .await;
         }
         match node_name(self.requested).filter(|_| self.mode != Mode::Legacy) {
             Some(node) => {
@@ -250,14 +270,19 @@ impl ModeCheck<'_> {
                 let name = if self.mode == Mode::AssociatedNode { "*" } else { node };
                 self.authorize(&Attributes { name, ..attributes_for("nodes") }).await
             }
-            None => self.authorize(&Attributes { name: &self.requested.name, ..attributes_for("users") }).await,
+            None => {
+                self.authorize(&Attributes { name: &self.requested.name, ..attributes_for("users") })
+                    .await
+            }
         }
     }
 
     async fn check_groups(&self, caller: &User) -> Result<(), ApiError> {
         let groups = &self.requested.groups;
-        let base =
-            Attributes { version: "v1", ..Attributes::for_resource(caller, self.mode.verb(), self.group(), "groups") };
+        let base = Attributes {
+            version: "v1",
+            ..Attributes::for_resource(caller, self.mode.verb(), self.group(), "groups")
+        };
         if self.mode != Mode::Legacy {
             if groups.iter().any(String::is_empty) {
                 return Err(forbidden_error(&base, "impersonating the empty string group is not allowed"));
@@ -284,7 +309,12 @@ impl ModeCheck<'_> {
             }
             let many =
                 extra.len() >= WILDCARD_THRESHOLD || extra.values().map(Vec::len).sum::<usize>() >= WILDCARD_THRESHOLD;
-            if many && self.authorize(&Attributes { subresource: "*", name: "*", ..base }).await.is_ok() {
+            if many
+                && self
+                    .authorize(&Attributes { subresource: "*", name: "*", ..base })
+                    .await
+                    .is_ok()
+            {
                 return Ok(());
             }
         }
@@ -298,7 +328,11 @@ impl ModeCheck<'_> {
 
     async fn authorize(&self, attributes: &Attributes<'_>) -> Result<(), ApiError> {
         let decision = self.request.authorize(attributes).await?;
-        let label = if matches!(decision, Decision::Allow(_)) { "allowed" } else { "denied" };
+        let label = if matches!(decision, Decision::Allow(_)) {
+            "allowed"
+        } else {
+            "denied"
+        };
         count("apiserver_impersonation_authorization_attempts_total", self.mode.label(), label);
         let denial = match decision {
             Decision::Allow(_) => return Ok(()),
@@ -315,7 +349,11 @@ impl ModeCheck<'_> {
 
 fn forbidden_error(attributes: &Attributes<'_>, message: &str) -> ApiError {
     let text = forbidden(attributes, message);
-    let (group, resource) = if attributes.is_resource { (attributes.group, attributes.resource) } else { ("", "") };
+    let (group, resource) = if attributes.is_resource {
+        (attributes.group, attributes.resource)
+    } else {
+        ("", "")
+    };
     ApiError::forbidden(group, resource, attributes.name, text)
 }
 
@@ -352,8 +390,10 @@ fn validate_domain_prefixed_key(key: &str) -> Option<String> {
 fn format_references(user: &User) -> String {
     let groups = user.groups.iter().map(|group| format!("{{Group  {group}    }}"));
     let reference = |kind: &str, name: &str, key: &str| format!("{{{kind}  {name}  {AUTHENTICATION}/v1  {key}}}");
-    let extra =
-        user.extra.iter().flat_map(|(key, values)| values.iter().map(move |value| reference("UserExtra", value, key)));
+    let extra = user
+        .extra
+        .iter()
+        .flat_map(|(key, values)| values.iter().map(move |value| reference("UserExtra", value, key)));
     let uid = (!user.uid.is_empty()).then(|| reference("UID", &user.uid, ""));
     format!("[{}]", groups.chain(extra).chain(uid).collect::<Vec<_>>().join(" "))
 }
@@ -435,7 +475,11 @@ mod tests {
     fn constrained_modes_validate_extra() {
         let extra = |key: &str, value: &str| [(key.to_owned(), vec![value.to_owned()])].into();
         assert_eq!(validate_extra(&extra("ex.io/key", "v")), None);
-        assert!(validate_extra(&extra("ex.io/a@b", "v")).unwrap().contains(r#"Invalid value: "a@b": Invalid path ("#));
+        assert!(
+            validate_extra(&extra("ex.io/a@b", "v"))
+                .unwrap()
+                .contains(r#"Invalid value: "a@b": Invalid path ("#)
+        );
         for (key, value) in
             [("", "v"), ("scopes", "v"), ("ex.io/", "v"), ("Ex.io/key", "v"), ("ex.io/Key", "v"), ("ex.io/key", "")]
         {

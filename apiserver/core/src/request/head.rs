@@ -32,7 +32,11 @@ impl RequestHead {
     pub fn parse(parts: Parts) -> Self {
         let path = unescape(parts.uri.path(), false);
         let malformed_path = path.is_none();
-        let decoded_path = if let Some(Cow::Owned(decoded)) = path { Some(decoded) } else { None };
+        let decoded_path = if let Some(Cow::Owned(decoded)) = path {
+            Some(decoded)
+        } else {
+            None
+        };
         RequestHead::new(Source { parts, decoded_path, malformed_path }, |Source { parts, decoded_path, .. }| {
             let query = Query::parse(parts.uri.query().unwrap_or_default());
             let info = request_info(&parts.method, decoded_path.as_deref().unwrap_or(parts.uri.path()), &query);

@@ -66,7 +66,17 @@ pub fn request_info<'a>(method: &Method, path: &'a str, query: &Query<'a>) -> Re
             _ => Selectors::default(),
         })
     };
-    RequestInfo { path, verb, group, version, namespace, resource, target, legacy_watch, is_incomplete: false }
+    RequestInfo {
+        path,
+        verb,
+        group,
+        version,
+        namespace,
+        resource,
+        target,
+        legacy_watch,
+        is_incomplete: false,
+    }
 }
 
 /// The first segment, and the path after it.
@@ -77,7 +87,9 @@ fn split_segment(path: &str) -> (&str, &str) {
 /// Splits off the namespace, and returns it with the path from the resource on. A Namespace object has its own name as
 /// its namespace.
 fn split_namespace(path: &str) -> (&str, &str) {
-    let Some((namespace, rest)) = path.strip_prefix("namespaces/").map(split_segment) else { return ("", path) };
+    let Some((namespace, rest)) = path.strip_prefix("namespaces/").map(split_segment) else {
+        return ("", path);
+    };
     let names_the_namespace = rest.is_empty() || NAMESPACE_SUBRESOURCES.contains(&split_segment(rest).0);
     (namespace, if names_the_namespace { path } else { rest })
 }
@@ -136,7 +148,11 @@ impl<'a> RequestInfo<'a> {
 
     /// Returns the path after the subresource, as in `proxy/<rest>`.
     pub fn rest(&self) -> &'a str {
-        if let Target::Subresource { rest, .. } = self.target { rest } else { "" }
+        if let Target::Subresource { rest, .. } = self.target {
+            rest
+        } else {
+            ""
+        }
     }
 
     /// Returns the attributes for authorization, audit, priority and fairness, and admission.
@@ -151,7 +167,16 @@ impl<'a> RequestInfo<'a> {
         let name = self.name();
         let subresource = self.subresource();
         let resource_attributes = Attributes::for_resource(user, self.verb.as_str(), self.group, self.resource);
-        Attributes { version, subresource, namespace, name, path, fields, labels, ..resource_attributes }
+        Attributes {
+            version,
+            subresource,
+            namespace,
+            name,
+            path,
+            fields,
+            labels,
+            ..resource_attributes
+        }
     }
 
     /// Whether this is a watch or a streaming subresource. Such requests have no deadline and are limited separately.

@@ -100,7 +100,9 @@ impl Offer {
     }
 
     fn formats(self) -> impl Iterator<Item = Format> + Clone {
-        Format::ALL.into_iter().filter(move |format| *format != Format::Cbor || self.cbor)
+        Format::ALL
+            .into_iter()
+            .filter(move |format| *format != Format::Cbor || self.cbor)
     }
 }
 
@@ -150,7 +152,10 @@ impl Accept {
         match self.format {
             // `stream=watch` is accepted for JSON but not echoed.
             Format::Json => Ok(self.format.content_type()),
-            _ => self.format.stream_type().ok_or_else(|| not_acceptable_error(offer.stream_types())),
+            _ => self
+                .format
+                .stream_type()
+                .ok_or_else(|| not_acceptable_error(offer.stream_types())),
         }
     }
 
@@ -172,7 +177,11 @@ pub fn join<'t>(types: impl Iterator<Item = &'t str>) -> String {
 }
 
 fn accept_text(headers: &HeaderMap) -> &str {
-    headers.get(http::header::ACCEPT).and_then(|v| v.to_str().ok()).unwrap_or("").trim()
+    headers
+        .get(http::header::ACCEPT)
+        .and_then(|v| v.to_str().ok())
+        .unwrap_or("")
+        .trim()
 }
 
 /// One clause of an `Accept` header.
@@ -245,7 +254,10 @@ impl<'a> Clause<'a> {
 
     /// Returns the value of a parameter, or an empty string.
     pub fn parameter(&self, key: &str) -> &'a str {
-        self.params.iter().rfind(|(name, _)| *name == key).map_or("", |(_, value)| *value)
+        self.params
+            .iter()
+            .rfind(|(name, _)| *name == key)
+            .map_or("", |(_, value)| *value)
     }
 
     /// Returns the representation that this clause requests, if the endpoint supports it.
@@ -254,7 +266,10 @@ impl<'a> Clause<'a> {
         let is_requested = |format: &Format| {
             self.matches_media_type(format.content_type()) && (self.kind != "*" || self.subtype == "*")
         };
-        offer.formats().filter(is_requested).find_map(|format| self.negotiate_format(format, offer.views))
+        offer
+            .formats()
+            .filter(is_requested)
+            .find_map(|format| self.negotiate_format(format, offer.views))
     }
 
     fn negotiate_format(&self, format: Format, views: Views) -> Option<Accept> {
@@ -324,7 +339,9 @@ mod tests {
     }
 
     fn negotiate_view(accept: &str, offer: Offer) -> Option<(Format, View)> {
-        Accept::negotiate(&headers(accept), None, offer).ok().map(|a| (a.format, a.view))
+        Accept::negotiate(&headers(accept), None, offer)
+            .ok()
+            .map(|a| (a.format, a.view))
     }
 
     #[test]

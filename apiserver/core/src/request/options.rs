@@ -78,7 +78,11 @@ impl ListOptions {
     /// validated as a list. Upstream: `ValidateListOptions`.
     pub fn validate(&self) -> Result<(), ApiError> {
         let errors = if self.watch { self.validate_watch() } else { self.validate_list() };
-        if errors.is_empty() { Ok(()) } else { Err(ApiError::invalid("meta.k8s.io", "ListOptions", "", &errors)) }
+        if errors.is_empty() {
+            Ok(())
+        } else {
+            Err(ApiError::invalid("meta.k8s.io", "ListOptions", "", &errors))
+        }
     }
 
     fn validate_list(&self) -> Errors {
@@ -251,11 +255,19 @@ fn validate_field_manager(manager: &str) -> Errors {
     if manager.len() > FIELD_MANAGER_BYTES_MAX {
         errors.push(FieldError::too_long("fieldManager", FIELD_MANAGER_BYTES_MAX));
     }
-    errors.extend(manager.char_indices().filter(|(_, c)| !is_print(*c)).map(|(position, c)| FieldError {
-        kind: ErrorKind::Invalid,
-        field: "fieldManager".to_owned(),
-        message: format!("Invalid value: {manager:?}: invalid character U+{:04X} (at position {position})", c as u32),
-    }));
+    errors.extend(
+        manager
+            .char_indices()
+            .filter(|(_, c)| !is_print(*c))
+            .map(|(position, c)| FieldError {
+                kind: ErrorKind::Invalid,
+                field: "fieldManager".to_owned(),
+                message: format!(
+                    "Invalid value: {manager:?}: invalid character U+{:04X} (at position {position})",
+                    c as u32
+                ),
+            }),
+    );
     errors
 }
 
@@ -296,7 +308,10 @@ mod tests {
         for (query, want) in table {
             let options = ListOptions::parse(&Query::parse(query)).unwrap();
             let error = options.validate().err();
-            let causes = error.and_then(|error| error.status().details.clone()).unwrap_or_default().causes;
+            let causes = error
+                .and_then(|error| error.status().details.clone())
+                .unwrap_or_default()
+                .causes;
             assert_eq!(causes.len(), want.len(), "{query}: {causes:?}");
             for (cause, want) in causes.iter().zip(*want) {
                 assert!(cause.message.contains(want), "{query}: {causes:?}");

@@ -43,7 +43,11 @@ impl<'a> Query<'a> {
 
     /// Like [`Query::text`], but the result borrows from the raw query string instead of from `self`.
     pub fn value(&self, key: &str) -> Cow<'a, str> {
-        self.pairs.iter().find(|(k, _)| k == key).map(|(_, v)| v.clone()).unwrap_or_default()
+        self.pairs
+            .iter()
+            .find(|(k, _)| k == key)
+            .map(|(_, v)| v.clone())
+            .unwrap_or_default()
     }
 
     /// All values of a parameter, in order.
@@ -78,7 +82,8 @@ pub fn parse_int(text: &str) -> Result<i64, String> {
     if digits.is_empty() || !digits.bytes().all(|b| b.is_ascii_digit()) {
         return Err(format!("strconv.ParseInt: parsing {text:?}: invalid syntax"));
     }
-    text.parse().map_err(|_| format!("strconv.ParseInt: parsing {text:?}: value out of range"))
+    text.parse()
+        .map_err(|_| format!("strconv.ParseInt: parsing {text:?}: value out of range"))
 }
 
 /// `strconv.ParseUint(text, 10, 64)` with its error text.
@@ -86,7 +91,8 @@ pub fn parse_uint(text: &str) -> Result<u64, String> {
     if text.is_empty() || !text.bytes().all(|b| b.is_ascii_digit()) {
         return Err(format!("strconv.ParseUint: parsing {text:?}: invalid syntax"));
     }
-    text.parse().map_err(|_| format!("strconv.ParseUint: parsing {text:?}: value out of range"))
+    text.parse()
+        .map_err(|_| format!("strconv.ParseUint: parsing {text:?}: value out of range"))
 }
 
 /// Percent-decodes (in a query `+` is a space). `None` for a bad escape or bytes that are not UTF-8.

@@ -55,7 +55,11 @@ pub struct Selectors<'a> {
 impl<'a> Selectors<'a> {
     /// The selectors of a deletecollection, which never counts as a request for one name.
     pub(super) fn for_delete(query: &Query<'a>) -> Self {
-        Selectors { fields: query.value("fieldSelector"), labels: query.value("labelSelector"), name: None }
+        Selectors {
+            fields: query.value("fieldSelector"),
+            labels: query.value("labelSelector"),
+            name: None,
+        }
     }
 
     /// The selectors of a list or watch.

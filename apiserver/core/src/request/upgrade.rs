@@ -13,7 +13,9 @@ pub fn is_upgrade(headers: &HeaderMap) -> bool {
 pub fn is_websocket(headers: &HeaderMap) -> bool {
     let has = |name: HeaderName, token: &str| {
         let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
-        values.flat_map(|value| value.split(',')).any(|item| item.trim().eq_ignore_ascii_case(token))
+        values
+            .flat_map(|value| value.split(','))
+            .any(|item| item.trim().eq_ignore_ascii_case(token))
     };
     has(CONNECTION, "upgrade") && has(UPGRADE, "websocket")
 }

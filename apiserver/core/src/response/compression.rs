@@ -31,7 +31,9 @@ const ENCODER_BYTES: usize = 512 << 10;
 pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
     let headers = response.headers();
     let body = response.body();
-    let small = http_body::Body::size_hint(body).upper().is_some_and(|n| n <= COMPRESS_BYTES_MIN);
+    let small = http_body::Body::size_hint(body)
+        .upper()
+        .is_some_and(|n| n <= COMPRESS_BYTES_MIN);
     if small || body.is_open_ended() || headers.contains_key(CONTENT_ENCODING) || !accepts_gzip(request_headers) {
         return;
     }
@@ -66,7 +68,9 @@ pub fn compress(request_headers: &HeaderMap, response: &mut Response) {
 
 /// Whether the client accepts gzip.
 pub fn accepts_gzip(headers: &HeaderMap) -> bool {
-    let Some(text) = headers.get(ACCEPT_ENCODING).and_then(|v| v.to_str().ok()) else { return false };
+    let Some(text) = headers.get(ACCEPT_ENCODING).and_then(|v| v.to_str().ok()) else {
+        return false;
+    };
     text.split(',').any(|part| {
         let mut params = part.split(';').map(str::trim);
         params.next() == Some("gzip") && !params.any(|q| matches!(q, "q=0" | "q=0.0" | "q=0.00" | "q=0.000"))
@@ -96,7 +100,9 @@ impl Iterator for Gzip {
 
     fn next(&mut self) -> Option<Bytes> {
         loop {
-            let Some(part) = self.next_input() else { return Some(self.encoder.take()?.finish().into()) };
+            let Some(part) = self.next_input() else {
+                return Some(self.encoder.take()?.finish().into());
+            };
             let encoder = self.encoder.as_mut()?;
             encoder.write(&part);
             if encoder.output.len() >= PART_BYTES {
@@ -127,7 +133,9 @@ mod tests {
         let noise: Vec<u8> = std::iter::repeat_with(rand::random).take(300_000).collect();
         let mut response = http::Response::new(Body::full(base64::engine::general_purpose::STANDARD.encode(noise)));
         compress(&accept_encoding("gzip"), &mut response);
-        let sent: usize = std::iter::from_fn(|| response.body_mut().next_ready()).map(|part| part.len()).sum();
+        let sent: usize = std::iter::from_fn(|| response.body_mut().next_ready())
+            .map(|part| part.len())
+            .sum();
         assert!(sent < 320_000, "{sent}");
     }
 

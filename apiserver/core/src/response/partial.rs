@@ -15,7 +15,11 @@ use crate::status::ApiError;
 
 /// Returns `meta.k8s.io/<version>`, defaulting to `v1`.
 pub fn api_version(view_version: &str) -> &'static str {
-    if view_version == "v1beta1" { "meta.k8s.io/v1beta1" } else { "meta.k8s.io/v1" }
+    if view_version == "v1beta1" {
+        "meta.k8s.io/v1beta1"
+    } else {
+        "meta.k8s.io/v1"
+    }
 }
 
 /// Responds with the metadata of one object, given as compact JSON.
@@ -45,11 +49,15 @@ pub fn metadata<'j>(kind: &Kind, json: &'j [u8]) -> Cow<'j, str> {
 }
 
 fn without_hidden_annotation<'j>(kind: &Kind, metadata: &'j str) -> Cow<'j, str> {
-    kind.hidden_annotation().map_or(metadata.into(), |key| without_annotation(metadata, key).into())
+    kind.hidden_annotation()
+        .map_or(metadata.into(), |key| without_annotation(metadata, key).into())
 }
 
 fn stored_metadata(json: &[u8]) -> &str {
-    str::from_utf8(json).ok().and_then(|json| stored::member(json, "metadata")).unwrap_or("{}")
+    str::from_utf8(json)
+        .ok()
+        .and_then(|json| stored::member(json, "metadata"))
+        .unwrap_or("{}")
 }
 
 /// Like [`metadata`], for a cached object.
@@ -58,7 +66,9 @@ pub fn cached_metadata<'d>(kind: &Kind, document: &'d Document) -> Cow<'d, str> 
 }
 
 fn without_annotation(metadata: &str, key: &str) -> String {
-    let Some(text) = stored::member(metadata, "annotations") else { return metadata.to_owned() };
+    let Some(text) = stored::member(metadata, "annotations") else {
+        return metadata.to_owned();
+    };
     let mut map: BTreeMap<String, String> = serde_json::from_str(text).unwrap_or_default();
     if map.remove(key).is_none() {
         return metadata.to_owned();
@@ -78,7 +88,10 @@ fn without_annotation(metadata: &str, key: &str) -> String {
 
 /// Returns `metadata.resourceVersion`, or an empty string.
 pub fn resource_version(json: &[u8]) -> String {
-    stored::member(stored_metadata(json), "resourceVersion").unwrap_or_default().trim_matches('"').to_owned()
+    stored::member(stored_metadata(json), "resourceVersion")
+        .unwrap_or_default()
+        .trim_matches('"')
+        .to_owned()
 }
 
 #[cfg(test)]

@@ -37,7 +37,9 @@ fn encode_message(api_version: &str, kind: &str, value: &Value, out: &mut Vec<u8
         }
         _ => {
             let (group, version) = api_version.split_once('/').unwrap_or(("", api_version));
-            let Some(schema) = catalog().kind(group, version, kind) else { return false };
+            let Some(schema) = catalog().kind(group, version, kind) else {
+                return false;
+            };
             if schema.as_object().is_none_or(|object| object.by_proto().is_empty()) {
                 return false;
             }

@@ -70,7 +70,13 @@ impl<I: Iterator<Item = Vec<u8>> + Send + 'static> List<I> {
             0 => [b"{\"", key.as_bytes(), b"\":[", &item, b"]}"].concat(),
             _ => [b"[", &item[..], b"]"].concat(),
         });
-        yaml(before.into_iter().chain(items).chain(after).map(|json| String::from_utf8_lossy(&json).into()))
+        yaml(
+            before
+                .into_iter()
+                .chain(items)
+                .chain(after)
+                .map(|json| String::from_utf8_lossy(&json).into()),
+        )
     }
 
     pub fn into_cbor(self) -> Body {
@@ -115,5 +121,9 @@ fn body(mut write: impl FnMut(&mut Vec<u8>) -> Option<()> + Send + 'static) -> B
         (!part.is_empty()).then(|| Bytes::from(part))
     });
     let first = parts.next().unwrap_or_default();
-    if first.len() < PART_BYTES { Body::full(first) } else { Body::pull(std::iter::once(first).chain(parts)) }
+    if first.len() < PART_BYTES {
+        Body::full(first)
+    } else {
+        Body::pull(std::iter::once(first).chain(parts))
+    }
 }

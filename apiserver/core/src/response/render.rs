@@ -109,7 +109,8 @@ impl Renderer {
 
     /// The object's JSON in the served version.
     pub fn json<'o>(&self, object: &'o Object) -> Cow<'o, [u8]> {
-        self.changed_json(object).map_or_else(|| object.json(), |changed| changed.to_vec().into())
+        self.changed_json(object)
+            .map_or_else(|| object.json(), |changed| changed.to_vec().into())
     }
 
     fn changed_json(&self, object: &Object) -> Option<Variant> {
@@ -166,7 +167,11 @@ impl Renderer {
     pub fn encoding_work(&self, object: &Object) -> usize {
         /// Reading the known length of a message costs one cache miss, or about as much as encoding this many bytes.
         const MEASURED_BYTES: usize = 16;
-        let has_len = if self.view == View::Object { object.has_message_len() } else { object.has_cached_message() };
+        let has_len = if self.view == View::Object {
+            object.has_message_len()
+        } else {
+            object.has_cached_message()
+        };
         let is_measured = self.format == Format::Protobuf && self.is_message_cacheable() && has_len;
         if is_measured { MEASURED_BYTES } else { object.json_len() }
     }
@@ -194,7 +199,11 @@ impl Renderer {
         let is_for_all = self.kind.differs_only_in_api_version();
         // After a change of the storage version, objects are mostly still in the one that their clients use.
         let stored_prefix = prefix(if is_for_all { &self.stored } else { &self.kind });
-        Some(VerbatimItems { stored_prefix, head: format!(",{}", prefix(&self.kind)), is_for_all })
+        Some(VerbatimItems {
+            stored_prefix,
+            head: format!(",{}", prefix(&self.kind)),
+            is_for_all,
+        })
     }
 
     /// Appends the object in the negotiated view, or as a Table row.
@@ -204,9 +213,11 @@ impl Renderer {
         match self.view {
             View::Object => {
                 let json = self.json(object);
-                match json
-                    .strip_prefix(self.omitted_prefix.get_or_init(|| self.kind.prefix_omitted_in_lists()).as_bytes())
-                {
+                match json.strip_prefix(
+                    self.omitted_prefix
+                        .get_or_init(|| self.kind.prefix_omitted_in_lists())
+                        .as_bytes(),
+                ) {
                     Some(rest) => {
                         out.push(b'{');
                         out.extend_from_slice(rest);
@@ -228,13 +239,21 @@ impl Renderer {
         if let Some(changed) = self.changed_json(object) {
             return self.write_row(&changed, json.as_bytes(), metadata, now_unix, out);
         }
-        let row = table::Row { printed: stored::parse(&document).unwrap_or_default(), served: json, metadata };
+        let row = table::Row {
+            printed: stored::parse(&document).unwrap_or_default(),
+            served: json,
+            metadata,
+        };
         row.write(&self.kind, self.view_version, self.include, now_unix, out);
     }
 
     fn write_row(&self, json: &[u8], stored: &[u8], metadata: &str, now_unix: i64, out: &mut Vec<u8>) {
         // All versions of a built-in kind are printed from the storage version.
-        let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() { stored } else { json });
+        let printed = parse_own(if self.kind.descriptor.hooks.to_storage.is_some() {
+            stored
+        } else {
+            json
+        });
         let row = table::Row { printed, served: own_text(json), metadata };
         row.write(&self.kind, self.view_version, self.include, now_unix, out);
     }

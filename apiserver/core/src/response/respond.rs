@@ -56,7 +56,9 @@ pub fn json(code: StatusCode, mut json: Vec<u8>, accept: &Accept) -> Response {
     let json = Bytes::from(json);
     let mut response = with_body(code, reencode(json.clone()), content_type);
     if response.body().is_rendered_lazily() {
-        response.extensions_mut().insert(SendLimits { held_bytes: json.len(), ..SendLimits::default() });
+        response
+            .extensions_mut()
+            .insert(SendLimits { held_bytes: json.len(), ..SendLimits::default() });
     }
     with_json(response, json)
 }
@@ -77,7 +79,9 @@ pub fn with_bytes(code: StatusCode, bytes: impl Into<Bytes>, content_type: &'sta
 pub fn with_body(code: StatusCode, body: Body, content_type: &'static str) -> Response {
     let mut response = Response::new(body);
     *response.status_mut() = code;
-    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+        .headers_mut()
+        .insert(CONTENT_TYPE, HeaderValue::from_static(content_type));
     response
 }
 
@@ -90,7 +94,9 @@ pub fn text(code: StatusCode, text: impl Into<Bytes>) -> Response {
 
 /// Tells browsers not to guess a type from the content.
 pub fn forbid_sniffing(response: &mut Response) {
-    response.headers_mut().insert("x-content-type-options", HeaderValue::from_static("nosniff"));
+    response
+        .headers_mut()
+        .insert("x-content-type-options", HeaderValue::from_static("nosniff"));
 }
 
 /// The response for an unknown path.
@@ -119,7 +125,11 @@ pub fn with_etag(request_headers: &HeaderMap, etag: &str, build: impl FnOnce() -
     let not_modified = request_headers
         .get(IF_NONE_MATCH)
         .and_then(|v| v.to_str().ok())
-        .is_some_and(|v| v.split(',').map(|t| t.trim().trim_start_matches("W/")).any(|t| t == etag || t == "*"));
+        .is_some_and(|v| {
+            v.split(',')
+                .map(|t| t.trim().trim_start_matches("W/"))
+                .any(|t| t == etag || t == "*")
+        });
     let mut response = if not_modified { empty(StatusCode::NOT_MODIFIED) } else { build() };
     if let Ok(value) = HeaderValue::from_str(etag) {
         response.headers_mut().insert(ETAG, value);

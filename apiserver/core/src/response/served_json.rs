@@ -22,13 +22,20 @@ pub fn changed_json(kind: &Arc<Kind>, object: &Object) -> Option<Variant> {
     kind.from_storage(&mut value);
     codec::encode(&value, &kind.schema, &mut json);
     let renamed = in_api_version(kind, object);
-    if renamed.as_ref().map_or_else(|| *json == *object.json(), |renamed| **renamed == json) {
+    if renamed
+        .as_ref()
+        .map_or_else(|| *json == *object.json(), |renamed| **renamed == json)
+    {
         object.set_unchanged_in(kind.schema_id());
         return renamed;
     }
     // A variant must not stand in for a webhook's result.
     let is_kept = kind.custom.is_some() && !needs_webhook(kind, object);
-    Some(if is_kept { object.cache_variant(kind, json.into_boxed_slice().into()) } else { Arc::new(json.into()) })
+    Some(if is_kept {
+        object.cache_variant(kind, json.into_boxed_slice().into())
+    } else {
+        Arc::new(json.into())
+    })
 }
 
 /// Replaces `apiVersion`, if the object has another one and its versions differ in nothing else.

@@ -47,8 +47,11 @@ mod tests {
     fn texts_are_quoted() {
         let mut headers = HeaderMap::new();
         append(&mut headers, &[r#"unknown field "x\""#.to_owned(), "two\nlines".to_owned(), "é".to_owned()]);
-        let got: Vec<_> =
-            headers.get_all(&WARNING).iter().map(|v| std::str::from_utf8(v.as_bytes()).unwrap()).collect();
+        let got: Vec<_> = headers
+            .get_all(&WARNING)
+            .iter()
+            .map(|v| std::str::from_utf8(v.as_bytes()).unwrap())
+            .collect();
         assert_eq!(got, [r#"299 - "unknown field \"x\\\"""#, r#"299 - "é""#]);
     }
 

@@ -60,10 +60,17 @@ pub fn upgrade_log_if_requested(request: &ReceivedRequest, response: Response) -
                 .chain(body.into_data_stream().map(|part| part.map(BodyPart::into_bytes))),
         )
     };
-    let response =
-        if is_websocket(&request.parts().headers) { response.map(with_empty_first_message) } else { response };
+    let response = if is_websocket(&request.parts().headers) {
+        response.map(with_empty_first_message)
+    } else {
+        response
+    };
     over_websocket(request, response, handshake, move |text| {
-        vec![if in_base64 { Message::text(STANDARD.encode(text)) } else { Message::Binary(text) }]
+        vec![if in_base64 {
+            Message::text(STANDARD.encode(text))
+        } else {
+            Message::Binary(text)
+        }]
     })
 }
 
@@ -88,7 +95,9 @@ fn over_websocket(
     let body = response.into_body();
     let session = async move {
         let result = match upgrade.await {
-            Ok(upgraded) => send(upgraded, body, &delivery, messages).await.map_err(|error| error.to_string()),
+            Ok(upgraded) => send(upgraded, body, &delivery, messages)
+                .await
+                .map_err(|error| error.to_string()),
             Err(error) => Err(error.to_string()),
         };
         if let Err(error) = result {
@@ -103,11 +112,22 @@ fn over_websocket(
 fn watch_handshake(request_headers: &HeaderMap) -> Result<Response, StatusCode> {
     let response = switching_protocols(request_headers, offered_protocols(request_headers).next())?;
     // Browsers always send `Origin`. Other clients can watch without a WebSocket.
-    if Url::parse(request_headers.get(ORIGIN).and_then(|origin| origin.to_str().ok()).unwrap_or_default()).is_err() {
+    if Url::parse(
+        request_headers
+            .get(ORIGIN)
+            .and_then(|origin| origin.to_str().ok())
+            .unwrap_or_default(),
+    )
+    .is_err()
+    {
         return Err(StatusCode::FORBIDDEN);
     }
     // Watches define no subprotocols: a single offer is echoed, and several are rejected.
-    if offered_protocols(request_headers).count() > 1 { Err(StatusCode::BAD_REQUEST) } else { Ok(response) }
+    if offered_protocols(request_headers).count() > 1 {
+        Err(StatusCode::BAD_REQUEST)
+    } else {
+        Ok(response)
+    }
 }
 
 /// Returns the subprotocols that the client offers.
@@ -124,7 +144,11 @@ pub fn offered_protocols(request_headers: &HeaderMap) -> impl Iterator<Item = &s
 pub fn switching_protocols(request_headers: &HeaderMap, protocol: Option<&str>) -> Result<Response, StatusCode> {
     let key = request_headers
         .get(SEC_WEBSOCKET_KEY)
-        .filter(|_| request_headers.get(SEC_WEBSOCKET_VERSION).is_some_and(|version| version == "13"))
+        .filter(|_| {
+            request_headers
+                .get(SEC_WEBSOCKET_VERSION)
+                .is_some_and(|version| version == "13")
+        })
         .ok_or(StatusCode::BAD_REQUEST)?;
     let mut response = http::Response::builder()
         .status(StatusCode::SWITCHING_PROTOCOLS)
@@ -141,7 +165,9 @@ pub fn reject_handshake(code: StatusCode) -> Response {
     let mut response = respond::empty(code);
     response.extensions_mut().insert(RejectedUpgrade);
     if code == StatusCode::BAD_REQUEST {
-        response.headers_mut().insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
+        response
+            .headers_mut()
+            .insert(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13"));
     }
     response
 }
@@ -238,7 +264,9 @@ mod tests {
                     None => drop(headers.remove(name)),
                 }
             }
-            watch_handshake(&headers).map_or_else(|code| code, |response| response.status()).as_u16()
+            watch_handshake(&headers)
+                .map_or_else(|code| code, |response| response.status())
+                .as_u16()
         };
         for (changes, code) in [
             (&[][..], 101),

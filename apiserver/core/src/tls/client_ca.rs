@@ -53,7 +53,8 @@ impl ClientCa {
         check(&roots)?;
 
         let generation = GENERATIONS.fetch_add(1, Ordering::Relaxed);
-        self.current.store(Some(Arc::new(Bundle { pem, roots: Arc::new(roots), generation })));
+        self.current
+            .store(Some(Arc::new(Bundle { pem, roots: Arc::new(roots), generation })));
         Ok(())
     }
 
@@ -81,7 +82,10 @@ impl ClientCa {
     ) -> Result<VerifiedPath, String> {
         let current = self.current.load();
         let bundle = current.as_ref().ok_or("no client CA is configured")?;
-        bundle.roots.verify(leaf, intermediates, Purpose::Client, now).map_err(|error| error.to_string())
+        bundle
+            .roots
+            .verify(leaf, intermediates, Purpose::Client, now)
+            .map_err(|error| error.to_string())
     }
 
     /// Returns the CA certificates, if any.

@@ -32,7 +32,10 @@ impl TlsAcceptor {
 
 /// A client lists ChaCha20 first if its CPU has no AES instructions.
 fn prefers_chacha(offered: &[CipherSuite]) -> bool {
-    offered.iter().find_map(|suite| suite.as_str()).is_some_and(|name| name.contains("CHACHA20"))
+    offered
+        .iter()
+        .find_map(|suite| suite.as_str())
+        .is_some_and(|name| name.contains("CHACHA20"))
 }
 
 /// Provides the TLS acceptor, rebuilding it when a client CA is reloaded.
@@ -54,7 +57,11 @@ impl TlsAcceptors {
         min_version: &str,
         cipher_suites: &[String],
     ) -> Result<Self, TlsError> {
-        let allowed = if min_version == "VersionTLS13" { TLS13_ONLY } else { rustls::ALL_VERSIONS };
+        let allowed = if min_version == "VersionTLS13" {
+            TLS13_ONLY
+        } else {
+            rustls::ALL_VERSIONS
+        };
         let protocols = Protocols::select(allowed, cipher_suites)
             .map_err(|error| TlsError::Protocol(rustls::Error::General(error)))?;
         for name in ciphers::weak_suites(cipher_suites) {

@@ -17,7 +17,9 @@ impl SniCertificates {
     pub fn new(pairs: &[(SniCertKey, Arc<CertifiedKey>)]) -> Self {
         let mut names = HashMap::new();
         for (_, key) in pairs.iter().rev().filter(|(spec, _)| spec.names.is_empty()) {
-            certificate_names(key).into_iter().for_each(|name| drop(names.insert(name, key.clone())));
+            certificate_names(key)
+                .into_iter()
+                .for_each(|name| drop(names.insert(name, key.clone())));
         }
         for (spec, key) in pairs.iter().rev() {
             spec.names.iter().for_each(|name| drop(names.insert(name.clone(), key.clone())));
@@ -59,7 +61,11 @@ pub fn certificate_names(key: &CertifiedKey) -> Vec<String> {
     if !names.is_empty() {
         return names;
     }
-    cert.subject().iter_common_name().filter_map(|name| name.as_str().ok()).map(str::to_lowercase).collect()
+    cert.subject()
+        .iter_common_name()
+        .filter_map(|name| name.as_str().ok())
+        .map(str::to_lowercase)
+        .collect()
 }
 
 #[cfg(test)]

@@ -45,9 +45,12 @@ struct TracingConfiguration {
 impl TracingConfig {
     pub fn load(path: &Path) -> anyhow::Result<Self> {
         let text = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        let variable =
-            ENDPOINT_VARIABLES.iter().find_map(|name| std::env::var(name).ok().filter(|url| !url.is_empty()));
-        let default_endpoint = variable.as_deref().map_or(DEFAULT_ENDPOINT, |url| url.trim_start_matches("http://"));
+        let variable = ENDPOINT_VARIABLES
+            .iter()
+            .find_map(|name| std::env::var(name).ok().filter(|url| !url.is_empty()));
+        let default_endpoint = variable
+            .as_deref()
+            .map_or(DEFAULT_ENDPOINT, |url| url.trim_start_matches("http://"));
         Self::parse(&text, default_endpoint)
     }
 
@@ -70,7 +73,10 @@ impl TracingConfig {
                 "kube-apiserver would refuse this tracing configuration: endpoint needs // after its scheme"
             );
         }
-        Ok(TracingConfig { collector, sampling_ratio: f64::from(file.sampling_rate_per_million) / f64::from(MILLION) })
+        Ok(TracingConfig {
+            collector,
+            sampling_ratio: f64::from(file.sampling_rate_per_million) / f64::from(MILLION),
+        })
     }
 }
 
@@ -85,7 +91,11 @@ impl Collector {
             return Some(Collector::Unix(format!("@{name}")));
         }
         let address: Authority = target.strip_prefix("dns://").unwrap_or(target).trim_matches('/').parse().ok()?;
-        let port = if address.as_str() == address.host() { DEFAULT_PORT } else { address.port_u16()? };
+        let port = if address.as_str() == address.host() {
+            DEFAULT_PORT
+        } else {
+            address.port_u16()?
+        };
         format!("http://{}:{port}", address.host()).parse().ok().map(Collector::Tcp)
     }
 }
@@ -129,7 +139,12 @@ mod tests {
         ] {
             assert!(parse(fields).unwrap_err().to_string().contains(error), "{fields}");
         }
-        assert!(TracingConfig::parse(b"kind: Other", DEFAULT_ENDPOINT).unwrap_err().to_string().contains("is not a"));
+        assert!(
+            TracingConfig::parse(b"kind: Other", DEFAULT_ENDPOINT)
+                .unwrap_err()
+                .to_string()
+                .contains("is not a")
+        );
     }
 
     #[test]

@@ -38,7 +38,11 @@ impl Exporter {
         let builder = opentelemetry_otlp::SpanExporter::builder().with_tonic().with_channel(channel);
         let mut otlp = builder.build()?;
         otlp.set_resource(resource);
-        Ok(Exporter { otlp: Arc::new(otlp), runtime: Handle::current(), is_failing: AtomicBool::new(false) })
+        Ok(Exporter {
+            otlp: Arc::new(otlp),
+            runtime: Handle::current(),
+            is_failing: AtomicBool::new(false),
+        })
     }
 
     fn report(&self, spans: usize, result: &OTelSdkResult) {
@@ -57,7 +61,9 @@ impl SpanExporter for Exporter {
         let otlp = self.otlp.clone();
         let spans = batch.len();
         let task = self.runtime.spawn(async move {
-            tokio::time::timeout(TIMEOUT, otlp.export(batch)).await.unwrap_or(Err(OTelSdkError::Timeout(TIMEOUT)))
+            tokio::time::timeout(TIMEOUT, otlp.export(batch))
+                .await
+                .unwrap_or(Err(OTelSdkError::Timeout(TIMEOUT)))
         });
         let result = task.await.map_err(|_| OTelSdkError::AlreadyShutdown)?;
         self.report(spans, &result);

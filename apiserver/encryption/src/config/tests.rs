@@ -41,7 +41,9 @@ fn providers_and_wildcard_rules_are_parsed() {
     ))
     .unwrap();
     assert_eq!(config.rules.len(), 2);
-    let ProviderConfig::Kms(kms) = &config.rules[0].providers[0] else { panic!("{config:?}") };
+    let ProviderConfig::Kms(kms) = &config.rules[0].providers[0] else {
+        panic!("{config:?}")
+    };
     assert_eq!((kms.socket.as_str(), kms.timeout), ("@abstract", Duration::from_millis(1500)));
     assert!(!format!("{config:?}").contains(KEY32));
 }
@@ -118,7 +120,12 @@ fn errors_are_reported_without_key_material() {
         assert!(!message.contains("c2hvcnQ=") && !message.contains("%%%"), "{message}");
     }
     assert!(Config::parse(b"").unwrap_err().to_string().contains("is empty"));
-    assert!(Config::parse(b"kind: Pod\napiVersion: v1").unwrap_err().to_string().contains("no kind \"Pod\""));
+    assert!(
+        Config::parse(b"kind: Pod\napiVersion: v1")
+            .unwrap_err()
+            .to_string()
+            .contains("no kind \"Pod\"")
+    );
 }
 
 #[test]
@@ -138,7 +145,10 @@ fn legacy_kind_and_file_encodings_are_accepted() {
     {
         let text = format!("apiVersion: {version}\nkind: {kind}\nresources: []\n");
         assert!(
-            Config::parse(text.as_bytes()).unwrap_err().to_string().contains("is registered for"),
+            Config::parse(text.as_bytes())
+                .unwrap_err()
+                .to_string()
+                .contains("is registered for"),
             "{version} {kind}"
         );
     }
@@ -157,13 +167,22 @@ fn every_field_has_an_effect() {
     let mut shape = shape::<ConfigFile>();
     // KMS v2 has no cache, so a file cannot have this field.
     assert!(Config::parse(example("A").replace("null", "1").as_bytes()).is_err());
-    shape.pointer_mut("/resources/0/providers/0/kms").unwrap().as_object_mut().unwrap().remove("cachesize");
+    shape
+        .pointer_mut("/resources/0/providers/0/kms")
+        .unwrap()
+        .as_object_mut()
+        .unwrap()
+        .remove("cachesize");
     assert_fields_have_effects(&shape, &[&example("A"), &example("E")], |document| {
         let config = Config::parse(document.to_string().as_bytes()).ok()?;
-        let keys = config.rules.iter().flat_map(|rule| &rule.providers).flat_map(|provider| match provider {
-            ProviderConfig::Keys { keys, .. } => keys.as_slice(),
-            _ => &[],
-        });
+        let keys = config
+            .rules
+            .iter()
+            .flat_map(|rule| &rule.providers)
+            .flat_map(|provider| match provider {
+                ProviderConfig::Keys { keys, .. } => keys.as_slice(),
+                _ => &[],
+            });
         Some(format!("{config:?} {:?}", keys.map(|key| key.nonce_key.fingerprint()).collect::<Vec<_>>()))
     });
 }

@@ -30,7 +30,10 @@ pub struct Client {
 impl Client {
     pub fn new(config: &KmsConfig) -> Self {
         let channel = unix::channel(&config.socket);
-        Client { client: KeyManagementServiceClient::new(channel), timeout: config.timeout }
+        Client {
+            client: KeyManagementServiceClient::new(channel),
+            timeout: config.timeout,
+        }
     }
 
     pub async fn status(&self) -> Result<proto::StatusResponse, CallError> {
@@ -38,7 +41,8 @@ impl Client {
     }
 
     pub async fn encrypt(&self, plaintext: Bytes) -> Result<proto::EncryptResponse, CallError> {
-        self.with_timeout(self.client.clone().encrypt(proto::EncryptRequest { plaintext, uid: uid() })).await
+        self.with_timeout(self.client.clone().encrypt(proto::EncryptRequest { plaintext, uid: uid() }))
+            .await
     }
 
     /// Decrypts a DEK source. Within the timeout, it waits for a plugin that is not there. Upstream: `WaitForReady`.

@@ -20,8 +20,11 @@ enum KeyMaterial {
 
 impl DekSource {
     pub fn new(plaintext: &[u8], is_seed: bool) -> Result<Self, CipherError> {
-        let material =
-            if is_seed { KeyMaterial::Seed(Seed::new(plaintext)?) } else { KeyMaterial::Key(GcmKey::new(plaintext)?) };
+        let material = if is_seed {
+            KeyMaterial::Seed(Seed::new(plaintext)?)
+        } else {
+            KeyMaterial::Key(GcmKey::new(plaintext)?)
+        };
         Ok(DekSource { material, nonce_key: NonceKey::new(plaintext) })
     }
 

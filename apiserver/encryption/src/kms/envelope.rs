@@ -86,7 +86,12 @@ impl Envelope {
     /// Builds the request that decrypts the seed.
     pub fn into_request(self) -> DecryptRequest {
         let EncryptedObject { key_id, encrypted_dek_source, annotations, .. } = self.0;
-        DecryptRequest { ciphertext: encrypted_dek_source, uid: String::new(), key_id, annotations }
+        DecryptRequest {
+            ciphertext: encrypted_dek_source,
+            uid: String::new(),
+            key_id,
+            annotations,
+        }
     }
 
     /// Returns the cache key of the encrypted seed: a hash of everything that is sent to the plugin.

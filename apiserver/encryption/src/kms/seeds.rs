@@ -44,7 +44,12 @@ struct Entry {
 
 impl Seeds {
     pub fn new(provider: &str, client: Client, arrivals: watch::Sender<()>) -> Self {
-        Seeds { provider: provider.to_owned(), client, arrivals, known: Mutex::default() }
+        Seeds {
+            provider: provider.to_owned(),
+            client,
+            arrivals,
+            known: Mutex::default(),
+        }
     }
 
     pub fn get(&self, envelope: &Envelope) -> State {
@@ -72,7 +77,10 @@ impl Seeds {
         if known.len() >= SEEDS_MAX && !known.contains_key(&id) {
             known.clear();
         }
-        known.entry(id).or_insert_with(|| Entry { since: Instant::now(), state: create() }).clone()
+        known
+            .entry(id)
+            .or_insert_with(|| Entry { since: Instant::now(), state: create() })
+            .clone()
     }
 
     fn spawn_task(&self, envelope: Envelope) -> watch::Receiver<State> {
@@ -90,7 +98,11 @@ impl Seeds {
                     tracing::warn!(provider, %error, "KMS plugin failed to decrypt a seed; values under it stay unreadable until it does");
                 }
                 sleep(pause).await;
-                pause = (2 * pause).min(if error.is_transient { TRANSIENT_PAUSE_MAX } else { REFUSAL_PAUSE_MAX });
+                pause = (2 * pause).min(if error.is_transient {
+                    TRANSIENT_PAUSE_MAX
+                } else {
+                    REFUSAL_PAUSE_MAX
+                });
             }
         });
         receiver

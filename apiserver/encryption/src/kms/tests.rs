@@ -25,7 +25,11 @@ impl KeyManagementService for FakePlugin {
     async fn status(&self, _: Request<proto::StatusRequest>) -> Result<Response<proto::StatusResponse>, Status> {
         let healthz = if self.broken.load(Ordering::SeqCst) { "no quorum" } else { "ok" };
         let key_id = self.key_id.lock().clone();
-        Ok(Response::new(proto::StatusResponse { version: "v2".to_owned(), healthz: healthz.to_owned(), key_id }))
+        Ok(Response::new(proto::StatusResponse {
+            version: "v2".to_owned(),
+            healthz: healthz.to_owned(),
+            key_id,
+        }))
     }
 
     async fn encrypt(
@@ -73,7 +77,11 @@ async fn start() -> Fixture {
             .await
     });
     let socket = socket.to_string_lossy().into_owned();
-    let config = KmsConfig { name: "test".to_owned(), socket, timeout: Duration::from_secs(3) };
+    let config = KmsConfig {
+        name: "test".to_owned(),
+        socket,
+        timeout: Duration::from_secs(3),
+    };
     Fixture { plugin, config, _dir: dir }
 }
 
@@ -102,12 +110,23 @@ async fn one_seed_serves_many_writes_and_other_front_ends_decrypt_them() {
     assert_ne!(values[0], values[1]);
     let (plaintext, key_tag) = kms.decrypt(&values[0], b"key").unwrap();
     assert_eq!((plaintext.as_slice(), Some(key_tag)), (&b"value"[..], kms.write_key_tag()));
-    assert!(kms.decrypt(&values[0], b"another key").unwrap_err().to_string().contains("authentication failed"));
+    assert!(
+        kms.decrypt(&values[0], b"another key")
+            .unwrap_err()
+            .to_string()
+            .contains("authentication failed")
+    );
     assert_eq!(plugin.decrypted.load(Ordering::SeqCst), 0, "the provider's own seed is cached");
 
     let other = Kms::new(&config, key_tags, Default::default());
     other.poll().await.unwrap();
-    assert!(other.decrypt(&values[0], b"key").unwrap_err().to_string().starts_with("failed to decrypt DEK"));
+    assert!(
+        other
+            .decrypt(&values[0], b"key")
+            .unwrap_err()
+            .to_string()
+            .starts_with("failed to decrypt DEK")
+    );
     for value in &values {
         prepare(&other, value).await;
         assert_eq!(other.decrypt(value, b"key").unwrap().0, b"value");

@@ -18,7 +18,10 @@ fn secrets(key_tags: &Arc<KeyTags>, providers: &str) -> Transformers {
 }
 
 fn keys(algorithm: &str, names: &[(&str, &str)]) -> String {
-    let keys: Vec<String> = names.iter().map(|(name, secret)| format!("{{name: {name}, secret: {secret}}}")).collect();
+    let keys: Vec<String> = names
+        .iter()
+        .map(|(name, secret)| format!("{{name: {name}, secret: {secret}}}"))
+        .collect();
     format!("{{{algorithm}: {{keys: [{}]}}}}", keys.join(", "))
 }
 
@@ -31,7 +34,12 @@ fn rules_for_the_same_resource_add_up() {
     let rules = [new, old].map(|provider| format!("- {{resources: [secrets], providers: [{provider}]}}\n"));
     let both = transformers(&key_tags, &rules.concat());
     assert_eq!(both.decrypt(SECRETS, KEY, &encrypted).unwrap().0.unwrap(), PLAIN);
-    assert!(both.encrypt(SECRETS, KEY, PLAIN).unwrap().unwrap().starts_with(b"k8s:enc:aesgcm:v1:new:"));
+    assert!(
+        both.encrypt(SECRETS, KEY, PLAIN)
+            .unwrap()
+            .unwrap()
+            .starts_with(b"k8s:enc:aesgcm:v1:new:")
+    );
 }
 
 #[test]
@@ -159,8 +167,9 @@ fn most_specific_rule_wins() {
     ];
     for (prefix, want) in table {
         let encrypted = all.encrypt(prefix, KEY, PLAIN).unwrap();
-        let name =
-            encrypted.as_deref().map(|s| String::from_utf8_lossy(&s[18..]).split(':').next().unwrap().to_owned());
+        let name = encrypted
+            .as_deref()
+            .map(|s| String::from_utf8_lossy(&s[18..]).split(':').next().unwrap().to_owned());
         assert_eq!(name.as_deref(), want, "{prefix}");
     }
 }
@@ -169,7 +178,11 @@ fn most_specific_rule_wins() {
 fn ever_new_resources_do_not_grow_the_cache_of_providers() {
     let transformers = secrets(&Arc::default(), &keys("aesgcm", &[("one", A)]));
     for number in 0..2 * RESOLVED_MAX {
-        assert!(transformers.providers(&format!("/registry/example.com/kind{number}/")).is_none());
+        assert!(
+            transformers
+                .providers(&format!("/registry/example.com/kind{number}/"))
+                .is_none()
+        );
         assert!(transformers.providers(SECRETS).is_some());
     }
     assert!(transformers.resolved.read().len() <= RESOLVED_MAX);

@@ -14,7 +14,9 @@ fn schema(name: &str, precedence: i64, rules: Value) -> FlowSchema {
 /// Returns the name of the schema that matches `request`.
 fn matched_schema<'a>(schemas: &'a mut [FlowSchema], request: &Attributes<'_>) -> Option<&'a str> {
     sort_by_precedence(schemas);
-    Classifier::new(schemas.iter()).find(request).map(|index| schemas[index].name.as_str())
+    Classifier::new(schemas.iter())
+        .find(request)
+        .map(|index| schemas[index].name.as_str())
 }
 
 fn groups(names: &[&str]) -> Vec<String> {
@@ -84,8 +86,15 @@ fn matches_resource_rules() {
     ] {
         let rules = json!([{"subjects": [{"kind": "User", "user": {"name": "*"}}], "resourceRules": [rule]}]);
         let [verb, group, resource, subresource, namespace] = request;
-        let attributes =
-            Attributes { verb, is_resource: true, group, resource, subresource, namespace, ..Default::default() };
+        let attributes = Attributes {
+            verb,
+            is_resource: true,
+            group,
+            resource,
+            subresource,
+            namespace,
+            ..Default::default()
+        };
         assert_eq!(
             matched_schema(&mut [schema("s", 1, rules.clone())], &attributes).is_some(),
             matches,
@@ -143,8 +152,10 @@ fn lowest_precedence_wins_then_name() {
 
 #[test]
 fn bootstrap_schemas_classify_system_users() {
-    let mut schemas: Vec<FlowSchema> =
-        bootstrap::flow_schemas().iter().map(|schema| FlowSchema::from_json(&schema.object).unwrap()).collect();
+    let mut schemas: Vec<FlowSchema> = bootstrap::flow_schemas()
+        .iter()
+        .map(|schema| FlowSchema::from_json(&schema.object).unwrap())
+        .collect();
     let authenticated = &["system:authenticated"][..];
     // user, groups, verb, group, resource, subresource, namespace, path (for non-resource requests)
     for (user, user_groups, request, want) in [

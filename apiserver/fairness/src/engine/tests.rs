@@ -11,7 +11,11 @@ use crate::{SECOND, dump, scrape};
 
 impl dump::Describe for &'static str {
     fn describe(&self) -> dump::RequestDetails {
-        dump::RequestDetails { user: (*self).to_owned(), verb: "get".to_owned(), ..Default::default() }
+        dump::RequestDetails {
+            user: (*self).to_owned(),
+            verb: "get".to_owned(),
+            ..Default::default()
+        }
     }
 }
 
@@ -24,15 +28,28 @@ impl Wake for WakeCounter {
 }
 
 fn bootstrap_levels() -> Vec<PriorityLevel> {
-    bootstrap::priority_levels().iter().map(|level| PriorityLevel::from_json(&level.object).unwrap()).collect()
+    bootstrap::priority_levels()
+        .iter()
+        .map(|level| PriorityLevel::from_json(&level.object).unwrap())
+        .collect()
 }
 
 fn bootstrap_schemas() -> Vec<FlowSchema> {
-    bootstrap::flow_schemas().iter().map(|schema| FlowSchema::from_json(&schema.object).unwrap()).collect()
+    bootstrap::flow_schemas()
+        .iter()
+        .map(|schema| FlowSchema::from_json(&schema.object).unwrap())
+        .collect()
 }
 
 fn get_pods(user: &User) -> Attributes<'_> {
-    Attributes { user, verb: "get", is_resource: true, resource: "pods", namespace: "a", ..Default::default() }
+    Attributes {
+        user,
+        verb: "get",
+        is_resource: true,
+        resource: "pods",
+        namespace: "a",
+        ..Default::default()
+    }
 }
 
 fn classify_names(fairness: &Fairness<&'static str>, user: &str, groups: &[String]) -> (String, String) {
@@ -93,7 +110,8 @@ fn a_waiting_request_is_woken() {
     assert!(rows[2].contains(" -1,") && rows[2].contains("t0,"), "{text}");
     let text = dump::priority_levels(&fairness);
     assert!(
-        text.lines().any(|row| row.split_whitespace().collect::<String>() == "l,1,false,false,1,1,1,1,0,0"),
+        text.lines()
+            .any(|row| row.split_whitespace().collect::<String>() == "l,1,false,false,1,1,1,1,0,0"),
         "{text}"
     );
     assert_eq!(dump::queues(&fairness).lines().count(), 1 + 4);
@@ -124,7 +142,11 @@ fn a_waiting_request_is_woken() {
 fn render_metrics<D>(fairness: &Fairness<D>) -> String {
     let gauges = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
     metrics::with_local_recorder(&gauges, || scrape::record_gauges(fairness));
-    scrape::recorders(fairness).iter().chain([&gauges.handle()]).map(|handle| handle.render()).collect()
+    scrape::recorders(fairness)
+        .iter()
+        .chain([&gauges.handle()])
+        .map(|handle| handle.render())
+        .collect()
 }
 
 #[test]
@@ -162,7 +184,9 @@ fn busy_levels_borrow_and_return_seats() {
     let flow = fairness.classify(&get_pods(&User::new("alice", &authenticated))).unwrap();
     let limit = || flow.level.set.lock().seats_max();
     let idle = limit();
-    let tickets: Vec<_> = (0..300).filter_map(|_| flow.arrive(0, Work::ONE, "alice", "alice").ok()).collect();
+    let tickets: Vec<_> = (0..300)
+        .filter_map(|_| flow.arrive(0, Work::ONE, "alice", "alice").ok())
+        .collect();
     fairness.adjust(10 * SECOND);
     assert!(limit() > 250, "{} of 600 seats, {idle} before", limit());
     for ticket in tickets {

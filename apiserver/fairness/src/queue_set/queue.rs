@@ -89,7 +89,10 @@ impl Queues {
     /// Removes trailing queues beyond `count` once they are no longer in use.
     pub fn shrink(&mut self, count: u32) {
         while self.queues.len() > count as usize
-            && self.queues.last().is_some_and(|queue| !queue.is_active() && queue.seats_in_use == 0)
+            && self
+                .queues
+                .last()
+                .is_some_and(|queue| !queue.is_active() && queue.seats_in_use == 0)
         {
             self.queues.pop();
         }
@@ -146,7 +149,9 @@ impl Queues {
             while remaining != 0 {
                 let index = word as u32 * 64 + remaining.trailing_zeros();
                 remaining &= remaining - 1;
-                let Some(key) = self.queues.get(index as usize).and_then(Queue::front) else { continue };
+                let Some(key) = self.queues.get(index as usize).and_then(Queue::front) else {
+                    continue;
+                };
                 let Some(total) = total(key) else { continue };
                 let finish = self[index].next_dispatch_r + total;
                 let distance = (index + count - self.last_served.min(count - 1) - 1) % count;

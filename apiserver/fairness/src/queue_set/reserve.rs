@@ -48,7 +48,11 @@ impl Reserve {
 
     /// Returns the number of reserved seats.
     pub fn size(&self, now: Nanos, level_seats: u32) -> u64 {
-        if now < self.kept_until && level_seats >= LEVEL_SEATS_MIN { u64::from(level_seats / SHARE) } else { 0 }
+        if now < self.kept_until && level_seats >= LEVEL_SEATS_MIN {
+            u64::from(level_seats / SHARE)
+        } else {
+            0
+        }
     }
 
     /// Returns whether a request may take `seats` from a reserve of `size`. A flow is light if all its requests would

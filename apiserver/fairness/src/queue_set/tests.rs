@@ -21,7 +21,11 @@ struct Fixture {
 
 impl Fixture {
     fn new(response: LimitResponse, seats: u32) -> Self {
-        Fixture { set: QueueSet::new(0, response, seats), now: 0, woken: WakeList::new() }
+        Fixture {
+            set: QueueSet::new(0, response, seats),
+            now: 0,
+            woken: WakeList::new(),
+        }
     }
 
     fn arrive(&mut self, number: u32, flow: &str, work: Work) -> Result<(RequestKey, RequestState), Reason> {
@@ -127,7 +131,10 @@ fn level_without_seats_queues_until_reconfigured() {
 /// Sends `count` requests of a flow and returns those that are dispatched immediately.
 fn burst(fixture: &mut Fixture, flow: &str, count: u32, seats: u32) -> Vec<RequestKey> {
     let arrived = (0..count).map(|number| fixture.arrive(number, flow, Work::seats(seats)).unwrap());
-    arrived.filter(|(_, state)| *state == RequestState::Executing).map(|(key, _)| key).collect()
+    arrived
+        .filter(|(_, state)| *state == RequestState::Executing)
+        .map(|(key, _)| key)
+        .collect()
 }
 
 #[test]
@@ -162,8 +169,9 @@ fn backlogged_light_flow_catches_up_while_lists_hold_seats() {
     let mut fixture = Fixture::new(queued(128, 6, 50), 50);
     burst(&mut fixture, "flood", 5, 8);
     burst(&mut fixture, "flood", 100, 20);
-    let mut later: Vec<RequestKey> =
-        (0..40).map(|number| fixture.arrive(number, "light", Work::ONE).unwrap().0).collect();
+    let mut later: Vec<RequestKey> = (0..40)
+        .map(|number| fixture.arrive(number, "light", Work::ONE).unwrap().0)
+        .collect();
     while let Some(index) = later.iter().position(|key| fixture.is_executing(*key)) {
         fixture.now += MILLISECOND;
         fixture.leave(later.swap_remove(index));
@@ -207,7 +215,11 @@ fn wide_request_waits_for_seats_and_is_not_overtaken() {
 
 #[test]
 fn final_seats_linger_after_a_request() {
-    let work = Work { initial_seats: 1, final_seats: 3, additional_latency: 5 * MILLISECOND };
+    let work = Work {
+        initial_seats: 1,
+        final_seats: 3,
+        additional_latency: 5 * MILLISECOND,
+    };
     let mut fixture = Fixture::new(queued(4, 1, 10), 3);
     let (first, _) = fixture.arrive(1, "a", work).unwrap();
     let (second, state) = fixture.arrive(2, "b", Work::ONE).unwrap();
@@ -244,8 +256,9 @@ fn final_seats_linger_after_a_request() {
 fn reconfiguration_adds_and_removes_queues() {
     let mut fixture = Fixture::new(queued(64, 1, 50), 1);
     let (first, _) = fixture.arrive(0, "first", Work::ONE).unwrap();
-    let keys: Vec<RequestKey> =
-        (1..40).map(|n| fixture.arrive(n, &format!("flow {n}"), Work::ONE).unwrap().0).collect();
+    let keys: Vec<RequestKey> = (1..40)
+        .map(|n| fixture.arrive(n, &format!("flow {n}"), Work::ONE).unwrap().0)
+        .collect();
     let count = |fixture: &Fixture| {
         let mut count = 0;
         fixture.set.for_each_queue(|_, _| count += 1);
@@ -291,9 +304,17 @@ fn simulate(response: LimitResponse, seats: u32, flows: &[(usize, Nanos, u32)], 
                 started.push(*key);
             }
         }
-        let next = requests.values().filter_map(|(_, end)| *end).min().expect("a request is executing");
+        let next = requests
+            .values()
+            .filter_map(|(_, end)| *end)
+            .min()
+            .expect("a request is executing");
         fixture.now = next;
-        let done: Vec<u32> = requests.iter().filter(|(_, (_, end))| *end == Some(next)).map(|(key, _)| *key).collect();
+        let done: Vec<u32> = requests
+            .iter()
+            .filter(|(_, (_, end))| *end == Some(next))
+            .map(|(key, _)| *key)
+            .collect();
         for key in done {
             let (flow, _) = requests.remove(&key).unwrap();
             fixture.leave(RequestKey(key)).unwrap();
@@ -336,7 +357,11 @@ fn light_flow_does_not_queue_behind_a_flood() {
     // The flood keeps all its queues full for long enough to reach a steady state.
     let mut flood = |fixture: &mut Fixture, executing: &mut VecDeque<RequestKey>| {
         while let Ok((key, state)) = fixture.arrive(0, "flood", Work::ONE) {
-            if state == RequestState::Executing { executing.push_back(key) } else { waiting.push(key) }
+            if state == RequestState::Executing {
+                executing.push_back(key)
+            } else {
+                waiting.push(key)
+            }
         }
         fixture.now += 2 * MILLISECOND;
         fixture.leave(executing.pop_front().expect("ten are always executing"));

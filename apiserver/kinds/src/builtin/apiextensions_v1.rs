@@ -11,8 +11,11 @@ mod version_validation;
 use crate::descriptor::{Deletion, ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "apiextensions.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "apiextensions.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "CustomResourceDefinition",

@@ -5,8 +5,11 @@ mod api_service;
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "apiregistration.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "apiregistration.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "APIService",

@@ -85,7 +85,9 @@ fn validate_name(name: &str, _is_prefix: bool) -> Vec<String> {
         return vec!["name must be in the form of <group>.<resource>".to_owned()];
     };
     let of_group = prefixed("the group segment ", names::validate_dns1123_subdomain(group));
-    of_group.chain(prefixed("the resource segment ", names::validate_dns1035_label(resource))).collect()
+    of_group
+        .chain(prefixed("the resource segment ", names::validate_dns1035_label(resource)))
+        .collect()
 }
 
 /// Upstream: `validateStorageVersionStatus`.
@@ -146,7 +148,14 @@ fn validate_versions(server: &Value, path: &Path, errors: &mut Errors) {
 /// Upstream: `isValidAPIVersion`.
 fn validate_api_version(api_version: &str, path: Path, errors: &mut Errors) {
     let part = |prefix, text: &str, validate: fn(&str) -> Vec<String>| {
-        prefixed(prefix, if text.is_empty() { vec!["must be non-empty".to_owned()] } else { validate(text) })
+        prefixed(
+            prefix,
+            if text.is_empty() {
+                vec!["must be non-empty".to_owned()]
+            } else {
+                validate(text)
+            },
+        )
     };
     let of_version = |version| part("version part: ", version, names::validate_dns1035_label);
     let messages = match api_version.split_once('/') {
@@ -157,9 +166,9 @@ fn validate_api_version(api_version: &str, path: Path, errors: &mut Errors) {
                 "an apiVersion is {rule} with an optional DNS subdomain prefix and '/' (e.g. 'example.com/MyVersion')"
             )]
         }
-        Some((group, version)) => {
-            part("group part: ", group, names::validate_dns1123_subdomain).chain(of_version(version)).collect()
-        }
+        Some((group, version)) => part("group part: ", group, names::validate_dns1123_subdomain)
+            .chain(of_version(version))
+            .collect(),
     };
     invalid_joined(path, api_version, messages, errors);
 }

@@ -10,8 +10,11 @@ pub mod workload;
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "apps", version: "v1", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "apps",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {

@@ -4,8 +4,11 @@ use kuorum_schema::Verb;
 
 use crate::descriptor::{Backend, ResourceDescriptor};
 
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "authentication.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "authentication.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {

@@ -6,10 +6,16 @@ use kuorum_schema::Verb;
 
 use crate::descriptor::{Backend, ResourceDescriptor};
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "authorization.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "authorization.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "authorization.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "authorization.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {

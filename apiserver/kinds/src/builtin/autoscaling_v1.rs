@@ -8,8 +8,11 @@ pub use hpa::convert_to_v2;
 
 use crate::descriptor::{ResourceDescriptor, Subresource};
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "autoscaling", version: "v1", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "autoscaling",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "HorizontalPodAutoscaler",

@@ -6,8 +6,11 @@ pub mod validate;
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "autoscaling", version: "v2", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "autoscaling",
+    version: "v2",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "HorizontalPodAutoscaler",

@@ -13,8 +13,11 @@ mod validate;
 use crate::descriptor::{DefaultDelete, ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "batch", version: "v1", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "batch",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {

@@ -10,8 +10,11 @@ use kuorum_schema::features::{Gate, Release};
 use crate::descriptor::{GET_PATCH_UPDATE, ResourceDescriptor, Scope, Subresource, SubresourceRole};
 use crate::hooks::untyped;
 
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "certificates.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "certificates.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 const SIGNING_REQUEST: ResourceDescriptor = ResourceDescriptor {
     kind: "CertificateSigningRequest",
@@ -19,7 +22,12 @@ const SIGNING_REQUEST: ResourceDescriptor = ResourceDescriptor {
     singular: "certificatesigningrequest",
     short_names: &["csr"],
     subresources: &[
-        Subresource { name: "approval", kind: None, verbs: GET_PATCH_UPDATE, role: SubresourceRole::PartialUpdate },
+        Subresource {
+            name: "approval",
+            kind: None,
+            verbs: GET_PATCH_UPDATE,
+            role: SubresourceRole::PartialUpdate,
+        },
         Subresource::STATUS,
     ],
     fields: csr::FIELDS,

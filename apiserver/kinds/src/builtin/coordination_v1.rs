@@ -5,8 +5,11 @@ pub mod lease;
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "coordination.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "coordination.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "Lease",

@@ -46,7 +46,11 @@ const TABLE: TablePrinter = TablePrinter::new(
     ],
     |candidate, now| {
         let fields = [LEASE_NAME, BINARY_VERSION, EMULATION_VERSION].map(|field| text(candidate, field).into());
-        [table::name(candidate)].into_iter().chain(fields).chain([table::age(candidate, now)]).collect()
+        [table::name(candidate)]
+            .into_iter()
+            .chain(fields)
+            .chain([table::age(candidate, now)])
+            .collect()
     },
 );
 
@@ -62,7 +66,10 @@ fn validate(candidate: &Value) -> Errors {
     let emulation = version(candidate, EMULATION_VERSION, &mut errors);
     required(spec, BINARY_VERSION, &Path::SPEC, &mut errors);
     let binary = version(candidate, BINARY_VERSION, &mut errors);
-    if binary.zip(emulation.as_ref()).is_some_and(|(binary, emulation)| binary.cmp_precedence(emulation).is_lt()) {
+    if binary
+        .zip(emulation.as_ref())
+        .is_some_and(|(binary, emulation)| binary.cmp_precedence(emulation).is_lt())
+    {
         let detail = "must be greater than or equal to `emulationVersion`";
         errors.push(FieldError::invalid(Path::SPEC.child(BINARY_VERSION), &spec[BINARY_VERSION], detail));
     }
@@ -114,7 +121,10 @@ mod tests {
         ] {
             let spec =
                 json!({"leaseName": "a", "binaryVersion": binary, "emulationVersion": emulation, "strategy": strategy});
-            let fields: String = validate(&json!({"spec": spec})).iter().map(|error| error.field.as_str()).collect();
+            let fields: String = validate(&json!({"spec": spec}))
+                .iter()
+                .map(|error| error.field.as_str())
+                .collect();
             assert_eq!(fields, expected, "{spec}");
         }
     }

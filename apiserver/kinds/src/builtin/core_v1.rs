@@ -103,7 +103,12 @@ pub const KINDS: &[ResourceDescriptor] = &[
         short_names: &["ns"],
         verbs: &[Verb::Create, Verb::Delete, Verb::Get, Verb::List, Verb::Patch, Verb::Update, Verb::Watch],
         subresources: &[
-            Subresource { name: "finalize", kind: None, verbs: &[Verb::Update], role: SubresourceRole::PartialUpdate },
+            Subresource {
+                name: "finalize",
+                kind: None,
+                verbs: &[Verb::Update],
+                role: SubresourceRole::PartialUpdate,
+            },
             Subresource::STATUS,
         ],
         fields: namespace::FIELDS,
@@ -189,7 +194,12 @@ pub const KINDS: &[ResourceDescriptor] = &[
                 verbs: CREATE_GET,
                 role: SubresourceRole::Connect,
             },
-            Subresource { name: "log", kind: None, verbs: &[Verb::Get], role: SubresourceRole::Connect },
+            Subresource {
+                name: "log",
+                kind: None,
+                verbs: &[Verb::Get],
+                role: SubresourceRole::Connect,
+            },
             Subresource {
                 name: "portforward",
                 kind: Some(("", "v1", "PodPortForwardOptions")),
@@ -202,7 +212,12 @@ pub const KINDS: &[ResourceDescriptor] = &[
                 verbs: PROXY_VERBS,
                 role: SubresourceRole::Connect,
             },
-            Subresource { name: "resize", kind: None, verbs: GET_PATCH_UPDATE, role: SubresourceRole::PartialUpdate },
+            Subresource {
+                name: "resize",
+                kind: None,
+                verbs: GET_PATCH_UPDATE,
+                role: SubresourceRole::PartialUpdate,
+            },
             Subresource::STATUS,
         ],
         fields: pod::FIELDS,

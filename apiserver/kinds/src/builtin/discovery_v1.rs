@@ -5,8 +5,11 @@ mod endpoint_slice;
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "discovery.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "discovery.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "EndpointSlice",

@@ -4,8 +4,11 @@ mod event;
 
 use crate::descriptor::{DefaultDelete, ResourceDescriptor};
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "events.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "events.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "Event",

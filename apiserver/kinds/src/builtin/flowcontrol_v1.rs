@@ -8,8 +8,11 @@ mod priority_level;
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "flowcontrol.apiserver.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "flowcontrol.apiserver.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {

@@ -54,6 +54,10 @@ const EVICTION: ResourceDescriptor = ResourceDescriptor {
     kind: "Eviction",
     plural: "evictions",
     singular: "eviction",
-    hooks: Hooks { validate_update: Some(eviction::validate_update), table: Some(printers::EVICTION), ..COMMON_HOOKS },
+    hooks: Hooks {
+        validate_update: Some(eviction::validate_update),
+        table: Some(printers::EVICTION),
+        ..COMMON_HOOKS
+    },
     ..COMMON
 };

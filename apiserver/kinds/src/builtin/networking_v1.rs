@@ -9,10 +9,16 @@ mod service_cidr;
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "networking.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "networking.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "networking.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "networking.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub(super) const IP_ADDRESS: ResourceDescriptor = ResourceDescriptor {
     kind: "IPAddress",

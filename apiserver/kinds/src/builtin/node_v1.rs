@@ -5,8 +5,11 @@ mod runtime_class;
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::untyped;
 
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "node.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "node.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "RuntimeClass",

@@ -5,8 +5,11 @@ mod pdb;
 use crate::descriptor::{ResourceDescriptor, Subresource};
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "policy", version: "v1", ..ResourceDescriptor::NAMESPACED };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "policy",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     kind: "PodDisruptionBudget",

@@ -7,10 +7,16 @@ mod validate;
 use crate::descriptor::ResourceDescriptor;
 use crate::hooks::untyped;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "rbac.authorization.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "rbac.authorization.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "rbac.authorization.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "rbac.authorization.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[
     ResourceDescriptor {

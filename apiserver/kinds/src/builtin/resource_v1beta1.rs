@@ -33,13 +33,15 @@ macro_rules! converting {
                 edit_as_v1(new, |new| V1.prepare_update.map(|hook| hook(new, &as_v1(old), context)))
             }),
             validate_first: Some(|new, old, context| {
-                V1.validate_first.map_or_else(Errors::new, |hook| hook(&as_v1(new), old.map(as_v1).as_ref(), context))
+                V1.validate_first
+                    .map_or_else(Errors::new, |hook| hook(&as_v1(new), old.map(as_v1).as_ref(), context))
             }),
             validate_create: Some(|new, context| {
                 V1.validate_create.map_or_else(Errors::new, |hook| hook(&as_v1(new), context))
             }),
             validate_update: Some(|new, old, context| {
-                V1.validate_update.map_or_else(Errors::new, |hook| hook(&as_v1(new), &as_v1(old), context))
+                V1.validate_update
+                    .map_or_else(Errors::new, |hook| hook(&as_v1(new), &as_v1(old), context))
             }),
             ..V1
         };
@@ -47,8 +49,10 @@ macro_rules! converting {
     }};
 }
 
-const CONVERTING_SLICE: ResourceDescriptor =
-    ResourceDescriptor { unknown_field_error: |field| unknown_slice_field(VERSION, field), ..converting!(SLICE) };
+const CONVERTING_SLICE: ResourceDescriptor = ResourceDescriptor {
+    unknown_field_error: |field| unknown_slice_field(VERSION, field),
+    ..converting!(SLICE)
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[
     deprecated_version!(CLASS.in_version(VERSION), "resource.k8s.io/v1beta1 DeviceClass", 35, 38),
@@ -91,7 +95,11 @@ fn default(object: &mut Value, of_v1: Option<fn(&mut Value)>) {
     let were_unset: Vec<_> = requests(object).map(unset).collect();
     edit_as_v1(object, |object| of_v1.map(|hook| hook(object)));
     for (request, were_unset) in requests(object).zip(were_unset) {
-        for (name, _) in [ALLOCATION_MODE, COUNT].into_iter().zip(were_unset).filter(|(_, was_unset)| *was_unset) {
+        for (name, _) in [ALLOCATION_MODE, COUNT]
+            .into_iter()
+            .zip(were_unset)
+            .filter(|(_, was_unset)| *was_unset)
+        {
             request.remove(name);
         }
     }
@@ -117,7 +125,14 @@ fn devices(object: &mut Value) -> impl Iterator<Item = &mut Map> {
 /// Returns the requests of a claim or of a template.
 fn requests(object: &mut Value) -> impl Iterator<Item = &mut Map> {
     let is_template = object[SPEC][SPEC].is_object();
-    items(object, if is_template { &[SPEC, SPEC, DEVICES, REQUESTS] } else { &[SPEC, DEVICES, REQUESTS] })
+    items(
+        object,
+        if is_template {
+            &[SPEC, SPEC, DEVICES, REQUESTS]
+        } else {
+            &[SPEC, DEVICES, REQUESTS]
+        },
+    )
 }
 
 fn items<'a>(object: &'a mut Value, path: &'static [Name]) -> impl Iterator<Item = &'a mut Map> {
@@ -134,7 +149,9 @@ fn flatten(outer: &mut Map, name: Name) {
 /// Removes and returns all fields but those that are `kept`.
 fn split_off(object: &mut Map, kept: &[Name]) -> Map {
     let moved;
-    (*object, moved) = std::mem::take(object).into_iter().partition(|(key, _)| kept.iter().any(|name| key == name));
+    (*object, moved) = std::mem::take(object)
+        .into_iter()
+        .partition(|(key, _)| kept.iter().any(|name| key == name));
     moved
 }
 

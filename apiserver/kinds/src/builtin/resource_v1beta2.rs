@@ -21,7 +21,10 @@ pub const KINDS: &[ResourceDescriptor] = &[
         "resource.k8s.io/v1beta2 ResourceClaimTemplate is deprecated in v1.36+, unavailable in v1.39+",
     ),
     deprecated(
-        ResourceDescriptor { unknown_field_error: |field| unknown_slice_field(VERSION, field), ..SLICE },
+        ResourceDescriptor {
+            unknown_field_error: |field| unknown_slice_field(VERSION, field),
+            ..SLICE
+        },
         "resource.k8s.io/v1beta2 ResourceSlice is deprecated in v1.36+, unavailable in v1.39+",
     ),
 ];

@@ -18,7 +18,14 @@ use crate::stash::{items, put, rename, take};
 const MODES: [(&str, Name); 2] = [("Pod", SINGLE), ("PodGroup", ALL)];
 
 pub const KINDS: &[ResourceDescriptor] = &[
-    alpha(POD_GROUP, Hooks { from_storage: Some(group_from_beta), to_storage: Some(group_to_beta), ..POD_GROUP.hooks }),
+    alpha(
+        POD_GROUP,
+        Hooks {
+            from_storage: Some(group_from_beta),
+            to_storage: Some(group_to_beta),
+            ..POD_GROUP.hooks
+        },
+    ),
     alpha(
         WORKLOAD,
         Hooks {
@@ -34,7 +41,13 @@ pub const KINDS: &[ResourceDescriptor] = &[
 const fn alpha(beta: ResourceDescriptor, hooks: Hooks) -> ResourceDescriptor {
     let since = Release::new(36);
     let hash_version = Some("v1alpha2");
-    ResourceDescriptor { since, until: Some(since), hash_version, hooks, ..beta.in_version("v1alpha2") }
+    ResourceDescriptor {
+        since,
+        until: Some(since),
+        hash_version,
+        hooks,
+        ..beta.in_version("v1alpha2")
+    }
 }
 
 fn group_to_beta(group: &mut Value) {

@@ -18,10 +18,16 @@ use crate::hooks::untyped;
 use crate::path::Path;
 use crate::validators::invalid_each;
 
-const NAMESPACED: ResourceDescriptor =
-    ResourceDescriptor { group: "storage.k8s.io", version: "v1", ..ResourceDescriptor::NAMESPACED };
-const CLUSTER: ResourceDescriptor =
-    ResourceDescriptor { group: "storage.k8s.io", version: "v1", ..ResourceDescriptor::CLUSTER };
+const NAMESPACED: ResourceDescriptor = ResourceDescriptor {
+    group: "storage.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::NAMESPACED
+};
+const CLUSTER: ResourceDescriptor = ResourceDescriptor {
+    group: "storage.k8s.io",
+    version: "v1",
+    ..ResourceDescriptor::CLUSTER
+};
 
 pub(super) const ATTRIBUTES_CLASS: ResourceDescriptor = ResourceDescriptor {
     kind: "VolumeAttributesClass",

@@ -31,8 +31,11 @@ const HOOKS: Hooks = Hooks {
     ..V1.hooks
 };
 
-const MIGRATION: ResourceDescriptor =
-    ResourceDescriptor { hash_version: Some("v1alpha1"), hooks: HOOKS, ..V1.in_version("v1alpha1") };
+const MIGRATION: ResourceDescriptor = ResourceDescriptor {
+    hash_version: Some("v1alpha1"),
+    hooks: HOOKS,
+    ..V1.in_version("v1alpha1")
+};
 
 pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
     until: Some(Release::new(34)),
@@ -68,9 +71,13 @@ fn rename_times(migration: &mut Value, from: Name, to: Name) {
 }
 
 fn validate(migration: &Value) -> Errors {
-    let missing = [RESOURCE, VERSION].into_iter().filter(|field| part(migration, *field).is_empty());
+    let missing = [RESOURCE, VERSION]
+        .into_iter()
+        .filter(|field| part(migration, *field).is_empty());
     let path = Path::new("spec.resource");
-    missing.map(|field| FieldError::required(path.child(field), &format!("{} is required", field.as_str()))).collect()
+    missing
+        .map(|field| FieldError::required(path.child(field), &format!("{} is required", field.as_str())))
+        .collect()
 }
 
 fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {

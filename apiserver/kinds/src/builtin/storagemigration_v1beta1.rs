@@ -5,5 +5,7 @@ use kuorum_schema::features::Release;
 use super::storagemigration_v1::STORAGE_VERSION_MIGRATION;
 use crate::descriptor::ResourceDescriptor;
 
-pub const KINDS: &[ResourceDescriptor] =
-    &[ResourceDescriptor { since: Release::new(35), ..STORAGE_VERSION_MIGRATION.in_version("v1beta1") }];
+pub const KINDS: &[ResourceDescriptor] = &[ResourceDescriptor {
+    since: Release::new(35),
+    ..STORAGE_VERSION_MIGRATION.in_version("v1beta1")
+}];

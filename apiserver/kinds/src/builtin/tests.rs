@@ -18,7 +18,9 @@ type Outcome = Result<Value, String>;
 /// Returns the features of the latest release in which `gate` can be off and on, in that order.
 fn positions(gate: Gate) -> [Features; 2] {
     let mut pairs = Release::all().map(|release| [false, true].map(|on| Features::defaults(release).with(gate, on)));
-    pairs.rfind(|[off, on]| off != on).unwrap_or_else(|| panic!("{gate} cannot be changed"))
+    pairs
+        .rfind(|[off, on]| off != on)
+        .unwrap_or_else(|| panic!("{gate} cannot be changed"))
 }
 
 fn releases() -> [Features; 2] {
@@ -31,7 +33,9 @@ fn kind_of(object: &Value, features: Features) -> Kind {
         .flat_map(|group| group.kinds)
         .find(|kind| object["kind"] == kind.kind && object["apiVersion"].as_str() == Some(&kind.api_version()))
         .unwrap();
-    let schema = kuorum_schema::catalog().kind(descriptor.group, descriptor.version, descriptor.kind).unwrap();
+    let schema = kuorum_schema::catalog()
+        .kind(descriptor.group, descriptor.version, descriptor.kind)
+        .unwrap();
     Kind::new(descriptor.under(features), schema)
 }
 
@@ -74,7 +78,10 @@ fn merged(mut base: Value, patch: &Value) -> Value {
             }
         }
         (Value::Array(items), Value::Array(changes)) => {
-            items.iter_mut().zip(changes.iter()).for_each(|(item, change)| *item = merged(item.clone(), change));
+            items
+                .iter_mut()
+                .zip(changes.iter())
+                .for_each(|(item, change)| *item = merged(item.clone(), change));
         }
         _ => return patch.clone(),
     }

@@ -36,8 +36,11 @@ pub fn compile(version: &CustomResourceDefinitionVersion) -> Vec<PrinterColumn> 
         // An invalid JSONPath drops that column and all later ones.
         return declared.iter().map_while(PrinterColumn::compile).collect();
     }
-    let age =
-        object!(CustomResourceColumnDefinition { NAME: "Age", TYPE: "date", JSON_PATH: ".metadata.creationTimestamp" });
+    let age = object!(CustomResourceColumnDefinition {
+        NAME: "Age",
+        TYPE: "date",
+        JSON_PATH: ".metadata.creationTimestamp"
+    });
     let age = PrinterColumn::compile(CustomResourceColumnDefinition::of(&age));
     age.into_iter().map(|age| PrinterColumn { description: None, ..age }).collect()
 }

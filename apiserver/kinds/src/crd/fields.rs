@@ -54,7 +54,10 @@ impl ScalePaths {
         scale.is_object().then(|| ScalePaths {
             replicas: FieldPath::parse(scale.spec_replicas_path()),
             status_replicas: FieldPath::parse(scale.status_replicas_path()),
-            selector: scale.label_selector_path().filter(|path| !path.is_empty()).map(FieldPath::parse),
+            selector: scale
+                .label_selector_path()
+                .filter(|path| !path.is_empty())
+                .map(FieldPath::parse),
         })
     }
 }
@@ -81,7 +84,10 @@ impl FieldPath {
     pub fn set(&self, object: &mut Value, value: Value) {
         // A parent that holds anything but an object is left as it is.
         let is_writable = |parent: &Value| parent.is_object() || parent.is_null();
-        let field = self.0.iter().try_fold(object, |parent, name| is_writable(parent).then(|| &mut parent[name]));
+        let field = self
+            .0
+            .iter()
+            .try_fold(object, |parent, name| is_writable(parent).then(|| &mut parent[name]));
         if let Some(field) = field {
             *field = value;
         }

@@ -103,7 +103,9 @@ impl PathStep {
                 is_within_limit(&|out| evaluate(path, values.clone()).ok().map(|matches| out.extend(matches)))
             }),
             PathStep::Unknown => false,
-            _ => values.iter().all(|value| is_within_limit(&|out| self.append_matches(value, out))),
+            _ => values
+                .iter()
+                .all(|value| is_within_limit(&|out| self.append_matches(value, out))),
         };
         if succeeded { Ok(out) } else { Err(values) }
     }
@@ -188,7 +190,9 @@ impl FilterTest {
             _ => None,
         };
         let Some(left) = single_match(matches)? else { return Some(false) };
-        let Some(right) = single_match(evaluate(right, vec![item]))? else { return Some(false) };
+        let Some(right) = single_match(evaluate(right, vec![item]))? else {
+            return Some(false);
+        };
         comparison.is_satisfied_by(left, right)
     }
 }

@@ -16,7 +16,10 @@ struct State<T> {
 
 impl<T> Releasable<T> {
     pub fn empty() -> Self {
-        Releasable { state: Mutex::new(State { value: None, used: false }), building: Mutex::new(()) }
+        Releasable {
+            state: Mutex::new(State { value: None, used: false }),
+            building: Mutex::new(()),
+        }
     }
 
     pub fn get(&self) -> Option<Arc<T>> {

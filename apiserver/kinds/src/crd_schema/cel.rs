@@ -88,7 +88,11 @@ impl CelValidator {
             Some(Box::new(Self::compile_node(child, types.as_ref().and_then(|types| types.inner().cloned()), compile)))
         };
         let property = |(name, child): (&str, &JSONSchemaProps)| {
-            let types = types.as_ref()?.field(name).cloned().or_else(|| Schema::from_openapi(child, false))?;
+            let types = types
+                .as_ref()?
+                .field(name)
+                .cloned()
+                .or_else(|| Schema::from_openapi(child, false))?;
             Some((name.to_owned(), Self::compile_node(child, Some(types), compile)))
         };
         let rules: Box<[_]> = match &types {
@@ -100,7 +104,12 @@ impl CelValidator {
         };
         CelValidator {
             kind: schema.r#type().to_owned(),
-            properties: schema.properties().iter().filter(|(_, child)| has_rules(child)).filter_map(property).collect(),
+            properties: schema
+                .properties()
+                .iter()
+                .filter(|(_, child)| has_rules(child))
+                .filter_map(property)
+                .collect(),
             additional: element(schema.additional_properties()),
             items: element(schema.items()),
             // Only the types of nodes that have rules stay in memory.
@@ -170,13 +179,18 @@ fn compile_own_rules(
 
 /// Yields the rules of a schema and of its `allOf`.
 fn own_rules(schema: &JSONSchemaProps) -> impl Iterator<Item = &ValidationRule> {
-    std::iter::once(schema).chain(schema.all_of()).flat_map(JSONSchemaProps::x_kubernetes_validations)
+    std::iter::once(schema)
+        .chain(schema.all_of())
+        .flat_map(JSONSchemaProps::x_kubernetes_validations)
 }
 
 /// Returns whether a schema has rules at any depth.
 fn has_rules(schema: &JSONSchemaProps) -> bool {
     own_rules(schema).next().is_some()
-        || [schema.items(), schema.additional_properties()].into_iter().filter_map(subschema).any(has_rules)
+        || [schema.items(), schema.additional_properties()]
+            .into_iter()
+            .filter_map(subschema)
+            .any(has_rules)
         || schema.properties().iter().any(|(_, property)| has_rules(property))
 }
 
@@ -268,7 +282,11 @@ impl CelEvaluation<'_> {
         // Values are compared only once a rule has failed.
         let compared = LazyCell::new(|| old.is_some_and(|old| node.is_unchanged(new, old)));
         let compare: &dyn Fn() -> bool = &|| *compared;
-        let is_unchanged = if old.is_some() && is_unchanged.is_some() { Some(compare) } else { is_unchanged };
+        let is_unchanged = if old.is_some() && is_unchanged.is_some() {
+            Some(compare)
+        } else {
+            is_unchanged
+        };
         for rule in &validator.rules {
             match rule {
                 Ok(rule) => {
@@ -325,7 +343,9 @@ impl CelEvaluation<'_> {
         CorrelatedValue { new, old, is_unchanged, .. }: CorrelatedValue<'_>,
         field_path: ValuePath<'_>,
     ) -> Result<(), Error> {
-        let before = old.filter(|old| !old.is_null()).map(|old| Cel::from_json(old, &validator.schema));
+        let before = old
+            .filter(|old| !old.is_null())
+            .map(|old| Cel::from_json(old, &validator.schema));
         let mut variables = vec![("self", Cel::from_json(new, &validator.schema))];
         match (rule.is_transition, rule.optional_old, before.clone()) {
             (false, ..) => {}
@@ -340,7 +360,11 @@ impl CelEvaluation<'_> {
         }
         // A message sees the plain old value, and only beside a transition rule.
         variables.truncate(1);
-        variables.extend(before.filter(|_| validator.has_transition_rule).map(|before| ("oldSelf", before)));
+        variables.extend(
+            before
+                .filter(|_| validator.has_transition_rule)
+                .map(|before| ("oldSelf", before)),
+        );
         let invalid = |cause: String| unevaluated_error(validator, field_path, &cause);
         let cause = match result {
             Ok(_) => match self.message(rule, &variables) {
@@ -361,7 +385,8 @@ impl CelEvaluation<'_> {
                 return Ok(());
             }
             Err(Error::NoOverload(cause)) => {
-                self.errors.push(invalid(format!("'{cause}': {NO_OVERLOAD} for rule: {}", rule.name())));
+                self.errors
+                    .push(invalid(format!("'{cause}': {NO_OVERLOAD} for rule: {}", rule.name())));
                 return Ok(());
             }
             Err(Error::OverBudget) if self.budget_left == 0 => format!("validation {OUT_OF_BUDGET}"),
@@ -374,11 +399,14 @@ impl CelEvaluation<'_> {
     /// Returns the message of a failed rule, or as the error the source of a `messageExpression` that exceeded the
     /// budget.
     fn message<'a>(&mut self, rule: &'a Rule, variables: &[(&'a str, Cel<'a>)]) -> Result<String, &'a str> {
-        let evaluated_message =
-            match rule.message_program.as_ref().map(|program| (program, self.evaluate(program, variables))) {
-                Some((program, Err(Error::OverBudget))) => return Err(program.source()),
-                evaluated => evaluated.and_then(|(_, evaluated_message)| evaluated_message.ok()),
-            };
+        let evaluated_message = match rule
+            .message_program
+            .as_ref()
+            .map(|program| (program, self.evaluate(program, variables)))
+        {
+            Some((program, Err(Error::OverBudget))) => return Err(program.source()),
+            evaluated => evaluated.and_then(|(_, evaluated_message)| evaluated_message.ok()),
+        };
         let evaluated_message = evaluated_message.as_ref().and_then(Cel::as_str).map(str::trim);
         let evaluated_message = evaluated_message
             .filter(|text| !text.is_empty() && text.len() <= MESSAGE_BYTES_MAX && !text.contains('\n'));

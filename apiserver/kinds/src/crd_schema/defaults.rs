@@ -87,8 +87,10 @@ fn metadata_problem(mut resource: Value, features: Features) -> Option<String> {
     let schema = json!({"type": "object", EMBEDDED: true});
     let schema = Props::of(&schema);
     let errors = validate_resources(resource, schema, &SchemaNode::compile(schema), features, &Path::new(""));
-    let texts: Vec<String> =
-        errors.iter().map(|error| error.full_message().trim_start_matches('.').to_owned()).collect();
+    let texts: Vec<String> = errors
+        .iter()
+        .map(|error| error.full_message().trim_start_matches('.').to_owned())
+        .collect();
     (!texts.is_empty()).then(|| messages::aggregate(&texts))
 }
 
@@ -96,14 +98,18 @@ fn metadata_problem(mut resource: Value, features: Features) -> Option<String> {
 fn has_unknown_fields(value: &Value, schema: &Props, preserved: bool) -> bool {
     let preserved = preserved || schema.x_kubernetes_preserve_unknown_fields() == Some(true);
     match value {
-        Value::Array(items) => items.iter().any(|item| has_unknown_fields(item, Props::of(schema.items()), preserved)),
+        Value::Array(items) => items
+            .iter()
+            .any(|item| has_unknown_fields(item, Props::of(schema.items()), preserved)),
         Value::Object(members) => {
-            members.iter().any(|(name, value)| match (schema.properties().get(name), schema.additional_properties()) {
-                _ if schema.x_kubernetes_embedded_resource() && META_FIELDS.contains(&name.as_str()) => false,
-                (Some(property), _) => has_unknown_fields(value, property, false),
-                (None, Value::Null) => !preserved,
-                (None, additional) => has_unknown_fields(value, Props::of(additional), false),
-            })
+            members
+                .iter()
+                .any(|(name, value)| match (schema.properties().get(name), schema.additional_properties()) {
+                    _ if schema.x_kubernetes_embedded_resource() && META_FIELDS.contains(&name.as_str()) => false,
+                    (Some(property), _) => has_unknown_fields(value, property, false),
+                    (None, Value::Null) => !preserved,
+                    (None, additional) => has_unknown_fields(value, Props::of(additional), false),
+                })
         }
         _ => false,
     }

@@ -23,7 +23,8 @@ pub fn resolve<'s>(mut schema: &'s Props, path: &str, notation: Notation) -> Res
             "[" if notation == Notation::Dots => return Err("array notation is not allowed".into()),
             "[" => {
                 let name = tokens.next().and_then(unquote);
-                name.filter(|_| tokens.next() == Some("]")).ok_or("expected a single quoted string and ]")?
+                name.filter(|_| tokens.next() == Some("]"))
+                    .ok_or("expected a single quoted string and ]")?
             }
             _ => return Err(format!("expected [ or . but got: {token}")),
         };
@@ -44,7 +45,11 @@ fn tokens(mut rest: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let end = match rest.chars().next()? {
             '.' | '[' | ']' => Some(1),
-            '\'' => rest.as_bytes().windows(2).position(|pair| pair[0] != b'\\' && pair[1] == b'\'').map(|at| at + 2),
+            '\'' => rest
+                .as_bytes()
+                .windows(2)
+                .position(|pair| pair[0] != b'\\' && pair[1] == b'\'')
+                .map(|at| at + 2),
             _ => rest.find(['.', '[', ']']),
         };
         let (token, after) = rest.split_at(end.unwrap_or(rest.len()));

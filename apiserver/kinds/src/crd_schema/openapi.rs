@@ -107,7 +107,9 @@ impl SchemaNode {
                 .then(|| schema.r#type().to_owned()),
             nullable: schema.nullable(),
             length: bounds(schema.min_length(), schema.max_length()),
-            pattern: Some(schema.pattern().to_owned()).filter(|source| !source.is_empty()).map(Pattern::compile),
+            pattern: Some(schema.pattern().to_owned())
+                .filter(|source| !source.is_empty())
+                .map(Pattern::compile),
             items_count: bounds(schema.min_items(), schema.max_items()),
             properties_count: bounds(schema.min_properties(), schema.max_properties()),
             allowed: schema.r#enum().as_slice().to_vec(),

@@ -190,7 +190,10 @@ fn constrains_only_names(metadata: &Props) -> bool {
     metadata.as_object().is_some_and(|fields| {
         fields.iter().all(|(key, value)| {
             if *key == Props::PROPERTIES {
-                return metadata.properties().keys().all(|name| name == "name" || name == "generateName");
+                return metadata
+                    .properties()
+                    .keys()
+                    .all(|name| name == "name" || name == "generateName");
             }
             *key == Props::TYPE || *key == Props::DEFAULT || value.is_null()
         })
@@ -338,8 +341,10 @@ mod tests {
                 vec!["s.properties[a]: Required value: because it is defined in s.anyOf[0].properties[a]"],
             ),
         ] {
-            let actual: Vec<String> =
-                validate(Props::of(&schema), &Path::new("s")).iter().map(FieldError::full_message).collect();
+            let actual: Vec<String> = validate(Props::of(&schema), &Path::new("s"))
+                .iter()
+                .map(FieldError::full_message)
+                .collect();
             assert_eq!(actual.len(), messages.len(), "{schema}: {actual:?}");
             assert!(
                 actual.iter().zip(&messages).all(|(actual, expected)| actual.contains(expected)),

@@ -25,7 +25,11 @@ const APPROVED: &str = "KubernetesAPIApprovalPolicyConformant";
 
 /// Returns the condition of type `kind`, or one without fields.
 fn condition<'v>(crd: &'v Crd, kind: &str) -> &'v Condition {
-    crd.status().conditions().iter().find(|c| c.r#type() == kind).unwrap_or(Condition::of(&Value::Null))
+    crd.status()
+        .conditions()
+        .iter()
+        .find(|c| c.r#type() == kind)
+        .unwrap_or(Condition::of(&Value::Null))
 }
 
 fn is_condition_true(crd: &Crd, kind: &str) -> bool {
@@ -66,7 +70,9 @@ fn set_condition(status: &mut Value, kind: &str, is_true: bool, reason: &str, me
 /// Returns the CRD's next status. `group` yields all CRDs in its API group.
 pub fn next_status<'v>(crd: &Value, group: impl Iterator<Item = &'v Value>, now: &str) -> Option<Value> {
     let crd = Crd::of(crd);
-    update_approval_condition(crd, now).or_else(|| accept_names(crd, group, now)).or_else(|| establish(crd, now))
+    update_approval_condition(crd, now)
+        .or_else(|| accept_names(crd, group, now))
+        .or_else(|| establish(crd, now))
 }
 
 /// Accepts the requested names that no other CRD in `group` uses. Upstream: `calculateNamesAndConditions`.
@@ -91,7 +97,10 @@ fn accept_names<'v>(crd: &Crd, group: impl Iterator<Item = &'v Value>, now: &str
         accept_name(key, reason, &resources, requested, current, names, &mut conflict);
     }
     if requested.short_names() != current.short_names() {
-        let new = requested.short_names().iter().filter(|name| !current.short_names().contains(name));
+        let new = requested
+            .short_names()
+            .iter()
+            .filter(|name| !current.short_names().contains(name));
         let messages: Vec<String> = new.filter(|name| resources.contains(name)).map(in_use).collect();
         match messages.as_slice() {
             [] => names.short_names_mut().copy_from(requested),
@@ -254,7 +263,11 @@ mod tests {
     }
 
     fn reasons(status: &Value) -> Vec<(&str, &str, &str)> {
-        Status::of(status).conditions().iter().map(|c| (c.r#type(), c.status(), c.reason())).collect()
+        Status::of(status)
+            .conditions()
+            .iter()
+            .map(|c| (c.r#type(), c.status(), c.reason()))
+            .collect()
     }
 
     #[test]

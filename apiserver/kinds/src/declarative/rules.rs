@@ -143,7 +143,9 @@ mod tests {
     #[test]
     fn every_rule_of_the_table_is_implemented() {
         let rules = TABLE.lines().flat_map(|line| line.split('\t').skip(2));
-        let unknown: Vec<_> = rules.filter(|text| matches!(parse_gated(text).rule, Rule::Unknown(_))).collect();
+        let unknown: Vec<_> = rules
+            .filter(|text| matches!(parse_gated(text).rule, Rule::Unknown(_)))
+            .collect();
         assert_eq!(unknown, [""; 0]);
     }
 }

@@ -78,5 +78,10 @@ fn a_rule_follows_its_gate() {
     let spec = json!({"schedulingPolicy": {"basic": {}}, "preemptionPolicy": "Always"});
     assert_eq!(messages("PodGroup", spec.clone(), None, defaults()), ["spec.preemptionPolicy: Forbidden"]);
     let enabled = messages("PodGroup", spec, None, defaults().with(Gate::PodGroupPreemptionPolicy, true));
-    assert!(enabled.concat().ends_with(r#"supported values: "Never", "PreemptLowerPriority""#), "{enabled:?}");
+    assert!(
+        enabled
+            .concat()
+            .ends_with(r#"supported values: "Never", "PreemptLowerPriority""#),
+        "{enabled:?}"
+    );
 }

@@ -102,12 +102,18 @@ impl CrdVersion {
     }
 
     pub fn cells(&self, object: &Value, now_unix: i64) -> Vec<Value> {
-        std::iter::once(table::name(object)).chain(columns::cells(self.columns(), object, now_unix)).collect()
+        std::iter::once(table::name(object))
+            .chain(columns::cells(self.columns(), object, now_unix))
+            .collect()
     }
 
     /// Prunes and defaults a stored object with the current schema of its stored version.
     pub fn prune_and_default(&self, object: &mut Value) {
-        let stored_version = PartialObjectMetadata::of(object).api_version().rsplit('/').next().unwrap_or_default();
+        let stored_version = PartialObjectMetadata::of(object)
+            .api_version()
+            .rsplit('/')
+            .next()
+            .unwrap_or_default();
         if let Some(schema) = self.crd.schema(stored_version) {
             custom::prune_stored(object, schema);
             custom::apply_defaults(object, schema);
@@ -140,10 +146,14 @@ pub fn prepare_update(descriptor: &ResourceDescriptor, new: &mut Value, old: &Va
     }
     let same = |name: &str| new.get(name) == old.get(name);
     let differs = |object: &Value| {
-        object.as_object().is_some_and(|members| members.keys().any(|name| name != "metadata" && !same(name)))
+        object
+            .as_object()
+            .is_some_and(|members| members.keys().any(|name| name != "metadata" && !same(name)))
     };
     let changed = differs(new) || differs(old);
-    object_meta_mut(new).generation_mut().set(object_meta(old).generation() + i64::from(changed));
+    object_meta_mut(new)
+        .generation_mut()
+        .set(object_meta(old).generation() + i64::from(changed));
 }
 
 /// Unlike a built-in object's status, that of a custom resource can be `null`.

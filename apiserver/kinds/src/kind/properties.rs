@@ -50,13 +50,19 @@ impl Kind {
 
     /// Returns the kind to name in a 422 response: the storage kind, or an unstructured object's own `kind`.
     pub fn name_in_errors<'a>(&self, object: &'a Value) -> &'a str {
-        if self.is_unstructured() { PartialObjectMetadata::of(object).kind() } else { self.descriptor.storage_kind().2 }
+        if self.is_unstructured() {
+            PartialObjectMetadata::of(object).kind()
+        } else {
+            self.descriptor.storage_kind().2
+        }
     }
 
     /// Sets `apiVersion` and `kind` on a decoded object, unless it is unstructured.
     pub fn set_type_meta(&self, object: &mut Value) {
         if !self.is_unstructured() {
-            PartialObjectMetadata::of_mut(object).api_version_mut().set(self.api_version.as_str());
+            PartialObjectMetadata::of_mut(object)
+                .api_version_mut()
+                .set(self.api_version.as_str());
             PartialObjectMetadata::of_mut(object).kind_mut().set(self.descriptor.kind);
         }
     }
@@ -70,7 +76,9 @@ impl Kind {
 
     /// Returns whether an object is the same in all versions of its CRD, apart from `apiVersion`.
     pub fn has_equal_versions(&self) -> bool {
-        self.custom.as_ref().is_some_and(|version| version.conversion_webhook.is_none() && version.has_one_schema())
+        self.custom
+            .as_ref()
+            .is_some_and(|version| version.conversion_webhook.is_none() && version.has_one_schema())
     }
 
     pub fn hidden_annotation(&self) -> Option<&'static str> {
@@ -115,7 +123,9 @@ impl Kind {
     pub fn convert_for_field_manager(&self, from: &Kind, object: &mut Value) {
         if self.is_unstructured() {
             // Fields that this version lacks are reported, not dropped.
-            PartialObjectMetadata::of_mut(object).api_version_mut().set(self.api_version.as_str());
+            PartialObjectMetadata::of_mut(object)
+                .api_version_mut()
+                .set(self.api_version.as_str());
         } else if self.api_version != from.api_version {
             // A default would hide that a field was removed.
             from.convert_to_storage(object);
@@ -132,7 +142,10 @@ impl Kind {
     pub fn replicas_path(&self) -> Option<Vec<String>> {
         self.descriptor.subresource("scale")?;
         let default_path = || vec!["spec".to_owned(), "replicas".to_owned()];
-        Some(self.scale_paths().map_or_else(default_path, |scale| scale.replicas.names().to_vec()))
+        Some(
+            self.scale_paths()
+                .map_or_else(default_path, |scale| scale.replicas.names().to_vec()),
+        )
     }
 
     /// Returns the selectable fields that a CRD declares.

@@ -7,7 +7,11 @@ use kuorum_schema::json;
 
 /// Returns the errors' field paths, separated by spaces.
 fn fields(errors: &[FieldError]) -> String {
-    errors.iter().map(|error| error.field.trim_start_matches("metadata.")).collect::<Vec<_>>().join(" ")
+    errors
+        .iter()
+        .map(|error| error.field.trim_start_matches("metadata."))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[test]
@@ -155,7 +159,11 @@ fn duplicate_owner_references_are_removed() {
         assert_eq!(dedup_owner_references(&mut object).as_deref(), removed, "{owners:?}");
         let expected: Vec<&Value> = kept.iter().map(|index| &owners[*index]).collect();
         assert_eq!(
-            object["metadata"]["ownerReferences"].as_array().map_or(&[][..], Vec::as_slice).iter().collect::<Vec<_>>(),
+            object["metadata"]["ownerReferences"]
+                .as_array()
+                .map_or(&[][..], Vec::as_slice)
+                .iter()
+                .collect::<Vec<_>>(),
             expected
         );
     }

@@ -79,7 +79,11 @@ fn default_container(container: &mut Container) {
     for port in container.ports_mut().items() {
         port.protocol_mut().set_default("TCP");
     }
-    for source in container.env_mut().items().filter_map(|variable| variable.value_from_mut().existing()) {
+    for source in container
+        .env_mut()
+        .items()
+        .filter_map(|variable| variable.value_from_mut().existing())
+    {
         if let Some(field) = source.field_ref_mut().existing() {
             field.api_version_mut().set_default("v1");
         }

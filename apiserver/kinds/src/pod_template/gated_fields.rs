@@ -62,7 +62,9 @@ pub(super) fn has_restart_rules(spec: &PodSpec) -> bool {
 }
 
 fn has_gated_policy(list: Name, container: &Container) -> bool {
-    container.restart_policy().is_some_and(|policy| list != PodSpec::INIT_CONTAINERS || policy != "Always")
+    container
+        .restart_policy()
+        .is_some_and(|policy| list != PodSpec::INIT_CONTAINERS || policy != "Always")
 }
 
 #[cfg(test)]

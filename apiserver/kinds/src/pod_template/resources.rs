@@ -15,10 +15,14 @@ pub use crate::quantities::{parse_quantity, quantity};
 /// Rounds a resource list up to milli precision, the finest that Kubernetes stores. Upstream:
 /// `SetDefaults_ResourceList`.
 pub fn round_up(list: Option<&mut Value>) {
-    let Some(map) = list.filter(|list| !list.is_stored()).and_then(Value::as_object_mut) else { return };
+    let Some(map) = list.filter(|list| !list.is_stored()).and_then(Value::as_object_mut) else {
+        return;
+    };
     for value in map.values_mut() {
         // Only these notations can express less than a thousandth, so common values skip parsing.
-        let fine = value.as_str().is_some_and(|t| t.bytes().any(|b| matches!(b, b'.' | b'n' | b'u' | b'e' | b'E')));
+        let fine = value
+            .as_str()
+            .is_some_and(|t| t.bytes().any(|b| matches!(b, b'.' | b'n' | b'u' | b'e' | b'E')));
         if fine && let Some(parsed) = quantity(value) {
             let rounded = parsed.round_up(-3);
             if rounded != parsed {
@@ -104,7 +108,9 @@ fn default_pod_requests(spec: &mut PodSpec) {
 /// Upstream: `defaultPodLevelLimits`.
 fn default_pod_limits(spec: &mut PodSpec) {
     for (name, total) in aggregate(spec, ResourceRequirements::LIMITS) {
-        let Some(request) = spec.resources().requests().get(&name).and_then(parse_quantity) else { continue };
+        let Some(request) = spec.resources().requests().get(&name).and_then(parse_quantity) else {
+            continue;
+        };
         if is_pod_level(&name)
             && !spec.resources().limits().contains_key(&name)
             && all_containers(spec).all(|(.., container)| container.resources().limits().contains_key(&name))
@@ -151,7 +157,10 @@ pub fn aggregate(spec: &PodSpec, which: impl AsKey) -> BTreeMap<String, Quantity
 fn add(total: &mut BTreeMap<String, Quantity>, list: &Value) {
     for (name, value) in Entries::of(list).iter() {
         let Some(parsed) = quantity(value) else { continue };
-        total.entry(name.to_owned()).and_modify(|sum| *sum = *sum + parsed).or_insert(parsed);
+        total
+            .entry(name.to_owned())
+            .and_modify(|sum| *sum = *sum + parsed)
+            .or_insert(parsed);
     }
 }
 

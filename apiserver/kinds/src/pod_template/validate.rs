@@ -144,7 +144,12 @@ fn validate_pod_spec(
     let pod = PodSpecContext {
         spec,
         volumes,
-        claims: spec.resource_claims().iter().map(PodResourceClaim::name).filter(|name| !name.is_empty()).collect(),
+        claims: spec
+            .resource_claims()
+            .iter()
+            .map(PodResourceClaim::name)
+            .filter(|name| !name.is_empty())
+            .collect(),
         grace_period_seconds: spec.termination_grace_period_seconds().unwrap_or(30),
         is_pod,
         options,

@@ -13,7 +13,12 @@ const TOKEN_SECONDS: i64 = 60 * 60;
 
 /// Defaults one entry of `spec.volumes`. A volume without a source is an emptyDir. Upstream: `SetDefaults_Volume`.
 pub fn default(volume: &mut Volume) {
-    if !volume.as_object().into_iter().flatten().any(|(key, value)| *key != Volume::NAME && !value.is_null()) {
+    if !volume
+        .as_object()
+        .into_iter()
+        .flatten()
+        .any(|(key, value)| *key != Volume::NAME && !value.is_null())
+    {
         volume.empty_dir_mut().or_insert();
         return;
     }

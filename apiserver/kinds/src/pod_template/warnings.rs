@@ -44,7 +44,11 @@ struct PodPaths<'a> {
 
 /// Upstream: `GetWarningsForPod`.
 pub fn for_pod(pod: &Pod) -> Vec<String> {
-    let paths = PodPaths { spec: Path::SPEC, annotations: Path::new("metadata.annotations"), in_template: false };
+    let paths = PodPaths {
+        spec: Path::SPEC,
+        annotations: Path::new("metadata.annotations"),
+        in_template: false,
+    };
     spec_and_metadata_warnings(pod.metadata(), pod.spec(), &paths)
 }
 
@@ -91,7 +95,12 @@ fn spec_and_metadata_warnings(meta: &ObjectMeta, spec: &PodSpec, paths: &PodPath
     );
     let secrets = path.child(PodSpec::IMAGE_PULL_SECRETS);
     warn_duplicates(spec.image_pull_secrets().iter().map(LocalObjectReference::name), "name", &secrets, &mut warnings);
-    for (i, _) in spec.image_pull_secrets().iter().enumerate().filter(|(_, s)| s.name().is_empty()) {
+    for (i, _) in spec
+        .image_pull_secrets()
+        .iter()
+        .enumerate()
+        .filter(|(_, s)| s.name().is_empty())
+    {
         warnings.push(format!("{}.name: invalid empty name \"\"", secrets.index(i)));
     }
     warn_fractional_bytes(spec.overhead().raw(), "memory", &path.child(PodSpec::OVERHEAD), &mut warnings);
@@ -143,13 +152,19 @@ fn warn_deprecated_labels(spec: &PodSpec, path: &Path, warnings: &mut Vec<String
         }
     }
     let required = path.child("affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms");
-    let terms =
-        spec.affinity().node_affinity().required_during_scheduling_ignored_during_execution().node_selector_terms();
+    let terms = spec
+        .affinity()
+        .node_affinity()
+        .required_during_scheduling_ignored_during_execution()
+        .node_selector_terms();
     for (i, term) in terms.iter().enumerate() {
         node_labels::term_warnings(term, false, &required.index(i), warnings);
     }
     let preferred = path.child("affinity.nodeAffinity.preferredDuringSchedulingIgnoredDuringExecution");
-    let terms = spec.affinity().node_affinity().preferred_during_scheduling_ignored_during_execution();
+    let terms = spec
+        .affinity()
+        .node_affinity()
+        .preferred_during_scheduling_ignored_during_execution();
     for (i, term) in terms.iter().enumerate() {
         let field_path = preferred.index(i);
         node_labels::term_warnings(
@@ -283,7 +298,9 @@ fn warn_ports(spec: &PodSpec, path: &Path, warnings: &mut Vec<String>) {
             ));
         }
         let others = by_container_port.entry((port.container_port(), port.protocol())).or_default();
-        for (earlier, other) in overlapping_ports(others, host_port, host_ip).into_iter().map(|position| &all[position])
+        for (earlier, other) in overlapping_ports(others, host_port, host_ip)
+            .into_iter()
+            .map(|position| &all[position])
         {
             let other_port = other.host_port();
             let other_ip = other.host_ip();
@@ -342,7 +359,10 @@ fn overlapping_ports<'a>(earlier: &HostPorts<'a>, host_port: i64, host_ip: &'a s
     let overlaps: Vec<_> = match (host_port, host_ip) {
         (0, _) => earlier.iter().collect(),
         (_, "") => with(0, None).chain(with(host_port, None)).collect(),
-        _ => with(0, None).chain(with(host_port, Some(""))).chain(with(host_port, Some(host_ip))).collect(),
+        _ => with(0, None)
+            .chain(with(host_port, Some("")))
+            .chain(with(host_port, Some(host_ip)))
+            .collect(),
     };
     let mut positions: Vec<usize> = overlaps.into_iter().map(|other| other.2).collect();
     positions.sort_unstable();

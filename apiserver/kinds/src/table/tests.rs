@@ -8,8 +8,16 @@ use crate::scale;
 
 /// Returns `None` if the kind has no such column in `release`.
 fn cell(release: Release, kind: &str, column: &str, object: &Value) -> Option<Value> {
-    let descriptor = GROUP_VERSIONS.iter().flat_map(|gv| gv.kinds).find(|descriptor| descriptor.kind == kind).unwrap();
-    let printer = descriptor.under(Features::defaults(release)).hooks.table.unwrap_or(super::DEFAULT);
+    let descriptor = GROUP_VERSIONS
+        .iter()
+        .flat_map(|gv| gv.kinds)
+        .find(|descriptor| descriptor.kind == kind)
+        .unwrap();
+    let printer = descriptor
+        .under(Features::defaults(release))
+        .hooks
+        .table
+        .unwrap_or(super::DEFAULT);
     let position = printer.columns.iter().position(|candidate| candidate.name == column)?;
     Some((printer.cells)(object, 0).swap_remove(position))
 }

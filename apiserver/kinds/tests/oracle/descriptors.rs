@@ -27,7 +27,9 @@ fn every_descriptor_is_well_formed() {
         assert_eq!(descriptor.singular, descriptor.kind.to_lowercase(), "{resource}");
         assert!(kind.schema.as_object().is_some(), "{resource}: schema");
         assert_eq!(
-            registry.resource(descriptor.group, descriptor.version, descriptor.plural).map(|k| k.descriptor.kind),
+            registry
+                .resource(descriptor.group, descriptor.version, descriptor.plural)
+                .map(|k| k.descriptor.kind),
             Some(descriptor.kind),
             "{resource}: look-up"
         );

@@ -57,7 +57,12 @@ fn parse_target(registry: &Registry, path: &str) -> Option<RequestTarget> {
     };
     let kind = registry.resource(group, version, rest.first()?)?.clone();
     let part = |i: usize| rest.get(i).copied().unwrap_or("").to_owned();
-    Some(RequestTarget { kind, namespace: namespace.to_owned(), name: part(1), subresource: part(2) })
+    Some(RequestTarget {
+        kind,
+        namespace: namespace.to_owned(),
+        name: part(1),
+        subresource: part(2),
+    })
 }
 
 /// The counts and failures of one run.
@@ -233,8 +238,11 @@ impl Replay<'_> {
             new["eventTime"] = old["eventTime"].clone();
         }
         add_default_tolerations(&mut new, &old);
-        let mut errors =
-            if target.subresource.is_empty() { allocate(kind, &mut new, Some(&old)) } else { Errors::new() };
+        let mut errors = if target.subresource.is_empty() {
+            allocate(kind, &mut new, Some(&old))
+        } else {
+            Errors::new()
+        };
         let mut warnings = Vec::new();
         if errors.is_empty() {
             kind.prepare_update(&mut new, &old, &context);
@@ -315,8 +323,14 @@ impl Replay<'_> {
         }
         for row in step.response["rows"].as_array().into_iter().flatten() {
             let name_column = definitions.iter().position(|c| c.name == "Name")?;
-            let name = row["cells"][name_column].as_str().unwrap_or("").trim_end_matches(" (default)").to_owned();
-            let Some(stored) = self.objects.get(&Self::key(target, &name)) else { continue };
+            let name = row["cells"][name_column]
+                .as_str()
+                .unwrap_or("")
+                .trim_end_matches(" (default)")
+                .to_owned();
+            let Some(stored) = self.objects.get(&Self::key(target, &name)) else {
+                continue;
+            };
             let now = 1_784_000_000;
             let cells = kind.cells(stored, now);
             let mut cells: Value = cells.into();
@@ -334,11 +348,17 @@ impl Replay<'_> {
 
 /// Compares warnings, except those from the decoder. `deprecation` is the warning that the front-end adds for the kind.
 fn compare_warnings(step: &RecordedStep, deprecation: Option<&str>, warnings: &[String], problems: &mut Vec<String>) {
-    let mut actual: Vec<String> =
-        deprecation.into_iter().chain(warnings.iter().map(String::as_str)).map(|w| format!("{w:?}")).collect();
+    let mut actual: Vec<String> = deprecation
+        .into_iter()
+        .chain(warnings.iter().map(String::as_str))
+        .map(|w| format!("{w:?}"))
+        .collect();
     actual.dedup();
-    let from_decoder =
-        |w: &&String| ["\"unknown field", "\"duplicate field", "\"line"].iter().any(|start| w.starts_with(start));
+    let from_decoder = |w: &&String| {
+        ["\"unknown field", "\"duplicate field", "\"line"]
+            .iter()
+            .any(|start| w.starts_with(start))
+    };
     let recorded: Vec<&String> = step.warnings.iter().filter(|w| !from_decoder(w)).collect();
     if !actual.iter().eq(recorded.iter().copied()) && !recorded.iter().any(|w| w.contains("PodSecurity")) {
         problems.push(format!("warnings {actual:?}, want {recorded:?}"));
@@ -351,7 +371,9 @@ fn allocate(kind: &Kind, service: &mut Value, old: Option<&Value>) -> Errors {
         return Errors::new();
     }
     let errors = service::ip_families::resolve_address_fields(service, old, &["IPv4"], Default::default());
-    let Some(spec) = service["spec"].as_object_mut().filter(|_| errors.is_empty()) else { return errors };
+    let Some(spec) = service["spec"].as_object_mut().filter(|_| errors.is_empty()) else {
+        return errors;
+    };
     if spec["type"] != "ExternalName" && !spec.contains_key("clusterIP") {
         spec.insert("clusterIP".to_owned(), "10.0.0.9".into());
         spec.insert("clusterIPs".to_owned(), json!(["10.0.0.9"]));
@@ -377,8 +399,13 @@ fn restore_admission_defaults(new: &mut Value, old: &Value) {
 /// Adds the default tolerations that admission gives every pod, even if an update omits them.
 fn add_default_tolerations(new: &mut Value, old: &Value) {
     let is_default = |t: &Value| t["key"].as_str().is_some_and(|key| key.starts_with("node.kubernetes.io/"));
-    let kept: Vec<Value> =
-        old["spec"]["tolerations"].as_array().into_iter().flatten().filter(|t| is_default(t)).cloned().collect();
+    let kept: Vec<Value> = old["spec"]["tolerations"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .filter(|t| is_default(t))
+        .cloned()
+        .collect();
     if let Some(list) = new["spec"]["tolerations"].as_array_mut()
         && old["kind"] == "Pod"
         && !list.iter().any(is_default)
@@ -389,7 +416,9 @@ fn add_default_tolerations(new: &mut Value, old: &Value) {
 
 fn decode(kind: &Kind, body: &Value) -> Option<Value> {
     let filled: Value = serde_json::from_str(&fill_placeholders(&body.to_string())).ok()?;
-    kuorum_schema::codec::decode_value(&filled, &kind.schema).ok().map(|decoded| decoded.value)
+    kuorum_schema::codec::decode_value(&filled, &kind.schema)
+        .ok()
+        .map(|decoded| decoded.value)
 }
 
 fn remove_path(object: &mut Value, path: &str) {
@@ -417,8 +446,12 @@ fn run(prefixes: &[&str]) -> ReplayReport {
     let registry = scenario::registry();
     let mut total = ReplayReport::default();
     for name in scenario::names(prefixes) {
-        let mut replay =
-            Replay { registry: &registry, name: &name, objects: HashMap::new(), report: ReplayReport::default() };
+        let mut replay = Replay {
+            registry: &registry,
+            name: &name,
+            objects: HashMap::new(),
+            report: ReplayReport::default(),
+        };
         for (number, step) in scenario::read(&name).iter().enumerate() {
             replay.step(number, step);
         }
@@ -464,9 +497,17 @@ fn check(prefixes: &[&str]) {
     let mut outdated = Vec::new();
     for (scenario, steps) in &known_differences {
         let failed = |step: &str| {
-            report.failures.iter().any(|f| f.scenario == *scenario && (step == "*" || f.step.to_string() == step))
+            report
+                .failures
+                .iter()
+                .any(|f| f.scenario == *scenario && (step == "*" || f.step.to_string() == step))
         };
-        outdated.extend(steps.split(',').filter(|step| !failed(step)).map(|step| format!("{scenario} {step}")));
+        outdated.extend(
+            steps
+                .split(',')
+                .filter(|step| !failed(step))
+                .map(|step| format!("{scenario} {step}")),
+        );
     }
     assert_eq!(unexpected, 0, "{unexpected} of {} steps differ", report.compared);
     assert!(outdated.is_empty(), "these steps no longer differ, remove them from differs.txt: {outdated:?}");

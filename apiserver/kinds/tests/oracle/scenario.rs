@@ -52,7 +52,11 @@ pub fn read(name: &str) -> Vec<RecordedStep> {
         std::fs::read(directory().join(format!("{name}.answers.json"))).expect("the scenario has recorded responses");
     let responses: Vec<Value> = serde_json::from_slice(&responses).expect("answers are JSON");
     let steps = scenario["steps"].as_array().expect("steps");
-    steps.iter().zip(&responses).map(|(step, response)| build_step(name, step, response)).collect()
+    steps
+        .iter()
+        .zip(&responses)
+        .map(|(step, response)| build_step(name, step, response))
+        .collect()
 }
 
 fn build_step(name: &str, step: &Value, response: &Value) -> RecordedStep {
@@ -81,7 +85,10 @@ fn build_step(name: &str, step: &Value, response: &Value) -> RecordedStep {
 
 fn pad(mut text: String, pads: &Value) -> String {
     for (name, filler) in pads.as_object().into_iter().flatten() {
-        let repeated = filler[0].as_str().unwrap_or("").repeat(filler[1].as_u64().unwrap_or(0) as usize);
+        let repeated = filler[0]
+            .as_str()
+            .unwrap_or("")
+            .repeat(filler[1].as_u64().unwrap_or(0) as usize);
         text = text.replace(&format!("{{{name}}}"), &repeated);
     }
     text
@@ -139,13 +146,17 @@ const PLACEHOLDERS: [&str; 8] = ["<time>", "<uid>", "<ip>", "<rand>", "<resource
 
 /// Returns whether `text` matches `pattern`, whose placeholders match anything.
 pub fn matches(text: &str, pattern: &str) -> bool {
-    let Some((offset, placeholder)) =
-        PLACEHOLDERS.iter().filter_map(|p| pattern.find(p).map(|offset| (offset, *p))).min()
+    let Some((offset, placeholder)) = PLACEHOLDERS
+        .iter()
+        .filter_map(|p| pattern.find(p).map(|offset| (offset, *p)))
+        .min()
     else {
         return text == pattern;
     };
     let head = &pattern[..offset];
     let rest = &pattern[offset + placeholder.len()..];
     let Some(tail) = text.strip_prefix(head) else { return false };
-    (0..=tail.len()).filter(|&n| tail.is_char_boundary(n)).any(|n| matches(&tail[n..], rest))
+    (0..=tail.len())
+        .filter(|&n| tail.is_char_boundary(n))
+        .any(|n| matches(&tail[n..], rest))
 }

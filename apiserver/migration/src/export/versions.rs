@@ -20,10 +20,14 @@ impl EarlierVersions {
     pub fn new(release: Release) -> Self {
         let registry = Registry::builtin().expect("the catalog has every built-in kind");
         let choose = |stored: &Arc<Kind>| {
-            let versions: Vec<_> =
-                registry.iter().filter(|kind| kind.storage_prefix == stored.storage_prefix).collect();
+            let versions: Vec<_> = registry
+                .iter()
+                .filter(|kind| kind.storage_prefix == stored.storage_prefix)
+                .collect();
             let release = release.max(versions.iter().map(|kind| kind.descriptor.since).min()?);
-            let mut earlier = versions.into_iter().filter(|kind| kind.descriptor.since < stored.descriptor.since);
+            let mut earlier = versions
+                .into_iter()
+                .filter(|kind| kind.descriptor.since < stored.descriptor.since);
             Some((stored.storage_prefix.clone(), earlier.find(|kind| kind.descriptor.exists_in(release))?.clone()))
         };
         EarlierVersions(registry.stored().filter_map(choose).collect())

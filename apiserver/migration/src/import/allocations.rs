@@ -46,10 +46,15 @@ impl Allocations {
         let Some(service) = service else { return };
         for port in node_ports(&service) {
             let (json, offset) = node_port_json(port, &service);
-            self.node_ports.insert(port, (value::pack(json.as_bytes(), offset), record.mod_revision));
+            self.node_ports
+                .insert(port, (value::pack(json.as_bytes(), offset), record.mod_revision));
         }
-        for address in cluster_ips(&service).into_iter().filter(|address| !self.recorded.contains(address)) {
-            self.cluster_ips.insert(address, (ip_address(address, &service).to_string(), record.mod_revision));
+        for address in cluster_ips(&service)
+            .into_iter()
+            .filter(|address| !self.recorded.contains(address))
+        {
+            self.cluster_ips
+                .insert(address, (ip_address(address, &service).to_string(), record.mod_revision));
         }
     }
 
@@ -65,13 +70,17 @@ impl Allocations {
             ttl_seconds: 0,
         };
         for (port, (value, revision)) in self.node_ports {
-            output.sink.put(&record(&format!("{NODE_PORTS_PREFIX}{port}"), value, revision))?;
+            output
+                .sink
+                .put(&record(&format!("{NODE_PORTS_PREFIX}{port}"), value, revision))?;
             output.report.node_ports += 1;
         }
         let prefix = format!("/registry/{GROUP}/{IP_ADDRESSES}/");
         let encode = |key: &str, json: &str| -> Result<Bytes, ReencryptError> {
             let decoded = decoder.decode(GROUP, IP_ADDRESSES, json.as_bytes()).map_err(unreadable)?;
-            options.encryption.encrypt(&prefix, key.as_bytes(), decoded.value, &Bytes::new())
+            options
+                .encryption
+                .encrypt(&prefix, key.as_bytes(), decoded.value, &Bytes::new())
         };
         for (address, (json, revision)) in
             self.cluster_ips.iter().filter(|(address, _)| !self.recorded.contains(address))
@@ -91,6 +100,8 @@ fn ip_address(address: IpAddr, service: &Value) -> Value {
     let uid = uuid::Builder::from_custom_bytes(std::array::from_fn(|index| digest.as_ref()[index])).into_uuid();
     let mut object = ip_address_object(address, parent_ref(service));
     object["metadata"]["uid"] = uid.to_string().into();
-    object_meta_mut(&mut object).creation_timestamp_mut().copy_from(object_meta(service));
+    object_meta_mut(&mut object)
+        .creation_timestamp_mut()
+        .copy_from(object_meta(service));
     object
 }

@@ -44,7 +44,9 @@ impl Evidence {
     pub fn observe_kubeadm_config(&mut self, config_map: &Value) {
         let configuration = config_map["data"]["ClusterConfiguration"].as_str().unwrap_or_default();
         let version = configuration.lines().find_map(|line| line.strip_prefix("kubernetesVersion:"));
-        self.kubeadm = version.and_then(|version| version.split('.').nth(1)?.parse().ok()).map(Release::nearest);
+        self.kubeadm = version
+            .and_then(|version| version.split('.').nth(1)?.parse().ok())
+            .map(Release::nearest);
     }
 
     /// Errs on the low side, since a raise is always possible: a rule counts only with those of all releases before it,
@@ -58,7 +60,9 @@ impl Evidence {
     /// Writes the cluster's release. The baseline needs no key.
     pub fn write(&self, output: &mut Output<'_>) -> Result<(), Error> {
         output.report.kubernetes_version = self.release().map(|release| release.to_string());
-        let Some(release) = self.release().filter(|release| *release != Release::BASELINE) else { return Ok(()) };
+        let Some(release) = self.release().filter(|release| *release != Release::BASELINE) else {
+            return Ok(());
+        };
         let revision = output.report.revision;
         for key in [VERSION_KEY, VERSION_GUARD_KEY] {
             output.sink.put(&Record {

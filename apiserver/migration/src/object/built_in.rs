@@ -35,7 +35,12 @@ impl BuiltInResource {
             let (_, conversion) = version.kinds.iter().find(|(kind, _)| *kind == name)?;
             let served = served().find(|kind| kind.api_version == version.successor)?.clone();
             let schema = old_versions::layout(version.api_version, name).unwrap_or_else(|| Arc::clone(&served.schema));
-            Some(SourceVersion { api_version: version.api_version.to_owned(), schema, conversion: *conversion, served })
+            Some(SourceVersion {
+                api_version: version.api_version.to_owned(),
+                schema,
+                conversion: *conversion,
+                served,
+            })
         });
         let current = served().map(|kind| SourceVersion {
             api_version: kind.api_version.clone(),
@@ -44,7 +49,10 @@ impl BuiltInResource {
             served: kind.clone(),
         });
         // The first match counts, so that a version that is still served can have a conversion of its own.
-        BuiltInResource { stored: stored.clone(), versions: old.chain(current).collect() }
+        BuiltInResource {
+            stored: stored.clone(),
+            versions: old.chain(current).collect(),
+        }
     }
 
     pub fn decode(&self, document: &Document, primary_ip_family: IpFamily) -> Result<Decoded, DecodeError> {
@@ -60,11 +68,16 @@ impl BuiltInResource {
     fn source_version(&self, document: &Document) -> Result<&SourceVersion, DecodeError> {
         let type_meta = document.type_meta()?;
         let kind = self.stored.descriptor.kind;
-        let version = self.versions.iter().find(|version| version.api_version == type_meta.api_version);
-        version.filter(|_| type_meta.kind == kind).ok_or_else(|| DecodeError::UnknownVersion {
-            api_version: type_meta.api_version.clone(),
-            kind: type_meta.kind.clone(),
-            expected: format!("{} {kind}", self.stored.api_version),
-        })
+        let version = self
+            .versions
+            .iter()
+            .find(|version| version.api_version == type_meta.api_version);
+        version
+            .filter(|_| type_meta.kind == kind)
+            .ok_or_else(|| DecodeError::UnknownVersion {
+                api_version: type_meta.api_version.clone(),
+                kind: type_meta.kind.clone(),
+                expected: format!("{} {kind}", self.stored.api_version),
+            })
     }
 }

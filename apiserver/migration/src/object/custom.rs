@@ -30,12 +30,16 @@ impl CustomResource {
     pub fn new(crd: &Value) -> Self {
         let mut json = Vec::new();
         codec::print(crd, &mut json);
-        let stored = build_kinds(crd, json.into(), None).into_iter().find(|kind| kind.descriptor.storage.is_none());
+        let stored = build_kinds(crd, json.into(), None)
+            .into_iter()
+            .find(|kind| kind.descriptor.storage.is_none());
         CustomResource { verbatim: stored.filter(|kind| !kind.is_revised()) }
     }
 
     pub fn decode(&self, group: &str, document: &Document) -> Result<Decoded, DecodeError> {
-        let Document::Json(json) = document else { return Err(not_custom(group, &*document.type_meta()?)) };
+        let Document::Json(json) = document else {
+            return Err(not_custom(group, &*document.type_meta()?));
+        };
         let schema: &Schema = self.verbatim.as_ref().map_or(&ANY_OBJECT, |kind| &kind.schema);
         let (mut object, dropped_fields) = document.decode(schema).or_else(|_| decode_leniently(json, schema))?;
         let source_version = text(&object, "apiVersion").to_owned();

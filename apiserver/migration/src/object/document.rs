@@ -30,7 +30,9 @@ impl<'a> Document<'a> {
             Ok(Document::from_value(&cbor::decode(stored)?))
         } else {
             // YAML is the last guess. Its errors would mislead, and could quote a secret.
-            let object = yaml::to_json(stored).ok().filter(|document| document.value.get("apiVersion").is_some());
+            let object = yaml::to_json(stored)
+                .ok()
+                .filter(|document| document.value.get("apiVersion").is_some());
             Ok(Document::from_value(&object.ok_or(DecodeError::UnknownFormat)?.value))
         }
     }
@@ -54,7 +56,10 @@ impl<'a> Document<'a> {
             Document::Protobuf(envelope) => Ok(protobuf::decode_with_unknown_fields(envelope.raw, schema)?),
             Document::Json(json) => {
                 let decoded = codec::decode_json(json, schema)?;
-                let unknown = decoded.strict_errors.iter().filter_map(|error| error.strip_prefix("unknown field "));
+                let unknown = decoded
+                    .strict_errors
+                    .iter()
+                    .filter_map(|error| error.strip_prefix("unknown field "));
                 Ok((decoded.value, unknown.map(|path| without_indices(path.trim_matches('"'))).collect()))
             }
         }
@@ -63,5 +68,7 @@ impl<'a> Document<'a> {
 
 /// Turns `a[0].b` into `a[].b`, so that a report can count the field across objects.
 fn without_indices(path: &str) -> String {
-    path.split_inclusive('[').map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit())).collect()
+    path.split_inclusive('[')
+        .map(|part| part.trim_start_matches(|c: char| c.is_ascii_digit()))
+        .collect()
 }

@@ -60,7 +60,9 @@ impl Conversion {
 pub fn layout(api_version: &str, kind: &str) -> Option<Arc<Schema>> {
     static CATALOG: LazyLock<Catalog> = LazyLock::new(|| Catalog::extension(LAYOUTS));
     let (group, version) = api_version.split_once('/')?;
-    CATALOG.kind(group, version, kind).or_else(|| catalog().kind(group, version, kind))
+    CATALOG
+        .kind(group, version, kind)
+        .or_else(|| catalog().kind(group, version, kind))
 }
 
 const fn old(

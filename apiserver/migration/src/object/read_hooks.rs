@@ -40,7 +40,9 @@ pub fn apply(object: &mut Value, kind: &Kind, primary: IpFamily) {
         ("", "Service") => {
             normalize_cluster_ips(object, None);
             drop_unused_traffic_policy(object);
-            existing(object, "spec").into_iter().for_each(|spec| default_ip_families(spec, primary));
+            existing(object, "spec")
+                .into_iter()
+                .for_each(|spec| default_ip_families(spec, primary));
         }
         // Upstream: `defaultOnReadPvc`.
         ("", "PersistentVolumeClaim") => existing(object, "spec").into_iter().for_each(normalize_data_sources),
@@ -61,7 +63,11 @@ fn default_ip_families(spec: &mut Value, primary: IpFamily) {
         "None" if is_set(spec, "selector") => vec![primary],
         // Without a selector, the endpoints may be of either family.
         "None" => vec![primary, primary.other()],
-        _ => items(spec, "clusterIPs").iter().filter_map(Value::as_str).map(IpFamily::of).collect(),
+        _ => items(spec, "clusterIPs")
+            .iter()
+            .filter_map(Value::as_str)
+            .map(IpFamily::of)
+            .collect(),
     };
     let policy = match families.len() {
         0 => return,

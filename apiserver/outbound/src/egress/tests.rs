@@ -22,7 +22,9 @@ fn tunnels(name: &str, connection: Value) -> anyhow::Result<Vec<(Network, Tunnel
 }
 
 async fn assert_echoes(protocol: &str, transport: Value) {
-    let (_, tunnel) = tunnels("cluster", json!({"proxyProtocol": protocol, "transport": transport})).unwrap().remove(0);
+    let (_, tunnel) = tunnels("cluster", json!({"proxyProtocol": protocol, "transport": transport}))
+        .unwrap()
+        .remove(0);
     let mut stream = TokioIo::new(tunnel.dial(Uri::from_static("https://node.invalid:10250")).await.unwrap());
     stream.write_u32(42).await.unwrap();
     assert_eq!(stream.read_u32().await.unwrap(), 42);

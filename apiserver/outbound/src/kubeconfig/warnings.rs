@@ -34,7 +34,10 @@ pub fn log<'a>(document: &Value, cluster: &Value, users: impl IntoIterator<Item 
     for (path, _) in unknown.iter().filter(|(_, value)| !is_empty(value)) {
         tracing::warn!("the field {path} of a kubeconfig is ignored");
     }
-    let mut errors: Vec<_> = mistyped.iter().map(|path| format!("{path} has the wrong type, and is ignored")).collect();
+    let mut errors: Vec<_> = mistyped
+        .iter()
+        .map(|path| format!("{path} has the wrong type, and is ignored"))
+        .collect();
     errors.extend(document_errors(document));
     let of_users = users.into_iter().flat_map(|user| user_errors(user, directory));
     errors.extend(cluster_errors(cluster).into_iter().chain(of_users).flatten().map(str::to_owned));
@@ -58,7 +61,12 @@ fn document_errors(document: &Value) -> Vec<String> {
         }
     }
     for list in ["clusters", "contexts", "users"] {
-        let names: Vec<_> = document[list].as_array().into_iter().flatten().map(|entry| &entry["name"]).collect();
+        let names: Vec<_> = document[list]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|entry| &entry["name"])
+            .collect();
         let repeated = names.iter().enumerate().filter(|(index, name)| names[..*index].contains(name));
         errors.extend(repeated.map(|(_, name)| format!("{list} has the name {name} twice")));
     }
@@ -125,7 +133,11 @@ users: [{{name: c, user: {{{user}}}}}]"
         ];
         assert_fields_have_effects(&shape(), &examples.each_ref().map(String::as_str), |document| {
             let config = Kubeconfig::parse(document.to_string().as_bytes(), Path::new("")).ok()?;
-            let token = if let Some(Token::Text(token)) = &config.token { token.as_str() } else { "" };
+            let token = if let Some(Token::Text(token)) = &config.token {
+                token.as_str()
+            } else {
+                ""
+            };
             Some(format!("{config:?} {token} {}", exec_cluster_info(&document["clusters"][0]["cluster"], None)))
         });
     }

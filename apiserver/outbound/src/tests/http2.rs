@@ -55,7 +55,11 @@ fn only_an_error_from_the_server_allows_sending_again() {
 #[tokio::test]
 async fn long_running_requests_leave_the_streams_to_other_calls() {
     let server = TestServer::start_custom(async |connection| {
-        let mut connection = h2::server::Builder::new().max_concurrent_streams(2).handshake(connection).await.unwrap();
+        let mut connection = h2::server::Builder::new()
+            .max_concurrent_streams(2)
+            .handshake(connection)
+            .await
+            .unwrap();
         let mut open = Vec::new();
         while let Some(Ok((request, stream))) = connection.accept().await {
             let is_complete = request.method() == http::Method::POST;
@@ -66,7 +70,10 @@ async fn long_running_requests_leave_the_streams_to_other_calls() {
     let client = Client::from_kubeconfig(&kubeconfig(&server)).unwrap();
     let mut watches = Vec::new();
     for _ in 0..5 {
-        let watch = http::Request::get(&server.url).extension(LongRunning).body(Body::default()).unwrap();
+        let watch = http::Request::get(&server.url)
+            .extension(LongRunning)
+            .body(Body::default())
+            .unwrap();
         watches.push(tokio::time::timeout(TIMEOUT, client.stream(watch)).await.unwrap().unwrap());
     }
     assert_eq!(post(&client).await.unwrap(), json!({}));

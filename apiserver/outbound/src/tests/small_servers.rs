@@ -27,11 +27,17 @@ impl SmallServer {
             while let Ok((socket, _)) = listener.accept().await {
                 let mut stream = acceptor.accept(socket).await.unwrap();
                 let head = read_head(&mut stream).await;
-                let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
+                let length = head
+                    .lines()
+                    .find_map(|line| line.strip_prefix("Content-Length: ")?.parse().ok());
                 stream.read_exact(&mut vec![0; length.unwrap_or(0)]).await.unwrap();
                 let is_resumed = stream.get_ref().1.handshake_kind() == Some(rustls::HandshakeKind::Resumed);
                 requests.lock().push((head, is_resumed));
-                let response = if responses.len() > 1 { responses.pop().unwrap() } else { responses[0].clone() };
+                let response = if responses.len() > 1 {
+                    responses.pop().unwrap()
+                } else {
+                    responses[0].clone()
+                };
                 stream.write_all(&response).await.unwrap();
                 stream.flush().await.unwrap();
             }
@@ -40,7 +46,11 @@ impl SmallServer {
     }
 
     fn request_lines(&self) -> Vec<String> {
-        self.requests.lock().iter().map(|(head, _)| head.split(" HTTP/").next().unwrap().to_owned()).collect()
+        self.requests
+            .lock()
+            .iter()
+            .map(|(head, _)| head.split(" HTTP/").next().unwrap().to_owned())
+            .collect()
     }
 }
 
@@ -131,7 +141,10 @@ async fn retry_after_and_backoff_share_one_limit() {
         [(vec![busy], 11), (vec![broken], 5), (busy_then_broken, 11), (vec![response("403 Forbidden", "")], 1)]
     {
         let server = SmallServer::start("/", responses).await;
-        let backoff = Backoff { initial_delay: Duration::from_millis(1), ..Backoff::default() };
+        let backoff = Backoff {
+            initial_delay: Duration::from_millis(1),
+            ..Backoff::default()
+        };
         let result = server.client.review("user", &json!({}), TIMEOUT, backoff).await;
         assert!(
             matches!(result, Err(kuorum_schema::request::GuardError::Failed(CallError::Status { .. }))),

@@ -39,7 +39,10 @@ fn collect_changes(a: &Value, b: &Value, path: &str, fields: &mut BTreeSet<Strin
             }
         }
         _ => match a.as_array().zip(b.as_array()).filter(|(a, b)| a.len() == b.len()) {
-            Some((a, b)) => a.iter().zip(b).for_each(|(a, b)| collect_changes(a, b, &format!("{path}[]"), fields)),
+            Some((a, b)) => a
+                .iter()
+                .zip(b)
+                .for_each(|(a, b)| collect_changes(a, b, &format!("{path}[]"), fields)),
             None => drop(fields.insert(path.to_owned())),
         },
     }

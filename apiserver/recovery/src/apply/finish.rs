@@ -132,8 +132,12 @@ impl Wave<'_> {
             }
             live = location.get(self.api)?.body;
         }
-        let Some(patch) = manifest::former_managers(&former, &live, self.uids) else { return Ok(None) };
+        let Some(patch) = manifest::former_managers(&former, &live, self.uids) else {
+            return Ok(None);
+        };
         let response = location.write(self.api, Method::PATCH, &patch)?;
-        Ok(response.failure().map(|_| format!("its managed fields are not restored: {}", response.message())))
+        Ok(response
+            .failure()
+            .map(|_| format!("its managed fields are not restored: {}", response.message())))
     }
 }

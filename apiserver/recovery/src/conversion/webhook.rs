@@ -15,7 +15,10 @@ use crate::metadata::{api_version, uid};
 /// Returns `object` in the version `desired`. The inner error is the webhook's.
 pub(super) fn convert(webhook: &Value, object: &Value, desired: &str, api: &dyn Api) -> Result<Result<Value, String>> {
     let webhook = WebhookConversion::of(webhook);
-    let version = webhook.conversion_review_versions().iter().find(|version| matches!(*version, "v1" | "v1beta1"));
+    let version = webhook
+        .conversion_review_versions()
+        .iter()
+        .find(|version| matches!(*version, "v1" | "v1beta1"));
     let review = json!({
         "apiVersion": format!("apiextensions.k8s.io/{}", version.unwrap_or("v1")),
         "kind": "ConversionReview",
@@ -27,7 +30,9 @@ pub(super) fn convert(webhook: &Value, object: &Value, desired: &str, api: &dyn 
 /// A Service is reached through the API's proxy, since its address is inside the cluster.
 fn send(config: &WebhookClientConfig, review: &Value, api: &dyn Api) -> Result<Result<Value, String>> {
     if let Some(url) = config.url() {
-        return Ok(api.call_webhook(url, config.ca_bundle(), review).map_err(|error| with_causes(&error)));
+        return Ok(api
+            .call_webhook(url, config.ca_bundle(), review)
+            .map_err(|error| with_causes(&error)));
     }
     let service = config.service();
     let namespace = service.namespace();
@@ -36,7 +41,11 @@ fn send(config: &WebhookClientConfig, review: &Value, api: &dyn Api) -> Result<R
     let path = service.path().unwrap_or("/");
     let proxy = format!("/api/v1/namespaces/{namespace}/services/https:{name}:{port}/proxy{path}");
     let response = api.call(Method::POST, &proxy, Some(review))?;
-    Ok(if response.code.is_success() { Ok(response.body) } else { Err(response.message()) })
+    Ok(if response.code.is_success() {
+        Ok(response.body)
+    } else {
+        Err(response.message())
+    })
 }
 
 /// As in the API, a webhook may change nothing in `metadata` but labels and annotations.
@@ -52,7 +61,9 @@ fn accept(response: &Value, original: &Value, desired: &str) -> Result<Value, St
     let mut converted = returned.clone();
     converted.set_member(name::METADATA, original[name::METADATA].clone());
     object_meta_mut(&mut converted).labels_mut().copy_from(object_meta(returned));
-    object_meta_mut(&mut converted).annotations_mut().copy_from(object_meta(returned));
+    object_meta_mut(&mut converted)
+        .annotations_mut()
+        .copy_from(object_meta(returned));
     Ok(converted)
 }
 

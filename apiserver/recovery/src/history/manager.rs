@@ -11,8 +11,12 @@ use crate::manifest::identity;
 /// record who removes a field or deletes an object. Without `old`, this is the manager that wrote last.
 pub fn field_manager(old: Option<&Value>, new: &Value) -> Option<String> {
     // A recovery's last write gives the fields back to their former managers, which have not written anything.
-    let is_recovering =
-        |object: &Value| object_meta(object).managed_fields().iter().any(|entry| entry.manager() == FIELD_MANAGER);
+    let is_recovering = |object: &Value| {
+        object_meta(object)
+            .managed_fields()
+            .iter()
+            .any(|entry| entry.manager() == FIELD_MANAGER)
+    };
     if old.is_some_and(is_recovering) && !is_recovering(new) {
         return Some(FIELD_MANAGER.to_owned());
     }
@@ -22,8 +26,13 @@ pub fn field_manager(old: Option<&Value>, new: &Value) -> Option<String> {
     };
     // Times are in seconds, so a second write within one is recognized by the fields that it has changed.
     let owns_change = |entry: &ManagedFieldsEntry| old.is_some_and(|old| covers_change(entry.fields_v1(), old, new));
-    let ranked = object_meta(new).managed_fields().iter().map(|entry| ((is_renewed(entry), owns_change(entry)), entry));
-    let (_, entry) = ranked.filter(|(rank, _)| rank.0 || rank.1).max_by_key(|&(rank, entry)| (rank, entry.time()))?;
+    let ranked = object_meta(new)
+        .managed_fields()
+        .iter()
+        .map(|entry| ((is_renewed(entry), owns_change(entry)), entry));
+    let (_, entry) = ranked
+        .filter(|(rank, _)| rank.0 || rank.1)
+        .max_by_key(|&(rank, entry)| (rank, entry.time()))?;
     Some(match entry.subresource() {
         "" => entry.manager().to_owned(),
         subresource => format!("{} ({subresource})", entry.manager()),
@@ -32,7 +41,9 @@ pub fn field_manager(old: Option<&Value>, new: &Value) -> Option<String> {
 
 /// Returns whether a set in the FieldsV1 format has a leaf whose value differs.
 fn covers_change(fields: &Value, old: &Value, new: &Value) -> bool {
-    let Some(members) = fields.as_object().filter(|members| !members.is_empty()) else { return old != new };
+    let Some(members) = fields.as_object().filter(|members| !members.is_empty()) else {
+        return old != new;
+    };
     members.iter().any(|(step, fields)| {
         let [old, new] = [old, new].map(|parent| child(parent, step.as_str()));
         new.is_some_and(|new| old.is_none_or(|old| covers_change(fields, old, new)))
@@ -46,10 +57,13 @@ fn child<'a>(parent: &'a Value, step: &str) -> Option<&'a Value> {
         return parent.get(argument);
     }
     let wanted: Value = serde_json::from_str(argument).ok()?;
-    parent.as_array()?.iter().find(|item| match wanted.as_object().filter(|_| kind == "k") {
-        Some(keys) => keys.iter().all(|(key, value)| item.get(key.as_str()) == Some(value)),
-        None => **item == wanted,
-    })
+    parent
+        .as_array()?
+        .iter()
+        .find(|item| match wanted.as_object().filter(|_| kind == "k") {
+            Some(keys) => keys.iter().all(|(key, value)| item.get(key.as_str()) == Some(value)),
+            None => **item == wanted,
+        })
 }
 
 #[cfg(test)]

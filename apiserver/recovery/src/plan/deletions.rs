@@ -185,8 +185,12 @@ pub(super) fn endangered(steps: &[Step], resources: &Resources, api: &dyn Api) -
             (_, Some(storage)) => (storage, storage.bound_to(object), Some(id.clone())),
             _ => return,
         };
-        let candidate =
-            Candidate { storage, api_version: api_version(object).to_owned(), request, cause: cause.clone() };
+        let candidate = Candidate {
+            storage,
+            api_version: api_version(object).to_owned(),
+            request,
+            cause: cause.clone(),
+        };
         candidates.extend((!name.is_empty()).then(|| (ObjectId::new(storage.resource, "", name), candidate)));
     };
     // The former objects name the volumes that are released already, and are not deleted yet.
@@ -197,14 +201,18 @@ pub(super) fn endangered(steps: &[Step], resources: &Resources, api: &dyn Api) -
         }
     }
     // The live ones include those that were created or bound since the moment.
-    let namespaces = pending.iter().map(|id| if id.resource == NAMESPACES { &id.name } else { &id.namespace });
+    let namespaces = pending
+        .iter()
+        .map(|id| if id.resource == NAMESPACES { &id.name } else { &id.namespace });
     for namespace in BTreeSet::from_iter(namespaces.filter(|namespace| !namespace.is_empty())) {
         for (id, live) in requests_in(namespace, api)? {
-            let cause =
-                match [ObjectId::of_namespace(namespace), id.clone()].into_iter().find(|id| pending.contains(id)) {
-                    None => departing_owner(&id, &live, resources, api, 0)?.filter(|owner| pending.contains(owner)),
-                    direct => direct,
-                };
+            let cause = match [ObjectId::of_namespace(namespace), id.clone()]
+                .into_iter()
+                .find(|id| pending.contains(id))
+            {
+                None => departing_owner(&id, &live, resources, api, 0)?.filter(|owner| pending.contains(owner)),
+                direct => direct,
+            };
             cause.iter().for_each(|cause| add(&id, &live, cause));
         }
     }

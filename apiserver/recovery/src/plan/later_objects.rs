@@ -28,7 +28,10 @@ pub(super) fn warnings(steps: &[Step], selection: &Selection, api: &dyn Api) -> 
     let discovery = api.call(Method::GET, "/apis", None)?.body;
     let mut warnings = Vec::new();
     let mut unlisted = Vec::new();
-    for (scope, found) in scopes.iter().zip(concurrently(&scopes, |scope| objects_in(scope, &discovery, api))) {
+    for (scope, found) in scopes
+        .iter()
+        .zip(concurrently(&scopes, |scope| objects_in(scope, &discovery, api)))
+    {
         let Some(found) = found? else {
             unlisted.push(scope.resource.as_str());
             continue;
@@ -74,10 +77,16 @@ fn objects_in(scope: &ObjectId, discovery: &Value, api: &dyn Api) -> Result<Opti
 /// Returns the versions of a resource's group. Not each has the resource.
 fn versions_of<'a>(resource: &str, discovery: &'a Value) -> Vec<&'a str> {
     let mut groups = discovery["groups"].as_array().into_iter().flatten();
-    match resource.split_once('.').and_then(|(_, name)| groups.find(|group| group["name"] == name)) {
-        Some(group) => {
-            group["versions"].as_array().into_iter().flatten().filter_map(|v| v["version"].as_str()).collect()
-        }
+    match resource
+        .split_once('.')
+        .and_then(|(_, name)| groups.find(|group| group["name"] == name))
+    {
+        Some(group) => group["versions"]
+            .as_array()
+            .into_iter()
+            .flatten()
+            .filter_map(|v| v["version"].as_str())
+            .collect(),
         None => vec!["v1"],
     }
 }

@@ -38,7 +38,10 @@ pub(super) fn places(items: &BTreeMap<ObjectId, Item>) -> BTreeMap<&ObjectId, Pl
         let containers = [ObjectId::of_namespace(&id.namespace), ObjectId::new(CRDS, "", &id.resource)];
         let containers = containers.into_iter().filter(|container| items.contains_key(container));
         places.entry(id).or_default().prerequisites.extend(containers);
-        for &owner in owner_uids(&item.object).filter_map(|owner| by_uid.get(owner)).filter(|owner| owner.may_own(id)) {
+        for &owner in owner_uids(&item.object)
+            .filter_map(|owner| by_uid.get(owner))
+            .filter(|owner| owner.may_own(id))
+        {
             let is_part = item.is_adopted || (id.resource == CLAIMS && !owner.namespace.is_empty());
             let is_policy = item.role == Role::Content && POD_POLICIES.contains(&id.resource.as_str());
             if items[owner].left_out.is_some() || !(is_part || is_policy) {

@@ -102,7 +102,13 @@ fn justify_prerequisites(steps: &mut [Step]) {
         };
         if is_wanted && returns {
             let parts = step.place.parts.iter().filter(|_| step.action.is_write());
-            needed_by.extend(step.place.prerequisites.iter().chain(parts).map(|need| (need.clone(), step.id.clone())));
+            needed_by.extend(
+                step.place
+                    .prerequisites
+                    .iter()
+                    .chain(parts)
+                    .map(|need| (need.clone(), step.id.clone())),
+            );
         }
     }
 }
@@ -113,7 +119,10 @@ fn compare_owners(steps: &mut [Step]) {
         Some(live) => Some(uid(live).to_owned()),
         None => (step.action == Action::Create).then(|| format!("new {}", step.id)),
     };
-    let uids: Uids = steps.iter().filter_map(|step| Some((uid(&step.object).to_owned(), future_uid(step)?))).collect();
+    let uids: Uids = steps
+        .iter()
+        .filter_map(|step| Some((uid(&step.object).to_owned(), future_uid(step)?)))
+        .collect();
     for step in steps {
         if step.action.is_write() {
             step.notes.extend(manifest::rewrite_owners(&mut step.object.clone(), &uids));

@@ -27,10 +27,19 @@ fn is_new_service(step: &Step) -> bool {
 /// Returns what a Service has allocated, each with the words for it.
 fn addresses(service: &Value) -> Vec<(String, &'static str)> {
     let spec = Service::of(service).spec();
-    let ips = spec.cluster_ips().iter().filter(|ip| *ip != "None").map(|ip| (ip.to_owned(), "cluster IP"));
+    let ips = spec
+        .cluster_ips()
+        .iter()
+        .filter(|ip| *ip != "None")
+        .map(|ip| (ip.to_owned(), "cluster IP"));
     let ports = spec.ports().iter().map(|port| (port.node_port(), "node port"));
     let ports = ports.chain([(spec.health_check_node_port(), "health check node port")]);
-    ips.chain(ports.filter(|(port, _)| *port != 0).map(|(port, name)| (port.to_string(), name))).collect()
+    ips.chain(
+        ports
+            .filter(|(port, _)| *port != 0)
+            .map(|(port, name)| (port.to_string(), name)),
+    )
+    .collect()
 }
 
 pub(super) fn note_taken_addresses(steps: &mut [Step], api: &dyn Api) -> Result<()> {
@@ -39,8 +48,11 @@ pub(super) fn note_taken_addresses(steps: &mut [Step], api: &dyn Api) -> Result<
         list(api, SERVICES, |service| taken.extend(addresses(service).into_iter().map(|(address, _)| address)))?;
     }
     for step in steps.iter_mut().filter(|step| is_new_service(step)) {
-        let lost = addresses(&step.object).into_iter().filter(|(address, _)| taken.contains(address));
-        step.notes.extend(lost.map(|(address, name)| address_warning(&format!("{name} {address}"))));
+        let lost = addresses(&step.object)
+            .into_iter()
+            .filter(|(address, _)| taken.contains(address));
+        step.notes
+            .extend(lost.map(|(address, name)| address_warning(&format!("{name} {address}"))));
     }
     Ok(())
 }
@@ -53,8 +65,10 @@ pub(super) fn unserved_webhooks(steps: &[Step], api: &dyn Api) -> Result<Vec<Str
         list(api, resource, |configuration| {
             // Both kinds have these fields.
             let configuration = ValidatingWebhookConfiguration::of(configuration);
-            let mut closed =
-                configuration.webhooks().iter().filter(|webhook| webhook.failure_policy() != Some("Ignore"));
+            let mut closed = configuration
+                .webhooks()
+                .iter()
+                .filter(|webhook| webhook.failure_policy() != Some("Ignore"));
             let unserved = closed.find_map(|webhook| {
                 let service = webhook.client_config().service();
                 missing.get(&ObjectId::new(SERVICES, service.namespace(), service.name()))
@@ -73,10 +87,16 @@ pub(super) fn unserved_webhooks(steps: &[Step], api: &dyn Api) -> Result<Vec<Str
 
 /// Names the cluster-scoped objects that were deleted since the moment, are still missing, and are not recovered.
 pub(super) fn deleted_outside(selection: &Selection, api: &dyn Api) -> Result<Vec<String>> {
-    let others = Vec::from_iter(selection.deleted_outside.iter().filter(|(id, _)| !selection.items.contains_key(id)));
+    let others = Vec::from_iter(
+        selection
+            .deleted_outside
+            .iter()
+            .filter(|(id, _)| !selection.items.contains_key(id)),
+    );
     let mut warnings = Vec::new();
-    for (response, (id, _)) in
-        concurrently(&others, |(id, version)| Location::new(id, version).get(api)).into_iter().zip(others)
+    for (response, (id, _)) in concurrently(&others, |(id, version)| Location::new(id, version).get(api))
+        .into_iter()
+        .zip(others)
     {
         if response?.code != StatusCode::OK {
             warnings.push(format!(
@@ -99,9 +119,17 @@ pub(super) fn shorten(warnings: &mut Vec<String>, summary: &str) {
 /// Warns that operators find their custom resources without the status in which they had recorded their work.
 pub(super) fn lost_statuses(steps: &[Step], selection: &Selection) -> Option<String> {
     let is_custom = |step: &&Step| selection.items.contains_key(&ObjectId::new(CRDS, "", &step.id.resource));
-    let has_status =
-        |step: &&Step| object_meta(&step.object).managed_fields().iter().any(|entry| entry.subresource() == "status");
-    let created = steps.iter().filter(|step| step.action == Action::Create).filter(is_custom).filter(has_status);
+    let has_status = |step: &&Step| {
+        object_meta(&step.object)
+            .managed_fields()
+            .iter()
+            .any(|entry| entry.subresource() == "status")
+    };
+    let created = steps
+        .iter()
+        .filter(|step| step.action == Action::Create)
+        .filter(is_custom)
+        .filter(has_status);
     let resources = Vec::from_iter(BTreeSet::from_iter(created.map(|step| step.id.resource.as_str())));
     (!resources.is_empty())
         .then(|| format!("{} return without their status, so their operator may repeat its work", resources.join(", ")))

@@ -46,7 +46,10 @@ pub(super) fn reason_to_withhold(id: &ObjectId, item: &Item, revision: u64) -> O
     } else if has_finished_since(id, item) {
         Some("it has finished since, and would run again")
     } else {
-        item.later.removed_at.is_some_and(|at| at <= revision).then_some("it was being deleted, and would run again")
+        item.later
+            .removed_at
+            .is_some_and(|at| at <= revision)
+            .then_some("it was being deleted, and would run again")
     }
 }
 
@@ -82,7 +85,9 @@ fn prepare_job(item: &Item, is_finished: bool, creation: &mut Creation) {
 fn prepare_pod(pod: &Pod, is_finished: bool, creation: &mut Creation) {
     let node = pod.spec().node_name();
     if is_finished {
-        creation.spec.extend([("schedulingGates", json!([{"name": SCHEDULING_GATE}])), ("nodeName", Value::Null)]);
+        creation
+            .spec
+            .extend([("schedulingGates", json!([{"name": SCHEDULING_GATE}])), ("nodeName", Value::Null)]);
         creation.note(format!(
             "it had finished, so it waits. Remove its scheduling gate {SCHEDULING_GATE} to run it again"
         ));
@@ -96,7 +101,10 @@ fn prepare_pod(pod: &Pod, is_finished: bool, creation: &mut Creation) {
 
 /// Returns whether the author of a pod has chosen its node. The scheduler's binding leaves no managed field.
 pub(crate) fn is_pinned(pod: &Pod) -> bool {
-    object_meta(pod).managed_fields().iter().any(|entry| entry.fields_v1()["f:spec"].get("f:nodeName").is_some())
+    object_meta(pod)
+        .managed_fields()
+        .iter()
+        .any(|entry| entry.fields_v1()["f:spec"].get("f:nodeName").is_some())
 }
 
 /// Jobs and CronJobs have this field in the same place.

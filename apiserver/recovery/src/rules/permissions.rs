@@ -50,31 +50,48 @@ impl<'a> Withdrawals<'a> {
     pub fn new(items: &'a BTreeMap<ObjectId, Item>) -> Self {
         let mut uninstalled = HashMap::<ObjectId, u64>::new();
         // Jobs and pods also go when their work is done.
-        let workloads =
-            items.iter().filter(|(id, _)| !matches!(id.resource.as_str(), JOBS | PODS)).filter_map(|(id, item)| {
+        let workloads = items
+            .iter()
+            .filter(|(id, _)| !matches!(id.resource.as_str(), JOBS | PODS))
+            .filter_map(|(id, item)| {
                 let account =
                     ObjectId::new(ACCOUNTS, &id.namespace, pod_spec(id, &item.object)?.service_account_name());
                 let first = item.later.removed_at?.min(items.get(&account)?.later.removed_at?);
                 Some((account, first))
             });
         for (account, at) in workloads {
-            uninstalled.entry(account).and_modify(|first| *first = at.min(*first)).or_insert(at);
+            uninstalled
+                .entry(account)
+                .and_modify(|first| *first = at.min(*first))
+                .or_insert(at);
         }
-        let bindings = items.iter().filter(|(id, item)| id.resource == BINDINGS && item.later.removed_at.is_none());
+        let bindings = items
+            .iter()
+            .filter(|(id, item)| id.resource == BINDINGS && item.later.removed_at.is_none());
         let roles = bindings.map(|(_, binding)| RoleBinding::of(&binding.object).role_ref());
-        let is_namespace = items.iter().any(|(id, item)| id.resource == NAMESPACES && item.role == Role::Target);
+        let is_namespace = items
+            .iter()
+            .any(|(id, item)| id.resource == NAMESPACES && item.role == Role::Target);
         let bound_roles =
             is_namespace.then(|| roles.filter(|role| role.kind() == "Role").map(|role| role.name()).collect());
         Self { uninstalled, bound_roles }
     }
 
     pub fn contains(&self, id: &ObjectId, item: &Item) -> bool {
-        let Some(removed_at) = item.later.removed_at.filter(|_| grants_access(id, &item.object)) else { return false };
+        let Some(removed_at) = item.later.removed_at.filter(|_| grants_access(id, &item.object)) else {
+            return false;
+        };
         let was_uninstalled = |namespace: &str, name: &str| {
-            self.uninstalled.get(&ObjectId::new(ACCOUNTS, namespace, name)).is_some_and(|first| *first < removed_at)
+            self.uninstalled
+                .get(&ObjectId::new(ACCOUNTS, namespace, name))
+                .is_some_and(|first| *first < removed_at)
         };
         let is_uninstalled_account = |subject: &Subject| {
-            let namespace = if subject.namespace().is_empty() { id.namespace.as_str() } else { subject.namespace() };
+            let namespace = if subject.namespace().is_empty() {
+                id.namespace.as_str()
+            } else {
+                subject.namespace()
+            };
             subject.kind() == "ServiceAccount" && was_uninstalled(namespace, subject.name())
         };
         match id.resource.as_str() {
@@ -82,7 +99,9 @@ impl<'a> Withdrawals<'a> {
             ROLES => self.bound_roles.as_ref().is_none_or(|bound| bound.contains(id.name.as_str())),
             CLUSTER_ROLES => true,
             _ => {
-                let account = object_meta(&item.object).annotations().get("kubernetes.io/service-account.name");
+                let account = object_meta(&item.object)
+                    .annotations()
+                    .get("kubernetes.io/service-account.name");
                 !account.is_some_and(|account| was_uninstalled(&id.namespace, account))
             }
         }
@@ -97,10 +116,15 @@ pub(super) fn reduce(id: &ObjectId, object: &mut Value, later: &Value) -> Option
         NAMESPACES => {
             let level = |namespace: &Value| {
                 let label = object_meta(namespace).labels().get(POD_SECURITY_LABEL);
-                ["privileged", "baseline", "restricted"].iter().position(|level| Some(*level) == label).unwrap_or(0)
+                ["privileged", "baseline", "restricted"]
+                    .iter()
+                    .position(|level| Some(*level) == label)
+                    .unwrap_or(0)
             };
-            let stricter =
-                object_meta(later).labels().get(POD_SECURITY_LABEL).filter(|_| level(later) > level(object))?;
+            let stricter = object_meta(later)
+                .labels()
+                .get(POD_SECURITY_LABEL)
+                .filter(|_| level(later) > level(object))?;
             object_meta_mut(object).labels_mut().insert(POD_SECURITY_LABEL, stricter);
             Some(format!("what the Pod Security level {stricter} forbids"))
         }
@@ -151,8 +175,13 @@ fn intersect(a: &PolicyRule, b: &PolicyRule) -> Option<Value> {
     let mut shared = Value::Null;
     for field in ["verbs", "apiGroups", "resources", "resourceNames", "nonResourceURLs"] {
         let [a, b] = [a, b].map(|rule| Items::<&str>::of(&rule[field]));
-        let is_all =
-            |values: Items<&str>| if field == "resourceNames" { values.is_empty() } else { values.contains("*") };
+        let is_all = |values: Items<&str>| {
+            if field == "resourceNames" {
+                values.is_empty()
+            } else {
+                values.contains("*")
+            }
+        };
         let values = match (is_all(a), is_all(b)) {
             (true, false) => Vec::from_iter(b),
             (_, true) => Vec::from_iter(a),

@@ -135,7 +135,13 @@ pub(crate) fn bind_to_lost_claim(volume: &mut PersistentVolume, api: &dyn Api) -
         && claim.spec().volume_name() == volume.metadata().name()
         && claim.metadata().annotations().contains_key(BIND_COMPLETED)
     {
-        volume.spec_mut().or_insert().claim_ref_mut().or_insert().uid_mut().set(uid(claim));
+        volume
+            .spec_mut()
+            .or_insert()
+            .claim_ref_mut()
+            .or_insert()
+            .uid_mut()
+            .set(uid(claim));
     }
     Ok(())
 }
@@ -145,7 +151,11 @@ pub(super) fn keep_volume(id: &ObjectId, object: &mut Value, later: &Value) -> O
     let [former, bound] =
         [&*object, later].map(|claim| PersistentVolumeClaim::of(claim).spec().volume_name().to_owned());
     (id.resource == CLAIMS && former.is_empty() && !bound.is_empty()).then(|| {
-        PersistentVolumeClaim::of_mut(object).spec_mut().or_insert().volume_name_mut().set(bound.as_str());
+        PersistentVolumeClaim::of_mut(object)
+            .spec_mut()
+            .or_insert()
+            .volume_name_mut()
+            .set(bound.as_str());
         format!("it keeps the volume {bound}, which it has got since")
     })
 }
@@ -154,7 +164,11 @@ pub(super) fn keep_volume(id: &ObjectId, object: &mut Value, later: &Value) -> O
 pub(crate) fn other_volume(id: &ObjectId, former: &Value, live: &Value) -> Option<String> {
     let [volume, other] = [former, live].map(|claim| PersistentVolumeClaim::of(claim).spec().volume_name());
     (id.resource == CLAIMS && !volume.is_empty() && volume != other).then(|| {
-        let retain = if other.is_empty() { String::new() } else { format!("set Retain on its volume {other}, ") };
+        let retain = if other.is_empty() {
+            String::new()
+        } else {
+            format!("set Retain on its volume {other}, ")
+        };
         format!(
             "a later claim has its name, but not its volume {volume}. To return to that, {retain}delete the later \
              claim, and run this again with this plan's --revision"
@@ -229,9 +243,16 @@ pub(crate) fn binding(
         Binding::Fine
     } else if holder.uid() == uid(former) {
         let is_reclaimed = volume.spec().persistent_volume_reclaim_policy() != "Retain";
-        let risk = if is_reclaimed { ", but its data may already be in the course of deletion" } else { "" };
+        let risk = if is_reclaimed {
+            ", but its data may already be in the course of deletion"
+        } else {
+            ""
+        };
         let resource_version = volume.metadata().resource_version().to_owned();
-        Binding::Released { note: format!("its released volume {name} is bound to it again{risk}"), resource_version }
+        Binding::Released {
+            note: format!("its released volume {name} is bound to it again{risk}"),
+            resource_version,
+        }
     } else {
         Binding::Broken(format!("a later claim of its name has released its volume. {}", manual_binding(name)))
     })

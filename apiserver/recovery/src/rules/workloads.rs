@@ -48,7 +48,11 @@ pub(crate) fn summarize(id: &ObjectId, object: &Value, summary: &mut Value) {
     match id.resource.as_str() {
         PODS => {
             let pod = Pod::of(object);
-            let containers = pod.spec().containers().iter().map(|container| json!({"image": container.image()}));
+            let containers = pod
+                .spec()
+                .containers()
+                .iter()
+                .map(|container| json!({"image": container.image()}));
             summary["spec"] = json!({"containers": containers.collect::<Value>()});
             summary["status"] = json!({"phase": pod.status().phase()});
         }
@@ -61,21 +65,30 @@ pub(crate) fn summarize(id: &ObjectId, object: &Value, summary: &mut Value) {
 /// Returns the left-out objects that the controller of their selected workload would not recreate as they were.
 pub(crate) fn irreplaceable(items: &BTreeMap<ObjectId, Item>) -> Vec<ObjectId> {
     let mut controlled = HashMap::<_, Vec<Selected>>::new();
-    for (id, item) in items.iter().filter(|(_, item)| item.left_out.is_some() && !is_terminating(&item.object)) {
+    for (id, item) in items
+        .iter()
+        .filter(|(_, item)| item.left_out.is_some() && !is_terminating(&item.object))
+    {
         if let Some(owner) = controller(&item.object).filter(|_| !has_pod_finished(&item.object)) {
-            controlled.entry((&id.namespace, owner.uid(), id.resource.as_str())).or_default().push((id, item));
+            controlled
+                .entry((&id.namespace, owner.uid(), id.resource.as_str()))
+                .or_default()
+                .push((id, item));
         }
     }
     let mut found = Vec::new();
     for (id, workload) in items.iter().filter(|(_, item)| item.left_out.is_none()) {
         let [sets, revisions, pods] = [REPLICA_SETS, REVISIONS, PODS].map(|resource| {
-            controlled.get(&(&id.namespace, uid(&workload.object), resource)).map_or(&[][..], Vec::as_slice)
+            controlled
+                .get(&(&id.namespace, uid(&workload.object), resource))
+                .map_or(&[][..], Vec::as_slice)
         });
         // Of the dependents of a prerequisite, only a revision that the user has named returns.
         let is_named = |(id, item): &Selected| item.role == Role::Target && id.resource != PODS;
         let all = |wanted: bool, objects: &[Selected]| {
-            let allowed =
-                objects.iter().filter(|object| wanted && (!workload.role.is_prerequisite() || is_named(object)));
+            let allowed = objects
+                .iter()
+                .filter(|object| wanted && (!workload.role.is_prerequisite() || is_named(object)));
             Vec::from_iter(allowed.map(|(id, _)| (*id).clone()))
         };
         match id.resource.as_str() {
@@ -103,10 +116,13 @@ fn recreates_replica_sets(deployment: &Deployment, sets: &[Selected]) -> bool {
 
 /// The label of a StatefulSet's pod is the name of its revision, and that of a DaemonSet's pod is the revision's label.
 fn has_outdated_pod(revisions: &[Selected], pods: &[Selected]) -> bool {
-    let newest = revisions.iter().max_by_key(|(_, revision)| ControllerRevision::of(&revision.object).revision());
+    let newest = revisions
+        .iter()
+        .max_by_key(|(_, revision)| ControllerRevision::of(&revision.object).revision());
     newest.is_some_and(|(id, newest)| {
         let names = [Some(id.name.as_str()), object_meta(&newest.object).labels().get(REVISION_LABEL)];
-        pods.iter().any(|(_, pod)| !names.contains(&object_meta(&pod.object).labels().get(REVISION_LABEL)))
+        pods.iter()
+            .any(|(_, pod)| !names.contains(&object_meta(&pod.object).labels().get(REVISION_LABEL)))
     })
 }
 
@@ -179,7 +195,10 @@ pub(crate) fn uses_claim(set: &StatefulSet, claim: &str) -> bool {
 
 fn ordinal_of(set: &StatefulSet, claim: &str) -> Option<u32> {
     set.spec().volume_claim_templates().iter().find_map(|template| {
-        claim.strip_prefix(&format!("{}-{}-", template.metadata().name(), set.metadata().name()))?.parse().ok()
+        claim
+            .strip_prefix(&format!("{}-{}-", template.metadata().name(), set.metadata().name()))?
+            .parse()
+            .ok()
     })
 }
 

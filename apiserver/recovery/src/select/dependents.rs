@@ -20,39 +20,53 @@ impl Loader<'_> {
         let mut by_owner = HashMap::<String, Vec<(ObjectId, String)>>::new();
         let mut unreadable = Vec::new();
         let mut deleted_outside = Vec::new();
-        self.reader.state(self.selection.revision, &self.candidates(deleted), &mut |id, object| {
-            match object {
-                _ if self.selection.items.contains_key(&id) => {}
-                Ok(object) => {
-                    for owner in owner_uids(&object) {
-                        by_owner.entry(owner.to_owned()).or_default().push((id.clone(), uid(&object).to_owned()));
+        self.reader
+            .state(self.selection.revision, &self.candidates(deleted), &mut |id, object| {
+                match object {
+                    _ if self.selection.items.contains_key(&id) => {}
+                    Ok(object) => {
+                        for owner in owner_uids(&object) {
+                            by_owner
+                                .entry(owner.to_owned())
+                                .or_default()
+                                .push((id.clone(), uid(&object).to_owned()));
+                        }
+                        if self.target.resource == NAMESPACES && deleted.contains(&id) && rules::is_installed(&id) {
+                            deleted_outside.push((id, api_version(&object).to_owned()));
+                        }
                     }
-                    if self.target.resource == NAMESPACES && deleted.contains(&id) && rules::is_installed(&id) {
-                        deleted_outside.push((id, api_version(&object).to_owned()));
-                    }
+                    Err(error) => unreadable.push(error),
                 }
-                Err(error) => unreadable.push(error),
-            }
-            Ok(())
-        })?;
+                Ok(())
+            })?;
         self.selection.deleted_outside = deleted_outside;
         if let Some(error) = unreadable.first() {
             let count = unreadable.len();
-            self.selection.warnings.push(format!("dependents may be among the unreadable objects ({count}): {error}"));
+            self.selection
+                .warnings
+                .push(format!("dependents may be among the unreadable objects ({count}): {error}"));
         }
 
         let selected = self.selection.items.iter();
         let mut owners = Vec::from_iter(selected.map(|(id, item)| (id.clone(), uid(&item.object).to_owned())));
         let mut dependents = Vec::new();
         while let Some((owner, owner_uid)) = owners.pop() {
-            for (id, uid) in by_owner.remove(&owner_uid).into_iter().flatten().filter(|(id, _)| owner.may_own(id)) {
+            for (id, uid) in by_owner
+                .remove(&owner_uid)
+                .into_iter()
+                .flatten()
+                .filter(|(id, _)| owner.may_own(id))
+            {
                 dependents.push(id.clone());
                 owners.push((id, uid));
             }
         }
         self.load(&self.reader.keys(&dependents), Role::Content)?;
         for id in dependents.iter().filter(|id| !deleted.contains(id)) {
-            self.selection.items.entry(id.clone()).and_modify(|item| item.role = Role::Survivor);
+            self.selection
+                .items
+                .entry(id.clone())
+                .and_modify(|item| item.role = Role::Survivor);
         }
         Ok(())
     }
@@ -62,7 +76,9 @@ impl Loader<'_> {
     pub(super) fn load_claims(&mut self, deleted: &BTreeSet<ObjectId>) -> Result<()> {
         let items = &self.selection.items;
         let sets = Vec::from_iter(items.iter().filter(|(id, _)| id.resource == STATEFUL_SETS));
-        let keys = self.reader.directories(sets.iter().map(|(id, _)| (CLAIMS, id.namespace.as_str())));
+        let keys = self
+            .reader
+            .directories(sets.iter().map(|(id, _)| (CLAIMS, id.namespace.as_str())));
         let mut claims = Vec::new();
         self.reader.state(self.selection.revision, &keys, &mut |claim, _| {
             let set = sets
@@ -78,7 +94,9 @@ impl Loader<'_> {
             Ok(())
         })?;
         [Role::Content, Role::Survivor, Role::Claim].into_iter().try_for_each(|role| {
-            let keys = self.reader.keys(claims.iter().filter(|(_, other)| *other == role).map(|(id, _)| id));
+            let keys = self
+                .reader
+                .keys(claims.iter().filter(|(_, other)| *other == role).map(|(id, _)| id));
             self.load(&keys, role)
         })
     }
@@ -90,8 +108,9 @@ impl Loader<'_> {
         let resources = self.resources.iter().filter(|resource| rules::is_state(&resource.stored_as));
         let (namespaced, cluster_scoped): (Vec<_>, Vec<_>) = resources.partition(|resource| resource.is_namespaced);
         let known = BTreeSet::from_iter(namespaced.iter().map(|resource| resource.stored_as.as_str()));
-        let elsewhere =
-            deleted.iter().filter(|id| is_namespace && id.namespace != target.name && known.contains(&*id.resource));
+        let elsewhere = deleted
+            .iter()
+            .filter(|id| is_namespace && id.namespace != target.name && known.contains(&*id.resource));
         let scanned = (namespaced.iter().filter(|_| !is_namespace))
             .chain(cluster_scoped.iter().filter(|_| target.namespace.is_empty()))
             .map(|resource| (resource.stored_as.as_str(), target.namespace.as_str()));

@@ -21,7 +21,11 @@ impl Loader<'_> {
         let items = &mut self.selection.items;
         let followed = Vec::from_iter(items.iter().filter(|(id, item)| item.left_out.is_none() || *id == target));
         let keys = self.reader.keys(followed.iter().map(|(id, _)| *id));
-        let since = if followed.iter().any(|(_, item)| is_terminating(&item.object)) { 0 } else { revision };
+        let since = if followed.iter().any(|(_, item)| is_terminating(&item.object)) {
+            0
+        } else {
+            revision
+        };
 
         // An accident is a time at which one of `causes` was terminating or gone.
         let causes = [target.clone(), ObjectId::of_namespace(&target.namespace)];
@@ -42,20 +46,30 @@ impl Loader<'_> {
                 if intact.is_some() && !causes.iter().any(|cause| deletions.contains_key(cause)) {
                     item.later.intact = intact.cloned();
                 }
-                item.later.last = version.object.filter(|_| version.unreadable.is_none()).or(item.later.last.take());
+                item.later.last = version
+                    .object
+                    .filter(|_| version.unreadable.is_none())
+                    .or(item.later.last.take());
             } else if let Some(object) = intact.filter(|object| since == 0 && uid(object) == uid(&item.object)) {
                 *item = Item::new(&version.id, object.clone(), item.role);
-            } else if let Some(object) =
-                version.object.filter(|object| is_terminating(object) && uid(object) == uid(&item.object))
+            } else if let Some(object) = version
+                .object
+                .filter(|object| is_terminating(object) && uid(object) == uid(&item.object))
             {
                 item.later.last = Some(object);
             }
             Ok(())
         })?;
 
-        accidents.extend(causes.iter().filter_map(|cause| Some((cause.clone(), *deletions.get(cause)?..u64::MAX))));
+        accidents.extend(
+            causes
+                .iter()
+                .filter_map(|cause| Some((cause.clone(), *deletions.get(cause)?..u64::MAX))),
+        );
         self.selection.shows_accident = !accidents.is_empty();
-        let gone = items.iter().filter(|(id, _)| deleted.contains(*id) || deletions.contains_key(*id));
+        let gone = items
+            .iter()
+            .filter(|(id, _)| deleted.contains(*id) || deletions.contains_key(*id));
         let gone: HashSet<String> = gone.map(|(_, item)| uid(&item.object).to_owned()).collect();
         for (id, began) in deletions {
             let Some(item) = items.get_mut(&id) else { continue };
@@ -81,6 +95,12 @@ fn contains(container: &ObjectId, id: &ObjectId) -> bool {
 fn is_garbage(item: &Item, gone: &HashSet<String>) -> bool {
     let last = object_meta(item.later.last.as_ref().unwrap_or(&item.object)).owner_references();
     // After an earlier recovery, the owner has had another UID.
-    let mut owners = object_meta(&item.object).owner_references().iter().filter(|owner| gone.contains(owner.uid()));
-    owners.any(|owner| last.iter().any(|kept| (kept.kind(), kept.name()) == (owner.kind(), owner.name())))
+    let mut owners = object_meta(&item.object)
+        .owner_references()
+        .iter()
+        .filter(|owner| gone.contains(owner.uid()));
+    owners.any(|owner| {
+        last.iter()
+            .any(|kept| (kept.kind(), kept.name()) == (owner.kind(), owner.name()))
+    })
 }

@@ -23,7 +23,9 @@ impl Loader<'_> {
             let item = match (substitutes.remove(&id), error) {
                 (Some(object), error) => {
                     let revision = object_meta(&object).resource_version();
-                    self.selection.warnings.push(format!("{error}. Its version of revision {revision} is used"));
+                    self.selection
+                        .warnings
+                        .push(format!("{error}. Its version of revision {revision} is used"));
                     Item::new(&id, object, role)
                 }
                 (None, error) if self.skip_unreadable => {
@@ -54,7 +56,14 @@ impl Item {
         let object = json!({"apiVersion": "v1", "metadata": {"uid": format!("unknown {id}")}});
         let left_out = Some("it cannot be read");
         let unreadable = Some(cause);
-        Self { role, object, left_out, unreadable, is_adopted: false, later: Later::default() }
+        Self {
+            role,
+            object,
+            left_out,
+            unreadable,
+            is_adopted: false,
+            later: Later::default(),
+        }
     }
 }
 

@@ -61,7 +61,11 @@ fn volume_that_cannot_be_read_or_patched_counts_as_endangered() {
 fn volume_of_another_claim_is_left_alone() {
     let mut taken = volume("Delete");
     taken["spec"]["claimRef"]["namespace"] = "other".into();
-    assert!(plan_now(&bound("Delete"), &cluster([taken, terminating(claim())]), CLAIM).endangered.is_empty());
+    assert!(
+        plan_now(&bound("Delete"), &cluster([taken, terminating(claim())]), CLAIM)
+            .endangered
+            .is_empty()
+    );
 }
 
 #[test]
@@ -85,7 +89,9 @@ fn terminating_namespace_endangers_released_volumes_later_claims_and_snapshots()
     ]);
     let plan = plan_now(&history, &api, NAMESPACE);
     assert_eq!(endangered(&plan), ["disk", "new", "content"]);
-    plan.endangered.iter().for_each(|endangered| drop(endangered.retain(&api).unwrap()));
+    plan.endangered
+        .iter()
+        .for_each(|endangered| drop(endangered.retain(&api).unwrap()));
     assert!(plan_now(&history, &api, NAMESPACE).endangered.is_empty());
 }
 

@@ -43,7 +43,9 @@ fn plan_names_what_was_created_since_and_what_it_cannot_list() {
     };
     let policy = "networking.k8s.io/networkpolicies/shop/deny-all";
     let later = "example.com/databases/shop/later";
-    [policy, later, SETTINGS].into_iter().for_each(|key| api.insert(key, in_shop(key)));
+    [policy, later, SETTINGS]
+        .into_iter()
+        .for_each(|key| api.insert(key, in_shop(key)));
     api.insert("core/pods/shop/new", owned(in_shop("core/pods/shop/new"), &history.get(DEPLOYMENT)));
     api.forbid("limitranges");
     let warnings = |target| plan(&history, &api, target, Some(history.revision()), true).warnings;
@@ -105,7 +107,9 @@ fn fields_that_admission_changes_are_named_without_their_values() {
     api.insert(NAMESPACE, history.get(NAMESPACE));
     api.mutate(json!({"data": {"a": "secret"}, "metadata": {"labels": {"injected": "yes"}}}));
     for action in [Action::Create, Action::Overwrite] {
-        let outcome = plan(&history, &api, SETTINGS, Some(history.revision()), true).apply(&api).remove(1);
+        let outcome = plan(&history, &api, SETTINGS, Some(history.revision()), true)
+            .apply(&api)
+            .remove(1);
         assert_eq!(outcome.action, action);
         assert_eq!(outcome.warnings, ["admission or a default has changed .data.a, .metadata.labels"]);
     }

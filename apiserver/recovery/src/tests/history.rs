@@ -49,7 +49,9 @@ fn only_the_chosen_version_must_be_readable() {
         assert_eq!(api.get(SETTINGS)["data"]["a"], "2", "{value:?}");
 
         let versions = versions(&history, SETTINGS);
-        let listed = versions.iter().map(|version| (operation(None, version), version.unreadable.is_some()));
+        let listed = versions
+            .iter()
+            .map(|version| (operation(None, version), version.unreadable.is_some()));
         assert_eq!(Vec::from_iter(listed), [("create", false), ("update", true), ("update", false), ("delete", false)]);
         assert!(versions[1].readable().is_none());
         assert!(matches!(
@@ -149,7 +151,11 @@ fn most_deeply_nested_object_is_shown_and_recovered() {
     let spec = (1..CUSTOM_DEPTH_MAX).fold(Value::from("leaf"), |inner, _| json!({"a": inner}));
     history.put([object(DATABASE, "Database", json!({"spec": spec}))]);
     history.delete(DATABASE);
-    assert!(View::default().diff(None, versions(&history, DATABASE)[1].readable()).contains("a: leaf"));
+    assert!(
+        View::default()
+            .diff(None, versions(&history, DATABASE)[1].readable())
+            .contains("a: leaf")
+    );
     recover(&history, &api, DATABASE);
     assert_eq!(api.get(DATABASE)["spec"], spec);
 }

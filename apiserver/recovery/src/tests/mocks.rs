@@ -22,7 +22,10 @@ pub fn id(key: &str) -> ObjectId {
 /// Completes an object. Its UID is its key.
 pub fn object(key: &str, kind: &str, mut fields: Value) -> Value {
     let ObjectId { resource, name, .. } = id(key);
-    fields["apiVersion"] = resource.split_once('.').map_or("v1".to_owned(), |(_, group)| format!("{group}/v1")).into();
+    fields["apiVersion"] = resource
+        .split_once('.')
+        .map_or("v1".to_owned(), |(_, group)| format!("{group}/v1"))
+        .into();
     fields["kind"] = kind.into();
     fields["metadata"] = json!({"name": name, "uid": key, "managedFields": [{"manager": "helm"}]});
     fields
@@ -48,7 +51,11 @@ pub struct History {
 
 impl History {
     pub fn reader(&self) -> Reader<'_> {
-        Reader { source: self, prefix: PREFIX.parse().unwrap(), encryption: Reencryptor::without_keys() }
+        Reader {
+            source: self,
+            prefix: PREFIX.parse().unwrap(),
+            encryption: Reencryptor::without_keys(),
+        }
     }
 
     pub fn revision(&self) -> u64 {
@@ -68,7 +75,8 @@ impl History {
         let existing = self.last_change(key).filter(|change| change.value.is_some());
         let create_revision = existing.map_or(revision, |change| change.create_revision);
         let key = (PREFIX.to_owned() + key).into();
-        self.changes.push(Change { key, value, revision, create_revision, time_ms: revision });
+        self.changes
+            .push(Change { key, value, revision, create_revision, time_ms: revision });
     }
 
     pub fn put(&mut self, objects: impl IntoIterator<Item = Value>) {
@@ -122,7 +130,11 @@ fn merge(object: &mut Value, patch: &Value) {
 
 impl Source for History {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
-        Ok(if self.ranges.is_empty() { vec![0..=self.revision()] } else { self.ranges.clone() })
+        Ok(if self.ranges.is_empty() {
+            vec![0..=self.revision()]
+        } else {
+            self.ranges.clone()
+        })
     }
 
     fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {
@@ -209,10 +221,16 @@ impl Api for MockApi {
         let (path, query) = path.split_once('?').unwrap_or((path, ""));
         let mut segments = Vec::from_iter(path.trim_end_matches("/status").split('/'));
         if cluster.forbidden.is_some_and(|plural| segments.contains(&plural)) {
-            return Ok(Response { code: StatusCode::FORBIDDEN, body: json!({"message": "forbidden"}) });
+            return Ok(Response {
+                code: StatusCode::FORBIDDEN,
+                body: json!({"message": "forbidden"}),
+            });
         }
         if query.starts_with("limit=") {
-            let listed = cluster.objects.iter().filter(|(slot, _)| slot.split('/').next() == segments.last().copied());
+            let listed = cluster
+                .objects
+                .iter()
+                .filter(|(slot, _)| slot.split('/').next() == segments.last().copied());
             let items: Value = listed.map(|(_, object)| object.clone()).collect();
             return Ok(Response { code: StatusCode::OK, body: json!({"items": items}) });
         }

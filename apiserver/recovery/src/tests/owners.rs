@@ -99,7 +99,9 @@ fn with_surviving_dependents() -> (History, MockApi) {
     let api = MockApi::default();
     history.put([owned(history.get(SETTINGS), &history.get(PASSWORD))]);
     history.delete(DATABASE);
-    [CRD, NAMESPACE, PASSWORD, SETTINGS].into_iter().for_each(|key| api.insert(key, history.get(key)));
+    [CRD, NAMESPACE, PASSWORD, SETTINGS]
+        .into_iter()
+        .for_each(|key| api.insert(key, history.get(key)));
     (history, api)
 }
 
@@ -136,7 +138,9 @@ fn surviving_replica_set_keeps_its_pods() {
     let deployment = "apps/deployments/shop/web";
     let set = "apps/replicasets/shop/web-1";
     history.delete(deployment);
-    [NAMESPACE, set, "core/pods/shop/web-1-a"].into_iter().for_each(|key| api.insert(key, history.get(key)));
+    [NAMESPACE, set, "core/pods/shop/web-1-a"]
+        .into_iter()
+        .for_each(|key| api.insert(key, history.get(key)));
     recover(&history, &api, deployment);
     assert_eq!(Vec::from_iter(owner_uids(&api.get(set))), ["new deployments/web"]);
 }

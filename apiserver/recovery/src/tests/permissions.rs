@@ -51,7 +51,12 @@ fn what_was_deleted_with_the_namespace_returns() {
     let (mut history, revision) = granted();
     delete_namespace(&mut history);
     for key in [ROLE, BINDING, TOKEN] {
-        assert!([None, revision].into_iter().all(|moment| returns(&history, moment, Options::default(), key)), "{key}");
+        assert!(
+            [None, revision]
+                .into_iter()
+                .all(|moment| returns(&history, moment, Options::default(), key)),
+            "{key}"
+        );
     }
 }
 
@@ -121,7 +126,9 @@ fn earlier_moment_grants_only_what_is_still_granted() {
     history.edit(ROLE, &json!({"rules": [rule(&["get", "list"], "*")]}));
     let missing = MockApi::default();
     let existing = MockApi::default();
-    [NAMESPACE, BINDING, ROLE].into_iter().for_each(|key| existing.insert(key, history.get(key)));
+    [NAMESPACE, BINDING, ROLE]
+        .into_iter()
+        .for_each(|key| existing.insert(key, history.get(key)));
     for api in [missing, existing] {
         let plan = plan(&history, &api, NAMESPACE, revision, true);
         assert!(notes(&plan, "on-call").contains("the access of User alice"));

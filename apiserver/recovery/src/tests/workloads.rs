@@ -152,7 +152,11 @@ fn quota_precedes_workloads_and_admits_what_it_had_admitted() {
     history.put([owned(quota, &history.get(super::DATABASE))]);
     history.delete_all("/shop");
     let plan = plan(&history, &api, NAMESPACE, None, false);
-    let created = plan.manifests().into_iter().find(|object| object["kind"] == "ResourceQuota").unwrap();
+    let created = plan
+        .manifests()
+        .into_iter()
+        .find(|object| object["kind"] == "ResourceQuota")
+        .unwrap();
     assert_eq!(created["spec"]["hard"], json!({"pods": "3", "count/deployments.apps": "1"}));
     plan.apply(&api);
     assert_created_in_order(&api, &["settings", "limits", "web"]);

@@ -145,7 +145,11 @@ impl<'a, T: FromValue<'a>> Entries<'a, T> {
 
     /// Iterates in the order of the keys.
     pub fn iter(self) -> impl Iterator<Item = (&'a str, T)> + Clone {
-        self.0.as_object().into_iter().flatten().map(|(key, value)| (key.as_str(), T::from_value(value)))
+        self.0
+            .as_object()
+            .into_iter()
+            .flatten()
+            .map(|(key, value)| (key.as_str(), T::from_value(value)))
     }
 
     pub fn keys(self) -> impl Iterator<Item = &'a str> + Clone {

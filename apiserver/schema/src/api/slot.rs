@@ -81,7 +81,11 @@ impl<T: ?Sized> Slot<'_, ListOf<T>> {
 
 impl<'a, T: Struct + 'a> Slot<'a, ListOf<T>> {
     pub fn items(self) -> impl Iterator<Item = &'a mut T> {
-        self.raw().and_then(Value::as_array_mut).into_iter().flatten().map(T::ref_cast_mut)
+        self.raw()
+            .and_then(Value::as_array_mut)
+            .into_iter()
+            .flatten()
+            .map(T::ref_cast_mut)
     }
 
     pub fn retain(self, mut keep: impl FnMut(&T) -> bool) {

@@ -374,8 +374,14 @@ impl<'s, 't> Decoder<'s, 't> {
 
     /// Go prints the metadata of a custom resource before it decodes it, which turns `1.0` into an integer.
     fn whole_float(&self, text: &str) -> Option<i64> {
-        let Some(PathSegment::Field(_, root)) = self.path.first() else { return None };
-        if root.as_object()?.custom { whole_or_float(text.parse().ok()?)?.as_i64() } else { None }
+        let Some(PathSegment::Field(_, root)) = self.path.first() else {
+            return None;
+        };
+        if root.as_object()?.custom {
+            whole_or_float(text.parse().ok()?)?.as_i64()
+        } else {
+            None
+        }
     }
 
     fn decode_int_or_string(&mut self) -> ValueResult {
@@ -487,8 +493,15 @@ impl<'s, 't> Decoder<'s, 't> {
     fn wrong_type(&mut self, schema: &Schema) -> ValueResult {
         if self.lenient {
             // Metadata and preserved fields are exempt from pruning.
-            let is_exempt = schema.as_object().is_some_and(|object| object.preserve_unknown_fields || !object.custom);
-            return if is_exempt { self.decode_any() } else { self.decode_mistyped_value() }.map(Some);
+            let is_exempt = schema
+                .as_object()
+                .is_some_and(|object| object.preserve_unknown_fields || !object.custom);
+            return if is_exempt {
+                self.decode_any()
+            } else {
+                self.decode_mistyped_value()
+            }
+            .map(Some);
         }
         let json_type = json_type_name(self.reader.peek()).ok_or(FatalError::NotJson)?;
         self.reader.skip(self.depth)?;

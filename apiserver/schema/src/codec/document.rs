@@ -37,7 +37,13 @@ pub(crate) fn parse_strictly(json: &[u8]) -> Option<Document> {
         Some(Document { value, duplicates: context.duplicates.into_inner() })
     };
     // Duplicates are rare, and tracking their paths costs more than parsing.
-    parse(false).and_then(|document| if document.duplicates.is_empty() { Some(document) } else { parse(true) })
+    parse(false).and_then(|document| {
+        if document.duplicates.is_empty() {
+            Some(document)
+        } else {
+            parse(true)
+        }
+    })
 }
 
 /// Falls back to the typed decoder, which accepts the same input as Go (unpaired surrogates, invalid UTF-8, more than
@@ -128,8 +134,9 @@ impl<'de> Visitor<'de> for Seed<'_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut seq: A) -> Result<Value, A::Error> {
         let mut items = Vec::new();
-        while let Some(item) =
-            self.context.with_segment(format_args!("[{}]", items.len()), || seq.next_element_seed(self))?
+        while let Some(item) = self
+            .context
+            .with_segment(format_args!("[{}]", items.len()), || seq.next_element_seed(self))?
         {
             items.push(item);
         }
@@ -143,7 +150,9 @@ impl<'de> Visitor<'de> for Seed<'_> {
                 self.context.record_duplicate(&name);
             }
             let dot = if self.context.path.borrow().is_empty() { "" } else { "." };
-            let value = self.context.with_segment(format_args!("{dot}{name}"), || map.next_value_seed(self))?;
+            let value = self
+                .context
+                .with_segment(format_args!("{dot}{name}"), || map.next_value_seed(self))?;
             fields.insert(name, value);
         }
         Ok(Value::Object(fields.into()))

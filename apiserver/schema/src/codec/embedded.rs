@@ -30,8 +30,9 @@ pub fn coerce(value: &mut Value, schema: &Schema, path: &str) -> Option<Malforme
                 first = coerce_resource(members, path);
             }
             for (name, value) in members.iter_mut() {
-                first =
-                    first.or(object.field(name).and_then(|field| coerce(value, field.schema(), &child(path, name))));
+                first = first.or(object
+                    .field(name)
+                    .and_then(|field| coerce(value, field.schema(), &child(path, name))));
             }
         }
         (Value::Object(members), Node::Map(map)) => {
@@ -52,7 +53,11 @@ pub fn coerce(value: &mut Value, schema: &Schema, path: &str) -> Option<Malforme
 /// Explains why the JSON text of a custom resource does not decode, if the cause is malformed metadata.
 pub(super) fn metadata_error(text: &str, schema: &Schema) -> Option<String> {
     let malformed = coerce(&mut serde_json::from_str(text).ok()?, schema, "")?;
-    Some(if malformed.path == "metadata" { malformed.detail } else { malformed.to_string() })
+    Some(if malformed.path == "metadata" {
+        malformed.detail
+    } else {
+        malformed.to_string()
+    })
 }
 
 fn coerce_resource(members: &mut Map, path: &str) -> Option<MalformedField> {
@@ -61,7 +66,11 @@ fn coerce_resource(members: &mut Map, path: &str) -> Option<MalformedField> {
         match decode_metadata(metadata) {
             Ok(decoded) => *metadata = decoded,
             Err(detail) => {
-                first = Some(MalformedField { path: child(path, "metadata"), value: metadata.clone(), detail });
+                first = Some(MalformedField {
+                    path: child(path, "metadata"),
+                    value: metadata.clone(),
+                    detail,
+                });
                 drop_malformed_fields(metadata);
             }
         }
@@ -69,7 +78,11 @@ fn coerce_resource(members: &mut Map, path: &str) -> Option<MalformedField> {
     for name in ["apiVersion", "kind"] {
         if let Some(value) = members.get(name).filter(|value| !value.is_string()).cloned() {
             members.remove(name);
-            first.get_or_insert(MalformedField { path: child(path, name), value, detail: "must be a string".into() });
+            first.get_or_insert(MalformedField {
+                path: child(path, name),
+                value,
+                detail: "must be a string".into(),
+            });
         }
     }
     first
@@ -86,9 +99,15 @@ fn drop_malformed_fields(metadata: &mut Value) {
 /// Reduces a value to the fields of `ObjectMeta`.
 pub(crate) fn decode_metadata(value: &Value) -> Result<Value, String> {
     let schema = catalog().definition(OBJECT_META).ok_or("the catalog lacks ObjectMeta")?;
-    decode_json(value.to_string().as_bytes(), &schema).map(|decoded| decoded.value).map_err(|error| error.to_string())
+    decode_json(value.to_string().as_bytes(), &schema)
+        .map(|decoded| decoded.value)
+        .map_err(|error| error.to_string())
 }
 
 fn child(path: &str, name: &str) -> String {
-    if path.is_empty() { name.to_owned() } else { format!("{path}.{}", abbreviate(name)) }
+    if path.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{path}.{}", abbreviate(name))
+    }
 }

@@ -23,7 +23,11 @@ pub fn encode(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
 /// as protobuf, which cannot distinguish empty from nil.
 pub fn encode_stored(value: &Value, schema: &Schema, out: &mut Vec<u8>) -> u32 {
     let start = out.len();
-    let mut encoder = Encoder { out, version_offset: Some(start), keeps_empty: is_stored_as_json(schema) };
+    let mut encoder = Encoder {
+        out,
+        version_offset: Some(start),
+        keeps_empty: is_stored_as_json(schema),
+    };
     match (value, &schema.node) {
         (Value::Object(members), Node::Object(object)) => encoder.encode_object(members, object, ObjectPosition::Root),
         _ => encoder.encode_value(value, schema),

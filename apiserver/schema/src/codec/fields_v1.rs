@@ -49,7 +49,11 @@ pub(crate) fn child_nodes(tree: &Map) -> impl Iterator<Item = (&Key, &Value)> + 
 /// Returns the children of a node in path element order. Field names are already sorted.
 pub(crate) fn sorted_children(tree: &Map) -> Vec<(&str, &Value)> {
     let nodes = child_nodes(tree).map(|(key, node)| (key.as_str(), node));
-    if has_only_fields(tree) { nodes.collect() } else { sort_by_element(nodes) }
+    if has_only_fields(tree) {
+        nodes.collect()
+    } else {
+        sort_by_element(nodes)
+    }
 }
 
 /// Sorts pairs by their serialized path elements.
@@ -60,8 +64,9 @@ pub(crate) fn sort_by_element<'t>(
         return nodes;
     }
     // Upstream also drops keys that are not path elements.
-    let mut parsed: Vec<(PathElement<'_>, &str, &Value)> =
-        nodes.filter_map(|(key, node)| Some((PathElement::parse(key).ok()??, key, node))).collect();
+    let mut parsed: Vec<(PathElement<'_>, &str, &Value)> = nodes
+        .filter_map(|(key, node)| Some((PathElement::parse(key).ok()??, key, node)))
+        .collect();
     parsed.sort_by(|(a, ..), (b, ..)| a.compare(b));
     parsed.into_iter().map(|(_, key, node)| (key, node)).collect()
 }
@@ -70,7 +75,9 @@ pub(crate) fn sort_by_element<'t>(
 fn sorted_by_name<'t>(nodes: impl Iterator<Item = (&'t str, &'t Value)>) -> Option<Vec<(&'t str, &'t Value)>> {
     let name = |key: &'t str| {
         let name = key.strip_prefix(r#"k:{"name":""#)?.strip_suffix(r#""}"#)?;
-        name.bytes().all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\').then_some(name)
+        name.bytes()
+            .all(|byte| byte >= b' ' && byte != b'"' && byte != b'\\')
+            .then_some(name)
     };
     let mut named: Vec<_> = nodes.map(|node| Some((name(node.0)?, node))).collect::<Option<_>>()?;
     named.sort_unstable_by_key(|(name, _)| *name);

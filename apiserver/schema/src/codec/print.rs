@@ -15,7 +15,10 @@ pub fn print_verbatim(value: &Value, out: &mut Vec<u8>) {
 
 /// Appends the text of an unmodified part of a stored object, and returns whether `value` is one.
 pub(crate) fn copy_stored(value: &Value, out: &mut Vec<u8>) -> bool {
-    value.stored_json().inspect(|text| out.extend_from_slice(text.as_bytes())).is_some()
+    value
+        .stored_json()
+        .inspect(|text| out.extend_from_slice(text.as_bytes()))
+        .is_some()
 }
 
 /// As [`print()`], except for the values that `special` prints, for which it returns true.
@@ -181,7 +184,11 @@ impl Indenter {
                     1
                 }
                 Position::InString => memchr::memchr2(b'"', b'\\', json).map_or(json.len(), |at| {
-                    self.position = if json[at] == b'"' { Position::BetweenTokens } else { Position::AfterBackslash };
+                    self.position = if json[at] == b'"' {
+                        Position::BetweenTokens
+                    } else {
+                        Position::AfterBackslash
+                    };
                     at + 1
                 }),
             };

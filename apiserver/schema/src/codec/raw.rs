@@ -56,7 +56,9 @@ mod tests {
     fn raw_json_keeps_its_keys_and_numbers() {
         let schema = catalog().kind("apps", "v1", "ControllerRevision").unwrap();
         for (sent, expected) in [(r#"{"z": 1.0, "a": 1}"#, r#"{"z":1.0,"a":1}"#), (r#"{"a":1,"a":2}"#, r#"{"a":2}"#)] {
-            let revision = codec::decode_json(format!(r#"{{"data":{sent}}}"#).as_bytes(), &schema).unwrap().value;
+            let revision = codec::decode_json(format!(r#"{{"data":{sent}}}"#).as_bytes(), &schema)
+                .unwrap()
+                .value;
             let mut message = Vec::new();
             let mut json = Vec::new();
             protobuf::encode(&revision, &schema, &mut message);

@@ -13,11 +13,18 @@ pub fn serialized(value: &Value, schema: &Schema) -> Value {
         (Value::Object(_), Some(source), _) => Value::Object(Map::stored(source.untyped())),
         (_, Some(source), _) => Value::Array(Array::stored(source.untyped())),
         (Value::Object(members), _, Node::Object(object)) if !object.custom => Value::Object(
-            object.fields().iter().filter_map(|field| Some((field.key.clone(), member(members, field)?))).collect(),
+            object
+                .fields()
+                .iter()
+                .filter_map(|field| Some((field.key.clone(), member(members, field)?)))
+                .collect(),
         ),
-        (Value::Object(members), _, Node::Map(map)) => {
-            Value::Object(members.iter().map(|(key, value)| (key.clone(), serialized(value, map.values()))).collect())
-        }
+        (Value::Object(members), _, Node::Map(map)) => Value::Object(
+            members
+                .iter()
+                .map(|(key, value)| (key.clone(), serialized(value, map.values())))
+                .collect(),
+        ),
         (Value::Array(items), _, Node::List(list)) => items.iter().map(|item| serialized(item, list.items())).collect(),
         (Value::Object(_), _, Node::Union(union)) => serialized(value, union.object()),
         _ => value.clone(),
@@ -27,7 +34,10 @@ pub fn serialized(value: &Value, schema: &Schema) -> Value {
 /// Returns a field of a struct, or `None` if Go omits it.
 fn member(members: &Map, field: &Field) -> Option<Value> {
     let schema = field.schema();
-    match members.get(&field.key).filter(|value| !is_unset(field, value) || is_kept_empty(field, value)) {
+    match members
+        .get(&field.key)
+        .filter(|value| !is_unset(field, value) || is_kept_empty(field, value))
+    {
         Some(value) => Some(serialized(value, schema)),
         None if is_omitted_when_unset(field) => None,
         None if field.pointer() || matches!(schema.node(), Node::Scalar(ScalarKind::Bytes)) => Some(Value::Null),

@@ -11,7 +11,9 @@ use crate::json_text::scan;
 use crate::{catalog, yaml};
 
 fn kind(group: &str, version: &str, kind: &str) -> Arc<Schema> {
-    catalog().kind(group, version, kind).unwrap_or_else(|| panic!("{group}/{version}/{kind}"))
+    catalog()
+        .kind(group, version, kind)
+        .unwrap_or_else(|| panic!("{group}/{version}/{kind}"))
 }
 
 fn decode(schema: &Schema, json: &str) -> Decoded {
@@ -423,7 +425,9 @@ fn for_each_object(value: &Value, run: &mut impl FnMut(&Value)) {
     match value {
         // A value with a kind but no metadata is an object reference.
         Value::Object(members)
-            if ["kind", "apiVersion", "metadata"].iter().all(|field| members.contains_key(*field)) =>
+            if ["kind", "apiVersion", "metadata"]
+                .iter()
+                .all(|field| members.contains_key(*field)) =>
         {
             if members["kind"].as_str().is_some_and(|kind| kind.ends_with("List")) || members["kind"] == "Table" {
                 members.values().for_each(|member| for_each_object(member, run));
@@ -456,7 +460,11 @@ fn round_trip(object: &Value, partial: &mut usize) -> Result<(), String> {
         *partial += 1;
         return Ok(());
     }
-    if reparsed == object { Ok(()) } else { Err(format!("{name}:\n  real {object}\n  ours {reparsed}")) }
+    if reparsed == object {
+        Ok(())
+    } else {
+        Err(format!("{name}:\n  real {object}\n  ours {reparsed}"))
+    }
 }
 
 /// Returns `value` without the members that `like` lacks, down to `depth` levels.
@@ -486,9 +494,10 @@ fn fill_placeholders(value: &Value, schema: &Schema) -> Value {
                 (key.clone(), field.unwrap_or_else(|| value.clone()))
             })
             .collect(),
-        (Value::Object(members), Node::Map(map)) => {
-            members.iter().map(|(key, value)| (key.clone(), fill_placeholders(value, map.values()))).collect()
-        }
+        (Value::Object(members), Node::Map(map)) => members
+            .iter()
+            .map(|(key, value)| (key.clone(), fill_placeholders(value, map.values())))
+            .collect(),
         (Value::Array(items), Node::List(list)) => {
             items.iter().map(|item| fill_placeholders(item, list.items())).collect()
         }
@@ -499,7 +508,9 @@ fn fill_placeholders(value: &Value, schema: &Schema) -> Value {
 /// Go's own samples of every kind (k8s.io/api's `testdata`), byte by byte; see `generate/README.md`.
 #[test]
 fn upstream_samples_round_trip() {
-    let Some(folder) = kuorum_test_support::tools::upstream_fixtures() else { return };
+    let Some(folder) = kuorum_test_support::tools::upstream_fixtures() else {
+        return;
+    };
     let mut same = 0;
     let mut failures = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -511,7 +522,9 @@ fn upstream_samples_round_trip() {
         let text = std::fs::read_to_string(&path).unwrap();
         let meta = type_meta(text.as_bytes()).unwrap();
         let (group, version) = meta.api_version.split_once('/').unwrap_or(("", &meta.api_version));
-        let Some(schema) = catalog().kind(group, version, &meta.kind) else { continue };
+        let Some(schema) = catalog().kind(group, version, &meta.kind) else {
+            continue;
+        };
         let decoded = decode_json(text.as_bytes(), &schema).unwrap_or_else(|error| panic!("{file}: {error}"));
         let mut out = Vec::new();
         pretty(encoded(&decoded.value, &schema).as_bytes(), &mut out);
@@ -590,7 +603,9 @@ fn empty_fields_are_visible_only_as_sent() {
 
 #[test]
 fn fields_that_are_not_a_set_are_kept() {
-    let schema = crate::catalog().definition("io.k8s.apimachinery.pkg.apis.meta.v1.ManagedFieldsEntry").unwrap();
+    let schema = crate::catalog()
+        .definition("io.k8s.apimachinery.pkg.apis.meta.v1.ManagedFieldsEntry")
+        .unwrap();
     let json = br#"{"fieldsV1":{"a":1}}"#;
     let mut out = Vec::new();
     encode(&decode_json(json, &schema).unwrap().value, &schema, &mut out);

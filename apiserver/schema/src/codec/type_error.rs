@@ -79,7 +79,11 @@ const EMBEDDED: &[(&str, u8, &str)] = &[
 fn embedded_structs(name: &str, owner: &Schema, field: &Field) -> Vec<&'static str> {
     if field.proto_path().is_empty() {
         let typed = owner.as_object().is_some_and(|object| !object.custom);
-        return if typed && matches!(field.name(), "apiVersion" | "kind") { vec!["TypeMeta"] } else { Vec::new() };
+        return if typed && matches!(field.name(), "apiVersion" | "kind") {
+            vec!["TypeMeta"]
+        } else {
+            Vec::new()
+        };
     }
     let mut embedded = Vec::new();
     let mut outer = name;

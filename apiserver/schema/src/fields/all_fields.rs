@@ -41,9 +41,10 @@ pub(super) fn all_fields(
     }
     let node = match String::from_utf8(printer.out) {
         // The text has the marker of a member.
-        Ok(json) if json.len() > LEAF.len() => {
-            SetNode { is_member: false, children: Map::stored(Source::printed(json)) }
-        }
+        Ok(json) if json.len() > LEAF.len() => SetNode {
+            is_member: false,
+            children: Map::stored(Source::printed(json)),
+        },
         _ => SetNode { is_member: is_member(position), children: Map::new() },
     };
     (node, printer.every_item_has_a_key)
@@ -68,7 +69,8 @@ impl Printer {
             return self.out.extend_from_slice(LEAF);
         }
         let start = self.out.len();
-        self.out.extend_from_slice(if is_member(position) { br#"{".":{},"# } else { b"{" });
+        self.out
+            .extend_from_slice(if is_member(position) { br#"{".":{},"# } else { b"{" });
         let children_start = self.out.len();
         match (typed.relation(), value) {
             (Relation::Struct(object), Value::Object(members)) => self.print_fields(object, position, members),
@@ -89,8 +91,9 @@ impl Printer {
     fn print_fields(&mut self, object: &Object, position: FieldPosition, members: &Map) {
         let mut fields = SmallVec::<[(&Key, TypeUse<'_>, &Value); 16]>::new();
         let is_decoded = self.form == Form::Decoded;
-        for (name, value) in
-            members.iter().filter(|(name, value)| !(is_decoded && is_omitted_empty_list(object, name, value)))
+        for (name, value) in members
+            .iter()
+            .filter(|(name, value)| !(is_decoded && is_omitted_empty_list(object, name, value)))
         {
             fields.push((name, member_type(object, name), value));
         }
@@ -124,7 +127,10 @@ impl Printer {
     }
 
     fn print_items(&mut self, relation: Relation<'_>, items: &[Value]) {
-        let mut keyed: Vec<_> = items.iter().filter_map(|item| Some((item_key(relation, item).ok()?, item))).collect();
+        let mut keyed: Vec<_> = items
+            .iter()
+            .filter_map(|item| Some((item_key(relation, item).ok()?, item)))
+            .collect();
         self.every_item_has_a_key &= keyed.len() == items.len();
         keyed.sort_by(|(a, _), (b, _)| a.cmp(b));
         // Items with the same key are owned as a unit, through the path element alone.

@@ -152,7 +152,10 @@ impl Apply<'_> {
     fn base(&self, live: Option<&Value>) -> Live {
         let mut decoded = live.cloned().unwrap_or_else(|| self.tracker.empty_object());
         take_managed_fields(&mut decoded);
-        Live { serialized: codec::serialized(&decoded, self.tracker.schema), decoded }
+        Live {
+            serialized: codec::serialized(&decoded, self.tracker.schema),
+            decoded,
+        }
     }
 
     fn try_apply(
@@ -186,7 +189,9 @@ impl Apply<'_> {
         let mut others = VersionedComparisons::new(tracker, Form::Serialized, &live.serialized, &merged, &comparison);
         let mut conflicts = ConflictSets::new();
         managed.entries.retain_mut(|entry| {
-            let Some(comparison) = others.in_version(&entry.api_version) else { return false };
+            let Some(comparison) = others.in_version(&entry.api_version) else {
+                return false;
+            };
             let conflict = entry.set.intersection(&comparison.changed);
             if !conflict.is_empty() {
                 if force {
@@ -201,7 +206,11 @@ impl Apply<'_> {
         if !conflicts.is_empty() {
             return Ok(ApplyOutcome::Conflicts(conflicts));
         }
-        let mut object = if unchanged { live.decoded.clone() } else { self.decode(merged, &live.decoded, config)? };
+        let mut object = if unchanged {
+            live.decoded.clone()
+        } else {
+            self.decode(merged, &live.decoded, config)?
+        };
         if !unchanged {
             applier.time = Some(tracker.now.to_owned());
         }
@@ -297,7 +306,9 @@ impl Apply<'_> {
         let request_version = self.tracker.api_version;
         let mut applied = to_unfiltered_field_set(self.tracker.schema, config);
         self.tracker.reset.filter(&mut applied);
-        let Some((in_last_version, schema)) = self.convert_to(&merged, &last.api_version) else { return Ok(merged) };
+        let Some((in_last_version, schema)) = self.convert_to(&merged, &last.api_version) else {
+            return Ok(merged);
+        };
         if last.api_version != request_version && is_custom(&schema) {
             validate(&schema, &in_last_version).map_err(|reason| {
                 let context = "failed to prune fields: failed to convert merged object to last applied version";
@@ -307,8 +318,11 @@ impl Apply<'_> {
         let last_set = with_named_fields(&schema, &last.set);
         let mut pruned = remove(&schema, in_last_version.clone(), &last_set);
         let mut managed: BTreeMap<&str, FieldSet> = BTreeMap::new();
-        for (version, set) in
-            others.entries.iter().map(|entry| (&*entry.api_version, &entry.set)).chain([(request_version, &applied)])
+        for (version, set) in others
+            .entries
+            .iter()
+            .map(|entry| (&*entry.api_version, &entry.set))
+            .chain([(request_version, &applied)])
         {
             managed.entry(version).or_default().union_with(set);
         }
@@ -327,7 +341,9 @@ impl Apply<'_> {
             pruned = remove(&schema, all, &removed);
         }
         // Prune only fields that the applier owned. Unowned fields stay.
-        let Some((remaining, _)) = self.convert_to(&pruned, &last.api_version) else { return Ok(merged) };
+        let Some((remaining, _)) = self.convert_to(&pruned, &last.api_version) else {
+            return Ok(merged);
+        };
         let mut removed = with_named_fields(&schema, &to_unfiltered_field_set(&schema, &in_last_version));
         removed.subtract(&with_named_fields(&schema, &to_unfiltered_field_set(&schema, &remaining)));
         let removed = removed.intersection(&last_set);
@@ -346,7 +362,9 @@ impl Apply<'_> {
         is_custom(schema)
             && self.tracker.subresource == "status"
             && config["status"].is_null()
-            && schema.field("status").is_some_and(|status| !status.keeps_null && status.default().is_none())
+            && schema
+                .field("status")
+                .is_some_and(|status| !status.keeps_null && status.default().is_none())
     }
 
     /// Ignores conflicts on fields that kubectl set with client-side apply. Upstream: `lastAppliedManager`.
@@ -393,14 +411,19 @@ impl Apply<'_> {
 /// Updates the last-applied annotation, if present, so that users can return to client-side apply. Upstream:
 /// `lastAppliedUpdater`.
 fn update_last_applied(object: &mut Value, config: &Value) {
-    let annotations = object.get_mut("metadata").and_then(|m| m.get_mut("annotations")).and_then(Value::as_object_mut);
+    let annotations = object
+        .get_mut("metadata")
+        .and_then(|m| m.get_mut("annotations"))
+        .and_then(Value::as_object_mut);
     let Some(annotations) = annotations else { return };
     if annotations.get(LAST_APPLIED).and_then(Value::as_str).is_none_or(str::is_empty) {
         return;
     }
     let mut config = config.clone();
-    if let Some(config_annotations) =
-        config.get_mut("metadata").and_then(|m| m.get_mut("annotations")).and_then(Value::as_object_mut)
+    if let Some(config_annotations) = config
+        .get_mut("metadata")
+        .and_then(|m| m.get_mut("annotations"))
+        .and_then(Value::as_object_mut)
     {
         config_annotations.remove(LAST_APPLIED);
     }

@@ -47,7 +47,12 @@ pub(super) fn compare_serialized(schema: &Schema, old: &Value, new: &Value) -> C
 pub(super) fn compare_checking_keys(schema: &Schema, form: Form, old: &Value, new: &Value) -> (Comparison, bool) {
     let is_built_in = !is_custom(schema);
     let order = if is_built_in { ItemOrder::ByElement } else { ItemOrder::ByText };
-    let walker = CompareWalker { is_built_in, order, form, every_item_has_a_key: Cell::new(true) };
+    let walker = CompareWalker {
+        is_built_in,
+        order,
+        form,
+        every_item_has_a_key: Cell::new(true),
+    };
     let diff = walker.compare_values(TypeUse::new(schema), FieldPosition::Root, old, new);
     let changed = FieldSet::from_tree(diff.changed.children);
     let comparison = Comparison { changed, removed: FieldSet::from_tree(diff.removed.children) };
@@ -69,7 +74,10 @@ struct Diff {
 
 impl Diff {
     fn leaf(changed: bool) -> Diff {
-        Diff { changed: if changed { SetNode::leaf() } else { SetNode::default() }, removed: SetNode::default() }
+        Diff {
+            changed: if changed { SetNode::leaf() } else { SetNode::default() },
+            removed: SetNode::default(),
+        }
     }
 
     fn is_empty(&self) -> bool {
@@ -240,8 +248,14 @@ impl CompareWalker {
     ) -> Diff {
         match (old, new) {
             (Some(old), Some(new)) => self.compare_values(typed, position, old, new),
-            (None, Some(new)) => Diff { changed: self.all_fields(typed, position, new), removed: SetNode::default() },
-            (Some(old), None) => Diff { changed: SetNode::default(), removed: self.all_fields(typed, position, old) },
+            (None, Some(new)) => Diff {
+                changed: self.all_fields(typed, position, new),
+                removed: SetNode::default(),
+            },
+            (Some(old), None) => Diff {
+                changed: SetNode::default(),
+                removed: self.all_fields(typed, position, old),
+            },
             (None, None) => Diff::default(),
         }
     }
@@ -307,7 +321,8 @@ impl CompareWalker {
     /// Returns all fields of a value that exists in only one version.
     fn all_fields(&self, typed: TypeUse<'_>, position: FieldPosition, value: &Value) -> SetNode {
         let (node, every_item_has_a_key) = all_fields(typed, position, value, self.order, self.form);
-        self.every_item_has_a_key.set(self.every_item_has_a_key.get() && every_item_has_a_key);
+        self.every_item_has_a_key
+            .set(self.every_item_has_a_key.get() && every_item_has_a_key);
         node
     }
 }

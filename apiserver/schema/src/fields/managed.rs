@@ -48,7 +48,11 @@ impl ManagedFieldsEntry {
     }
 
     pub(super) fn owner(&self) -> (Operation, &str, &str, &str) {
-        let version = if self.operation == Operation::Apply { "" } else { self.api_version.as_str() };
+        let version = if self.operation == Operation::Apply {
+            ""
+        } else {
+            self.api_version.as_str()
+        };
         (self.operation, &self.manager, &self.subresource, version)
     }
 
@@ -86,7 +90,12 @@ impl ManagedFieldsEntry {
     fn order(&self, other: &ManagedFieldsEntry) -> Ordering {
         self.operation
             .cmp(&other.operation)
-            .then_with(|| self.time.as_deref().unwrap_or_default().cmp(other.time.as_deref().unwrap_or_default()))
+            .then_with(|| {
+                self.time
+                    .as_deref()
+                    .unwrap_or_default()
+                    .cmp(other.time.as_deref().unwrap_or_default())
+            })
             .then_with(|| self.manager.cmp(&other.manager))
             .then_with(|| self.api_version.cmp(&other.api_version))
             .then_with(|| self.subresource.cmp(&other.subresource))
@@ -170,7 +179,9 @@ impl ManagedFields {
     }
 
     fn decode_as(entries: Value, trusted: bool) -> Result<ManagedFields, String> {
-        let Value::Array(entries) = entries else { return Ok(ManagedFields::default()) };
+        let Value::Array(entries) = entries else {
+            return Ok(ManagedFields::default());
+        };
         let mut entries = entries
             .into_iter()
             .map(|entry| ManagedFieldsEntry::decode(entry, trusted))
@@ -210,7 +221,11 @@ impl ManagedFields {
         let mut oldest: Vec<ManagedFieldsEntry> = Vec::new();
         let mut kept = Vec::new();
         for entry in std::mem::take(&mut self.entries) {
-            if entry.operation == Operation::Update { oldest.push(entry) } else { kept.push(entry) }
+            if entry.operation == Operation::Update {
+                oldest.push(entry)
+            } else {
+                kept.push(entry)
+            }
         }
         oldest.sort_by_cached_key(|entry| (entry.time.clone().unwrap_or_default(), entry.sort_key()));
         // The oldest entry of each version stays unchanged until a second one is merged into it.
@@ -256,9 +271,13 @@ fn is_unset(value: &Value) -> bool {
 
 /// Returns whether two `managedFields` values are equal apart from their timestamps.
 pub fn equal_ignoring_timestamps(a: &Value, b: &Value) -> bool {
-    let (Some(a), Some(b)) = (a.as_array(), b.as_array()) else { return false };
+    let (Some(a), Some(b)) = (a.as_array(), b.as_array()) else {
+        return false;
+    };
     let same = |a: &Value, b: &Value| {
-        let (Some(a), Some(b)) = (a.as_object(), b.as_object()) else { return false };
+        let (Some(a), Some(b)) = (a.as_object(), b.as_object()) else {
+            return false;
+        };
         let without_time = |fields: &Map| fields.len() - usize::from(fields.contains_key("time"));
         without_time(a) == without_time(b) && a.iter().all(|(key, value)| key == "time" || b.get(key) == Some(value))
     };

@@ -63,7 +63,10 @@ fn keyed_items<'v>(relation: Relation<'_>, list: &'v Value) -> Vec<(String, &'v 
 fn positions_by_key<'k>(items: &'k [(String, &Value)]) -> HashMap<&'k str, Option<usize>> {
     let mut positions = HashMap::with_capacity(items.len());
     for (at, (key, _)) in items.iter().enumerate() {
-        positions.entry(key.as_str()).and_modify(|first| *first = None).or_insert(Some(at));
+        positions
+            .entry(key.as_str())
+            .and_modify(|first| *first = None)
+            .or_insert(Some(at));
     }
     positions
 }
@@ -71,15 +74,26 @@ fn positions_by_key<'k>(items: &'k [(String, &Value)]) -> HashMap<&'k str, Optio
 /// Merges two associative lists. Items keep their live order, except that shared items follow the configuration's
 /// order.
 fn merge_lists(relation: Relation<'_>, live: &Value, config: &Value) -> Value {
-    let typed = if let Relation::Keyed(list) = relation { TypeUse::new(list.items()) } else { deduced() };
+    let typed = if let Relation::Keyed(list) = relation {
+        TypeUse::new(list.items())
+    } else {
+        deduced()
+    };
     let left = keyed_items(relation, live);
     let right = keyed_items(relation, config);
     let in_left = positions_by_key(&left);
     let in_right = positions_by_key(&right);
     if in_left.len() == left.len() && left.iter().map(|(key, _)| key).eq(right.iter().map(|(key, _)| key)) {
-        return left.iter().zip(&right).map(|((_, live), (_, config))| merge_values(typed, live, config)).collect();
+        return left
+            .iter()
+            .zip(&right)
+            .map(|((_, live), (_, config))| merge_values(typed, live, config))
+            .collect();
     }
-    let mut shared = right.iter().map(|(key, _)| key).filter(|key| in_left.contains_key(key.as_str()));
+    let mut shared = right
+        .iter()
+        .map(|(key, _)| key)
+        .filter(|key| in_left.contains_key(key.as_str()));
     let mut next_shared = shared.next();
     let mut done: HashSet<&str> = HashSet::new();
     let mut out = Vec::with_capacity(left.len().max(right.len()));
@@ -150,7 +164,13 @@ fn remove_fields(typed: TypeUse<'_>, value: Value, set: &Tree) -> Value {
             Value::Object(kept)
         }
         (Relation::Set | Relation::Keyed(_), Value::Array(items)) => {
-            let typed = || if let Relation::Keyed(list) = relation { TypeUse::new(list.items()) } else { deduced() };
+            let typed = || {
+                if let Relation::Keyed(list) = relation {
+                    TypeUse::new(list.items())
+                } else {
+                    deduced()
+                }
+            };
             let kept = items.into_iter().filter_map(|item| {
                 let node = item_key(relation, &item).ok().and_then(|key| set.get(&key));
                 remove_from_child(typed, item, node)

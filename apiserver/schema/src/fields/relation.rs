@@ -127,7 +127,11 @@ pub(super) fn zero_value(field: &Field) -> &'static Value {
 /// Returns the fields that Go serializes even when they are unset.
 pub(super) fn always_printed(object: &Object) -> impl Iterator<Item = &Field> {
     let positions = object.always_printed.get_or_init(|| {
-        (0..).zip(object.fields()).filter(|(_, field)| !codec::is_omitted_when_unset(field)).map(|(at, _)| at).collect()
+        (0..)
+            .zip(object.fields())
+            .filter(|(_, field)| !codec::is_omitted_when_unset(field))
+            .map(|(at, _)| at)
+            .collect()
     });
     positions.iter().map(|at| &object.fields()[usize::from(*at)])
 }
@@ -170,8 +174,10 @@ pub(super) fn item_key(relation: Relation<'_>, item: &Value) -> Result<String, I
 
 fn keyed_item(list: &List, members: &Map) -> Result<String, ItemKeyError> {
     let names = list.map_keys();
-    let mut fields: smallvec::SmallVec<[(&str, &Value); 4]> =
-        names.iter().filter_map(|name| Some((&**name, key_value(list, members, name)?))).collect();
+    let mut fields: smallvec::SmallVec<[(&str, &Value); 4]> = names
+        .iter()
+        .filter_map(|name| Some((&**name, key_value(list, members, name)?)))
+        .collect();
     if fields.is_empty() && !names.is_empty() {
         let names: Vec<String> = names.iter().map(|name| format!("{name:?}")).collect();
         return Err(format!(
@@ -233,6 +239,10 @@ impl FieldPosition {
 
     /// Returns the position of the field `name`.
     pub fn child(self, name: &str) -> FieldPosition {
-        if self == FieldPosition::Root && name == "metadata" { FieldPosition::Metadata } else { FieldPosition::Other }
+        if self == FieldPosition::Root && name == "metadata" {
+            FieldPosition::Metadata
+        } else {
+            FieldPosition::Other
+        }
     }
 }

@@ -62,7 +62,9 @@ impl ScaleHandler<'_> {
         let mut added: HashMap<_, &ManagedFieldsEntry> =
             scale.entries.iter().map(|entry| (owner_key(entry.owner()), entry)).collect();
         parent.entries.retain_mut(|entry| {
-            let Some(owns) = self.owns_replicas(&entry.set, &entry.api_version) else { return false };
+            let Some(owns) = self.owns_replicas(&entry.set, &entry.api_version) else {
+                return false;
+            };
             if !owns {
                 return true;
             }
@@ -78,12 +80,15 @@ impl ScaleHandler<'_> {
         let path = (self.replicas)(self.api_version).unwrap_or_default();
         let path: Vec<&str> = path.iter().map(String::as_str).collect();
         let moved =
-            added.into_values().filter(|entry| entry.set.has_field(&REPLICAS)).map(|entry| ManagedFieldsEntry {
-                api_version: self.api_version.to_owned(),
-                time: None,
-                set: FieldSet::from_paths(&[&path]),
-                ..entry.clone()
-            });
+            added
+                .into_values()
+                .filter(|entry| entry.set.has_field(&REPLICAS))
+                .map(|entry| ManagedFieldsEntry {
+                    api_version: self.api_version.to_owned(),
+                    time: None,
+                    set: FieldSet::from_paths(&[&path]),
+                    ..entry.clone()
+                });
         // Of a manager's two entries, the later one survives. That must be the one with its other fields.
         parent.entries.splice(..0, moved);
         parent.encode()

@@ -174,7 +174,10 @@ impl FieldSet {
 
 /// Formats a path of serialized elements for error messages.
 pub(super) fn format_path(path: &[&str]) -> String {
-    path.iter().filter_map(|key| PathElement::parse(key).ok().flatten()).map(|element| element.to_string()).collect()
+    path.iter()
+        .filter_map(|key| PathElement::parse(key).ok().flatten())
+        .map(|element| element.to_string())
+        .collect()
 }
 
 /// Whether the node is itself a member.
@@ -240,7 +243,9 @@ fn subtract(from: &mut Tree, other: &Tree) -> bool {
     };
     let mut changed = false;
     for (key, theirs) in shared {
-        let (Some(Value::Object(ours)), Value::Object(theirs_below)) = (from.get_mut(key), theirs) else { continue };
+        let (Some(Value::Object(ours)), Value::Object(theirs_below)) = (from.get_mut(key), theirs) else {
+            continue;
+        };
         let was_member = ours.is_empty() || ours.contains_key(SELF);
         let member = was_member && !is_member(theirs);
         let mut node_changed = was_member != member;
@@ -263,7 +268,9 @@ fn subtract_deep(from: &mut Tree, other: &Tree) {
             from.remove(key);
             continue;
         }
-        let (Some(Value::Object(ours)), Value::Object(theirs_below)) = (from.get_mut(key), theirs) else { continue };
+        let (Some(Value::Object(ours)), Value::Object(theirs_below)) = (from.get_mut(key), theirs) else {
+            continue;
+        };
         let member = ours.is_empty() || ours.contains_key(SELF);
         subtract_deep(ours, theirs_below);
         set_member(ours, member);
@@ -278,8 +285,11 @@ fn intersection(a: &Tree, b: &Tree) -> Tree {
     for (key, ours) in child_nodes(a) {
         if let (Value::Object(ours_below), Some(theirs @ Value::Object(theirs_below))) = (ours, b.get(key)) {
             let node_is_member = is_member(ours) && is_member(theirs);
-            SetNode { is_member: node_is_member, children: intersection(ours_below, theirs_below) }
-                .insert_into(&mut both, || key.clone());
+            SetNode {
+                is_member: node_is_member,
+                children: intersection(ours_below, theirs_below),
+            }
+            .insert_into(&mut both, || key.clone());
         }
     }
     both

@@ -17,7 +17,15 @@ const NOW: &str = "2026-01-02T03:04:05Z";
 const LATER: &str = "2026-01-02T03:04:06Z";
 
 fn tracker<'a>(schema: &'a Schema, api_version: &'a str, kind: &'a str, now: &'a str) -> FieldTracker<'a> {
-    FieldTracker { schema, api_version, kind, subresource: "", reset: ResetFields::NONE, versions: &SingleVersion, now }
+    FieldTracker {
+        schema,
+        api_version,
+        kind,
+        subresource: "",
+        reset: ResetFields::NONE,
+        versions: &SingleVersion,
+        now,
+    }
 }
 
 fn deployment() -> Arc<Schema> {

@@ -34,7 +34,11 @@ fn collect_fields(typed: TypeUse<'_>, position: FieldPosition, value: &Value) ->
             }
         }
         (relation @ (Relation::Map(_) | Relation::Deduced), Value::Object(members)) => {
-            let values = if let Relation::Map(values) = relation { TypeUse::new(values) } else { deduced() };
+            let values = if let Relation::Map(values) = relation {
+                TypeUse::new(values)
+            } else {
+                deduced()
+            };
             for (name, value) in members {
                 let mut child = collect_fields(values, FieldPosition::Other, value);
                 child.is_member = true;

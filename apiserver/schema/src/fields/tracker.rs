@@ -135,7 +135,11 @@ impl FieldTracker<'_> {
     /// Returns an entry without fields for a manager of this request.
     pub(super) fn entry(&self, manager: &str, operation: Operation) -> ManagedFieldsEntry {
         ManagedFieldsEntry {
-            manager: if manager.is_empty() { UNKNOWN_MANAGER.to_owned() } else { manager.to_owned() },
+            manager: if manager.is_empty() {
+                UNKNOWN_MANAGER.to_owned()
+            } else {
+                manager.to_owned()
+            },
             operation,
             api_version: self.api_version.to_owned(),
             subresource: self.subresource.to_owned(),
@@ -171,7 +175,9 @@ impl FieldTracker<'_> {
         // Existing managers lose the fields that were changed or removed.
         let mut others = VersionedComparisons::new(self, Form::Decoded, live, new, &comparison);
         managed.entries.retain_mut(|entry| {
-            let Some(comparison) = others.in_version(&entry.api_version) else { return false };
+            let Some(comparison) = others.in_version(&entry.api_version) else {
+                return false;
+            };
             entry.set.subtract(&comparison.changed);
             entry.set.subtract(&comparison.removed);
             !entry.set.is_empty()
@@ -280,7 +286,11 @@ impl<'t> VersionedComparisons<'t> {
         // For a custom resource, upstream declares the reset fields of other versions only on `/status`.
         let resets_nothing =
             is_custom(&schema) && (self.tracker.subresource.is_empty() || !versions.resets_fields_on_status());
-        Some(if resets_nothing { comparison } else { self.tracker.without_reset_fields(comparison) })
+        Some(if resets_nothing {
+            comparison
+        } else {
+            self.tracker.without_reset_fields(comparison)
+        })
     }
 }
 
@@ -291,7 +301,10 @@ pub(super) fn is_custom(schema: &Schema) -> bool {
 /// Returns `metadata.managedFields`, or null if absent.
 pub fn managed_fields_of(object: &Value) -> &Value {
     static NULL: Value = Value::Null;
-    object.get("metadata").and_then(|metadata| metadata.get("managedFields")).unwrap_or(&NULL)
+    object
+        .get("metadata")
+        .and_then(|metadata| metadata.get("managedFields"))
+        .unwrap_or(&NULL)
 }
 
 /// Removes and returns `metadata.managedFields`.

@@ -87,7 +87,11 @@ impl<'v> TypeValidator<'v> {
             return;
         }
         let path: String = self.path.iter().map(Segment::format).collect();
-        let text = if path.is_empty() { message.to_string() } else { format!("{path}: {message}") };
+        let text = if path.is_empty() {
+            message.to_string()
+        } else {
+            format!("{path}: {message}")
+        };
         self.bytes += text.len();
         self.errors.push(text);
     }
@@ -105,7 +109,9 @@ impl<'v> TypeValidator<'v> {
         }
         match typed.schema.node() {
             Node::Object(object) => {
-                let Value::Object(members) = value else { return self.type_error("map", value) };
+                let Value::Object(members) = value else {
+                    return self.type_error("map", value);
+                };
                 // In the published schema, a struct without fields looks like an untyped map.
                 let preserve =
                     (preserve && object.custom) || object.preserve_unknown_fields() || object.fields().is_empty();
@@ -127,7 +133,9 @@ impl<'v> TypeValidator<'v> {
                 }
             }
             Node::Map(map) => {
-                let Value::Object(members) = value else { return self.type_error("map", value) };
+                let Value::Object(members) = value else {
+                    return self.type_error("map", value);
+                };
                 for (name, value) in members {
                     self.with_segment(Segment::Field(name), |validator| {
                         validator.validate_value(TypeUse::new(map.values()), value, preserve)
@@ -135,7 +143,9 @@ impl<'v> TypeValidator<'v> {
                 }
             }
             Node::List(list) => {
-                let Value::Array(items) = value else { return self.type_error("list", value) };
+                let Value::Array(items) = value else {
+                    return self.type_error("list", value);
+                };
                 self.validate_items(typed, TypeUse::new(list.items()), items, preserve);
             }
             Node::Scalar(_) if *typed.schema.go_type == *crate::custom::FORMATTED_STRING => {
@@ -165,7 +175,11 @@ impl<'v> TypeValidator<'v> {
                 self.has_duplicates = true;
                 self.error(format!("duplicate entries for key {}", format_path(&[&key])));
             }
-            let item_type = if matches!(relation, Relation::Keyed(_)) { item_type } else { deduced() };
+            let item_type = if matches!(relation, Relation::Keyed(_)) {
+                item_type
+            } else {
+                deduced()
+            };
             self.with_segment(Segment::Item(key), |validator| validator.validate_value(item_type, item, preserve));
         }
     }
@@ -204,7 +218,9 @@ fn go_syntax(value: &Value) -> String {
         Value::String(text) => gofmt::quote(text),
         Value::Array(items) => format!("[]interface {{}}{{{}}}", list(items.iter().map(go_syntax).collect())),
         Value::Object(members) => {
-            let members = members.iter().map(|(name, value)| format!("{}:{}", gofmt::quote(name), go_syntax(value)));
+            let members = members
+                .iter()
+                .map(|(name, value)| format!("{}:{}", gofmt::quote(name), go_syntax(value)));
             format!("map[string]interface {{}}{{{}}}", list(members.collect()))
         }
         other => gofmt::format_value(other),

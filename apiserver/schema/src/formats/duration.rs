@@ -21,7 +21,9 @@ const UNITS: [(&[&str], &str, i64); 8] = [
 /// Parses a duration such as `-1h30m`. Upstream: `time.ParseDuration`.
 pub fn parse_go_duration(text: &str) -> Option<i64> {
     let unsigned = text.strip_prefix(['-', '+']).unwrap_or(text);
-    let length = crate::time::parse_duration(unsigned).ok().filter(|_| !unsigned.starts_with('+'))?;
+    let length = crate::time::parse_duration(unsigned)
+        .ok()
+        .filter(|_| !unsigned.starts_with('+'))?;
     let nanos = i64::try_from(length.as_nanos()).ok()?;
     Some(if text.starts_with('-') { -nanos } else { nanos })
 }
@@ -36,7 +38,9 @@ pub fn parse_duration(text: &str) -> Option<i64> {
         for term in TERM.captures_iter(text) {
             let count = term[1].parse::<i64>().ok()?;
             let unit = term[2].to_ascii_lowercase();
-            let known = UNITS.iter().find(|(short, long, _)| short.contains(&unit.as_str()) || unit.starts_with(long));
+            let known = UNITS
+                .iter()
+                .find(|(short, long, _)| short.contains(&unit.as_str()) || unit.starts_with(long));
             if let Some((.., nanos)) = known {
                 sum = Some(sum.unwrap_or(0).wrapping_add(count.wrapping_mul(*nanos)));
             }

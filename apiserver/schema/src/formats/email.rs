@@ -5,7 +5,10 @@
 use std::net::IpAddr;
 
 pub(super) fn is_email(text: &str) -> bool {
-    mailbox(text).or_else(|| group_of_one(text)).and_then(comments).is_some_and(str::is_empty)
+    mailbox(text)
+        .or_else(|| group_of_one(text))
+        .and_then(comments)
+        .is_some_and(str::is_empty)
 }
 
 /// `team: a@b;`
@@ -20,7 +23,9 @@ fn mailbox(text: &str) -> Option<&str> {
 
 fn addr_spec(text: &str) -> Option<&str> {
     let local = spaces(text);
-    let rest = quoted_string(local).filter(|_| !local.starts_with("\"\"")).or_else(|| dot_atom(local))?;
+    let rest = quoted_string(local)
+        .filter(|_| !local.starts_with("\"\""))
+        .or_else(|| dot_atom(local))?;
     let domain = spaces(rest.strip_prefix('@')?);
     match domain.strip_prefix('[').and_then(|literal| literal.split_once(']')) {
         Some((address, rest)) => address.parse::<IpAddr>().is_ok().then_some(rest),

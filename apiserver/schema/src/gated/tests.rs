@@ -117,7 +117,9 @@ fn the_number_of_errors_is_limited() {
 #[test]
 fn the_conditions_of_every_kind_fit_in_a_set() {
     for name in catalog().kind_names() {
-        let [group, version, kind] = name.split('/').collect::<Vec<_>>()[..] else { panic!("{name}") };
+        let [group, version, kind] = name.split('/').collect::<Vec<_>>()[..] else {
+            panic!("{name}")
+        };
         let schema = catalog().kind(group, version, kind).unwrap();
         let count = Plan::of(&schema).map_or(0, |plan| plan.conditions.len());
         assert!(count <= Conditions::BITS as usize, "{name} has {count}");

@@ -55,7 +55,8 @@ impl Document {
 
     /// Like [`member`], but skips large lists and maps without scanning them.
     pub fn member(&self, name: &str) -> Option<&str> {
-        self.text.get(find_member(&self.text, name, |start, rest| self.container_len(start, rest))?)
+        self.text
+            .get(find_member(&self.text, name, |start, rest| self.container_len(start, rest))?)
     }
 
     /// Returns the JSON of each `fieldsV1`.

@@ -173,7 +173,9 @@ impl<'t> Reader<'t> {
         let unit = |at: usize| -> Option<u32> {
             let escape = self.text.as_bytes().get(at..at + 6)?;
             let digits = escape.strip_prefix(b"\\u")?;
-            digits.iter().try_fold(0, |value, &digit| Some(value << 4 | char::from(digit).to_digit(16)?))
+            digits
+                .iter()
+                .try_fold(0, |value, &digit| Some(value << 4 | char::from(digit).to_digit(16)?))
         };
         let first = unit(at).ok_or(NotJson)?;
         if let Some(character) = char::from_u32(first) {

@@ -117,7 +117,10 @@ pub(super) fn plain_string_len(bytes: &[u8]) -> usize {
 pub(crate) fn plain_prefix_len(bytes: &[u8], special: impl Fn(u8) -> bool) -> usize {
     const BLOCK: usize = 16;
     let blocks = bytes.as_chunks::<BLOCK>().0.iter();
-    BLOCK * blocks.take_while(|block| block.map(|byte| u8::from(special(byte))) == [0; BLOCK]).count()
+    BLOCK
+        * blocks
+            .take_while(|block| block.map(|byte| u8::from(special(byte))) == [0; BLOCK])
+            .count()
 }
 
 /// Returns a word in which each byte is 1 if it equals `byte`, and otherwise 0.
@@ -170,8 +173,9 @@ mod tests {
     #[test]
     fn only_large_and_shallow_containers_are_listed() {
         let json = br#"{"a":[[1,2,3],[]],"b":"[[[[[[[","c":{"d":{"e":[1,2,3]}}}"#;
-        let listed =
-            large_containers(json, 7, 2).into_iter().map(|range| &json[range.start as usize..range.end as usize]);
+        let listed = large_containers(json, 7, 2)
+            .into_iter()
+            .map(|range| &json[range.start as usize..range.end as usize]);
         let expected: [&[u8]; 5] = [json, b"[[1,2,3],[]]", b"[1,2,3]", br#"{"d":{"e":[1,2,3]}}"#, br#"{"e":[1,2,3]}"#];
         assert!(listed.eq(expected));
         assert_eq!(depth(json), 4);

@@ -83,7 +83,11 @@ impl Catalog {
             Node::Object(object) => {
                 let (name, rest) = path.split_first()?;
                 let field = object.fields.iter_mut().find(|field| field.name() == *name)?;
-                if rest.is_empty() { Some(field) } else { self.unshare_field(&mut field.schema, rest) }
+                if rest.is_empty() {
+                    Some(field)
+                } else {
+                    self.unshare_field(&mut field.schema, rest)
+                }
             }
             _ => None,
         }
@@ -138,7 +142,11 @@ impl Catalog {
 
     /// Returns a type's name as it appears in Go error messages, without building the type.
     fn go_type(&self, number: u16) -> &'static str {
-        self.sources[usize::from(number)].lines().next().and_then(|head| head.split('\t').nth(2)).unwrap_or_default()
+        self.sources[usize::from(number)]
+            .lines()
+            .next()
+            .and_then(|head| head.split('\t').nth(2))
+            .unwrap_or_default()
     }
 }
 
@@ -148,7 +156,9 @@ fn parse_type(catalog: &Catalog, source: &'static str, extras: &Extras) -> Schem
     let cell = |index: usize| head.get(index).copied().unwrap_or_default();
     if cell(0) == "N" {
         let (node, _) = parse_node(catalog, cell(3), extras);
-        let enum_values = listed(cell(4), '|').map(|(value, releases)| (Text::Borrowed(value), releases)).collect();
+        let enum_values = listed(cell(4), '|')
+            .map(|(value, releases)| (Text::Borrowed(value), releases))
+            .collect();
         return Schema { node, go_type: Text::Borrowed(cell(2)), enum_values };
     }
     let mut object = Object::new(Text::Borrowed(cell(1)), parse_fields(catalog, lines).into());
@@ -156,7 +166,11 @@ fn parse_type(catalog: &Catalog, source: &'static str, extras: &Extras) -> Schem
         object.map_type = MapType::Atomic;
     }
     object.kinds = listed(cell(4), ';').filter_map(parse_kind).collect();
-    Schema { node: Node::Object(object), go_type: Text::Borrowed(cell(2)), enum_values: Box::default() }
+    Schema {
+        node: Node::Object(object),
+        go_type: Text::Borrowed(cell(2)),
+        enum_values: Box::default(),
+    }
 }
 
 /// Splits a cell of kinds or enum values, each of which may name its releases after an `@`.
@@ -169,7 +183,12 @@ fn listed(cell: &'static str, separator: char) -> impl Iterator<Item = (&'static
 
 fn parse_kind((text, releases): (&'static str, Releases)) -> Option<GroupVersionKind> {
     let mut parts = text.split('/').map(Text::Borrowed);
-    Some(GroupVersionKind { group: parts.next()?, version: parts.next()?, kind: parts.next()?, releases })
+    Some(GroupVersionKind {
+        group: parts.next()?,
+        version: parts.next()?,
+        kind: parts.next()?,
+        releases,
+    })
 }
 
 /// The `key=value` cells at the end of a field's line.
@@ -211,8 +230,16 @@ fn parse_fields(catalog: &Catalog, lines: std::str::Lines<'static>) -> Vec<Field
         let field = parse_field(catalog, line);
         match fields.last_mut() {
             Some(latest) if line.starts_with('E') => {
-                let unconditional = || History { releases: Releases::ALL, gates: Box::default(), earlier: Vec::new() };
-                latest.history.get_or_insert_with(|| Box::new(unconditional())).earlier.push(field);
+                let unconditional = || History {
+                    releases: Releases::ALL,
+                    gates: Box::default(),
+                    earlier: Vec::new(),
+                };
+                latest
+                    .history
+                    .get_or_insert_with(|| Box::new(unconditional()))
+                    .earlier
+                    .push(field);
             }
             _ => fields.push(field),
         }
@@ -289,7 +316,11 @@ fn parse_node(catalog: &Catalog, token: &'static str, extras: &Extras) -> (Node,
                 TypeRef::Inline(schema) => &schema.go_type,
             };
             let star = if pointer { "*" } else { "" };
-            let prefix = if first == "[" { "[]" } else { &format!("map[{}]", extras.key_type.unwrap_or("string")) };
+            let prefix = if first == "[" {
+                "[]"
+            } else {
+                &format!("map[{}]", extras.key_type.unwrap_or("string"))
+            };
             let go_type = Text::Owned(format!("{prefix}{star}{inner_name}"));
             let node = if first == "[" {
                 let map_keys = extras.map_keys.clone();
@@ -315,7 +346,11 @@ fn parse_node(catalog: &Catalog, token: &'static str, extras: &Extras) -> (Node,
             let (object, other) = rest.split_once(',').unwrap_or((rest, ""));
             let none = Extras::default();
             let list = other.starts_with('[').then(|| parse_ref(catalog, other, &none));
-            let union = Union { object: parse_ref(catalog, object, &none), list, bool: other == "b" };
+            let union = Union {
+                object: parse_ref(catalog, object, &none),
+                list,
+                bool: other == "b",
+            };
             (Node::Union(union), Text::Borrowed(""))
         }
         _ => scalar_node(token),
@@ -376,8 +411,10 @@ mod tests {
             }
         }
         let data_lines = TYPES.lines().filter(|line| !line.is_empty()).count();
-        let recognized_lines =
-            TYPES.lines().filter(|line| matches!(line.as_bytes()[0], b'T' | b'F' | b'E' | b'N')).count();
+        let recognized_lines = TYPES
+            .lines()
+            .filter(|line| matches!(line.as_bytes()[0], b'T' | b'F' | b'E' | b'N'))
+            .count();
         assert_eq!(data_lines, recognized_lines);
     }
 
@@ -485,13 +522,17 @@ mod tests {
         ];
         for (group, version, kinds) in served {
             for kind in kinds.split(' ') {
-                let schema = catalog().kind(group, version, kind).unwrap_or_else(|| panic!("{group}/{version}/{kind}"));
+                let schema = catalog()
+                    .kind(group, version, kind)
+                    .unwrap_or_else(|| panic!("{group}/{version}/{kind}"));
                 for field in ["apiVersion", "kind"] {
                     assert!(schema.field(field).is_some(), "{kind}.{field}");
                 }
                 let object = schema.as_object().unwrap();
                 assert!(object.kinds().iter().any(|gvk| gvk.kind == kind && gvk.group == group));
-                if object.field("metadata").is_some_and(|field| field.schema().go_type() == "v1.ObjectMeta")
+                if object
+                    .field("metadata")
+                    .is_some_and(|field| field.schema().go_type() == "v1.ObjectMeta")
                     && !NEVER_LISTED.contains(&kind)
                 {
                     assert!(catalog().kind(group, version, &format!("{kind}List")).is_some(), "{kind}List");

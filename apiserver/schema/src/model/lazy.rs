@@ -42,7 +42,14 @@ impl Source {
     /// Wraps the compact, valid JSON of a non-empty list or map.
     pub fn printed(json: String) -> Self {
         let end = json.len() as u32;
-        Source { document: Document::new(json), start: 0, end, depth: 0, removed_bytes: 0, schema: None }
+        Source {
+            document: Document::new(json),
+            start: 0,
+            end,
+            depth: 0,
+            removed_bytes: 0,
+            schema: None,
+        }
     }
 
     pub fn text(&self) -> &str {
@@ -194,8 +201,11 @@ impl<'d> Parser<'d> {
             Some(Node::Map(map)) => Some(map.values()),
             _ => None,
         };
-        let mut members =
-            Members::for_fields(if self.is_verbatim { 0 } else { self.reader.rest().len() / MEMBER_BYTES_TYPICAL });
+        let mut members = Members::for_fields(if self.is_verbatim {
+            0
+        } else {
+            self.reader.rest().len() / MEMBER_BYTES_TYPICAL
+        });
         while self.reader.next_element(b'}', members.len() == 0)? {
             let key = self.reader.key()?;
             members.insert(Key::from(&*key), self.value(values, depth + 1)?);

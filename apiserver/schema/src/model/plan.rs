@@ -52,7 +52,10 @@ impl Plan {
     }
 
     pub(crate) fn select(&self, is_selected: &dyn Fn(Condition) -> bool) -> Conditions {
-        self.conditions.iter().rev().fold(0, |set, condition| (set << 1) | Conditions::from(is_selected(*condition)))
+        self.conditions
+            .iter()
+            .rev()
+            .fold(0, |set, condition| (set << 1) | Conditions::from(is_selected(*condition)))
     }
 
     /// `ancestors` ends the descent into a recursive type, of which only the outermost level may be conditional.
@@ -71,7 +74,11 @@ impl Plan {
             _ => return Place::default(),
         };
         let each = self.place(elements, ancestors);
-        Place { within: each.within, elements: (each.within != 0).then(|| Box::new(each)), fields: Vec::new() }
+        Place {
+            within: each.within,
+            elements: (each.within != 0).then(|| Box::new(each)),
+            fields: Vec::new(),
+        }
     }
 
     fn step<'s>(&mut self, field: &'s Field, ancestors: &mut Vec<&'s Object>) -> Option<Step> {
@@ -94,6 +101,8 @@ impl Plan {
 impl Place {
     /// The fields that matter to any of the `wanted` conditions.
     pub fn steps(&self, wanted: Conditions) -> impl Iterator<Item = &Step> {
-        self.fields.iter().filter(move |step| (step.own | step.place.within) & wanted != 0)
+        self.fields
+            .iter()
+            .filter(move |step| (step.own | step.place.within) & wanted != 0)
     }
 }

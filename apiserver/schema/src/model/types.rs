@@ -256,7 +256,10 @@ impl Schema {
 
     /// The values that the published schema of a release allows; none if it does not limit them.
     pub fn enum_values(&self, release: Release) -> impl Iterator<Item = &str> {
-        self.enum_values.iter().filter(move |(_, releases)| releases.contains(release)).map(|(value, _)| &**value)
+        self.enum_values
+            .iter()
+            .filter(move |(_, releases)| releases.contains(release))
+            .map(|(value, _)| &**value)
     }
 
     /// Returns the struct type, if this is a struct.
@@ -331,7 +334,11 @@ impl PatchStrategy {
     /// Parses the words of the Go tag: `merge,retainKeys`.
     pub(crate) fn from_tag(words: &str) -> Self {
         let has = |name| words.split(',').any(|word| word == name);
-        PatchStrategy { merge: has("merge"), retain_keys: has("retainKeys"), replace: has("replace") }
+        PatchStrategy {
+            merge: has("merge"),
+            retain_keys: has("retainKeys"),
+            replace: has("replace"),
+        }
     }
 
     /// The value of `x-kubernetes-patch-strategy`; empty when there is none.
@@ -409,7 +416,9 @@ impl Object {
         if self.fields.len() <= SCAN_FIELDS_MAX {
             return self.fields.iter().position(|field| field.key.matches(&name));
         }
-        let found = self.by_name.binary_search_by(|&at| self.fields[at as usize].name().cmp(name.text()));
+        let found = self
+            .by_name
+            .binary_search_by(|&at| self.fields[at as usize].name().cmp(name.text()));
         found.ok().map(|at| self.by_name[at] as usize)
     }
 

@@ -121,7 +121,9 @@ pub fn ip_warning(value: &str) -> Option<String> {
 
 /// Returns the warnings for a non-standard CIDR value in a legacy field. Upstream: `GetWarningsForCIDR`.
 pub fn cidr_warnings(value: &str) -> Vec<String> {
-    let Some((address, prefix)) = parse_cidr_sloppy(value) else { return Vec::new() };
+    let Some((address, prefix)) = parse_cidr_sloppy(value) else {
+        return Vec::new();
+    };
     let mut warnings = Vec::new();
     let network = format_cidr(mask(address, prefix), prefix);
     if mask(address, prefix) != address {

@@ -55,7 +55,11 @@ pub(super) fn list_schema(resource: &Resource, definitions: &mut Definitions<'_>
 
 fn add_selectable_fields(schema: &mut Value, resource: &Resource) {
     if !resource.selectable_fields.is_empty() {
-        let fields: Vec<Value> = resource.selectable_fields.iter().map(|path| json!({"fieldPath": path})).collect();
+        let fields: Vec<Value> = resource
+            .selectable_fields
+            .iter()
+            .map(|path| json!({"fieldPath": path}))
+            .collect();
         schema["x-kubernetes-selectable-fields"] = fields.into();
     }
 }
@@ -86,7 +90,9 @@ fn to_published(schema: &Value, definitions: &mut Definitions<'_>) -> Value {
         }
     }
     if let Some(Value::Object(properties)) = out.get_mut("properties") {
-        properties.values_mut().for_each(|property| *property = to_published(property, definitions));
+        properties
+            .values_mut()
+            .for_each(|property| *property = to_published(property, definitions));
     }
     let mut out = Value::Object(out);
     if out[EMBEDDED] == true && !(definitions.dialect == OpenApiVersion::V2 && out[PRESERVES] == true) {
@@ -109,7 +115,10 @@ fn unfold_int_or_string(schema: &JsonMap) -> JsonMap {
         return out;
     }
     let either = json!([{"type": "integer"}, {"type": "string"}]);
-    let first = schema.get("allOf").and_then(|all| all.as_array()?.first()).and_then(|first| first.get("anyOf"));
+    let first = schema
+        .get("allOf")
+        .and_then(|all| all.as_array()?.first())
+        .and_then(|first| first.get("anyOf"));
     match schema.get("anyOf") {
         Some(any) if *any == either => {}
         _ if first == Some(&either) => {}

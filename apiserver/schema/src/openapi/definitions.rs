@@ -35,7 +35,14 @@ impl<'d> Definitions<'d> {
         features: Features,
         descriptions: &'d Descriptions,
     ) -> Self {
-        Definitions { dialect, custom, features, descriptions, done: BTreeMap::new(), pending: BTreeSet::new() }
+        Definitions {
+            dialect,
+            custom,
+            features,
+            descriptions,
+            done: BTreeMap::new(),
+            pending: BTreeSet::new(),
+        }
     }
 
     /// Returns a reference to `name` and schedules its definition.

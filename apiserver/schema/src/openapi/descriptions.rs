@@ -36,7 +36,11 @@ impl Descriptions {
     }
 
     fn lookup(&self, definition: &str, field: &str) -> Option<&str> {
-        let beta = || BETA_VERSIONS.iter().find_map(|version| self.0.get(&definition.replace(".v1.", version)));
+        let beta = || {
+            BETA_VERSIONS
+                .iter()
+                .find_map(|version| self.0.get(&definition.replace(".v1.", version)))
+        };
         self.0.get(definition).or_else(beta)?.get(field).map(String::as_str)
     }
 

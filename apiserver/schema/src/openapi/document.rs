@@ -31,42 +31,61 @@ pub fn v2_frame(encoding: Encoding, release: Release) -> [Vec<u8>; 3] {
 impl<'r> Builder<'r> {
     /// The built-in types are described as the release has them. As upstream, that includes fields whose gate is off.
     pub fn new(resources: &'r [Resource], features: Features) -> Self {
-        Builder { resources, features, descriptions: Arc::new(Descriptions::decompress()) }
+        Builder {
+            resources,
+            features,
+            descriptions: Arc::new(Descriptions::decompress()),
+        }
     }
 
     /// Returns a builder for other resources that shares the descriptions.
     pub fn with_resources<'o>(&self, resources: &'o [Resource]) -> Builder<'o> {
-        Builder { resources, features: self.features, descriptions: self.descriptions.clone() }
+        Builder {
+            resources,
+            features: self.features,
+            descriptions: self.descriptions.clone(),
+        }
     }
 
     /// Builds the `/openapi/v2` document.
     pub fn v2(&self, encoding: Encoding) -> Vec<u8> {
-        self.write(OpenApiVersion::V2, encoding, &v3_paths(self.resources)).finish(self.features.release())
+        self.write(OpenApiVersion::V2, encoding, &v3_paths(self.resources))
+            .finish(self.features.release())
     }
 
     /// Builds the resources' fragment of `/openapi/v2`, to be placed between the parts of [`v2_frame`]. If `custom` is
     /// set, they are custom resources and the shared built-in definitions are omitted.
     pub fn v2_fragment(&self, encoding: Encoding, custom: bool) -> DocumentFragment {
         if !custom {
-            return self.write(OpenApiVersion::V2, encoding, &v3_paths(self.resources)).into_fragment();
+            return self
+                .write(OpenApiVersion::V2, encoding, &v3_paths(self.resources))
+                .into_fragment();
         }
         let mut definitions = Definitions::new(OpenApiVersion::V2, false, self.features, &self.descriptions);
         let mut writer = Writer::new(OpenApiVersion::V2, encoding, false);
         self.resources
             .iter()
             .for_each(|resource| write_resource(resource, OpenApiVersion::V2, &mut definitions, &mut writer));
-        definitions.into_custom().iter().for_each(|(name, schema)| writer.write_definition(name, schema));
+        definitions
+            .into_custom()
+            .iter()
+            .for_each(|(name, schema)| writer.write_definition(name, schema));
         writer.into_fragment()
     }
 
     /// Builds the `/openapi/v3/<path>` document for one of [`v3_paths`].
     pub fn v3(&self, path: &str, encoding: Encoding) -> Vec<u8> {
-        self.write(OpenApiVersion::V3, encoding, &BTreeSet::from([path.to_owned()])).finish(self.features.release())
+        self.write(OpenApiVersion::V3, encoding, &BTreeSet::from([path.to_owned()]))
+            .finish(self.features.release())
     }
 
     /// Writes one document that covers the v3 document paths in `parts`.
     fn write(&self, dialect: OpenApiVersion, encoding: Encoding, parts: &BTreeSet<String>) -> Writer {
-        let resources = || self.resources.iter().filter(|resource| parts.contains(&resource.document_path()));
+        let resources = || {
+            self.resources
+                .iter()
+                .filter(|resource| parts.contains(&resource.document_path()))
+        };
         // Upstream's apiextensions-apiserver publishes custom resources, with less detail.
         let custom = |part: &str| {
             let mut members = resources().filter(|resource| resource.document_path() == part).peekable();
@@ -205,6 +224,8 @@ fn discovery_path(document: &str) -> Option<Path> {
 pub fn v2_external_fragment(encoding: Encoding, paths: &crate::Map, definitions: &crate::Map) -> DocumentFragment {
     let mut writer = Writer::new(OpenApiVersion::V2, encoding, false);
     paths.iter().for_each(|(path, item)| writer.write_path(path, item));
-    definitions.iter().for_each(|(name, schema)| writer.write_definition(name, schema));
+    definitions
+        .iter()
+        .for_each(|(name, schema)| writer.write_definition(name, schema));
     writer.into_fragment()
 }

@@ -56,10 +56,15 @@ fn write_message(json: &Value, fields: Fields, out: &mut Vec<u8>) {
             }
             (FieldEncoding::Any, value) => write_nested(number, out, |out| write_any(value, out)),
             (FieldEncoding::Texts, Value::Array(items)) => {
-                items.iter().filter_map(Value::as_str).for_each(|item| write_string(number, item, out));
+                items
+                    .iter()
+                    .filter_map(Value::as_str)
+                    .for_each(|item| write_string(number, item, out));
             }
             (FieldEncoding::Anys, Value::Array(items)) => {
-                items.iter().for_each(|item| write_nested(number, out, |out| write_any(item, out)));
+                items
+                    .iter()
+                    .for_each(|item| write_nested(number, out, |out| write_any(item, out)));
             }
             (FieldEncoding::Message(write), value) => write_nested(number, out, |out| write(value, out)),
             (FieldEncoding::Messages(write), Value::Array(items)) => {

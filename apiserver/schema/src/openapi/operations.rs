@@ -204,7 +204,11 @@ pub(super) fn capitalize(part: &str, out: &mut String) {
 
 /// Returns the URL prefix of a group version: `/api/v1`, `/apis/apps/v1`.
 pub(super) fn base_path(group: &str, version: &str) -> String {
-    if group.is_empty() { format!("/api/{version}") } else { format!("/apis/{group}/{version}") }
+    if group.is_empty() {
+        format!("/api/{version}")
+    } else {
+        format!("/apis/{group}/{version}")
+    }
 }
 
 /// Returns the paths of a resource, without the list options that `release` lacks.
@@ -217,7 +221,9 @@ pub(super) fn paths(resource: &Resource, release: Release) -> Vec<Path> {
     let mut paths = latest_paths(resource);
     for path in &mut paths {
         path.parameters.retain(exists);
-        path.operations.iter_mut().for_each(|operation| operation.parameters.retain(exists));
+        path.operations
+            .iter_mut()
+            .for_each(|operation| operation.parameters.retain(exists));
     }
     paths
 }
@@ -323,7 +329,9 @@ impl Builder<'_> {
             let mut delete = self.operation("delete", "deletecollection", id, text);
             delete.parameters = LIST.to_vec();
             if !resource.is_custom() {
-                delete.parameters.retain(|parameter| !matches!(parameter.name, "allowWatchBookmarks" | "watch"));
+                delete
+                    .parameters
+                    .retain(|parameter| !matches!(parameter.name, "allowWatchBookmarks" | "watch"));
                 delete.parameters.extend(DELETE);
                 delete.parameters.sort_by_key(|parameter| parameter.name);
                 delete.body = Some(Body::Object(format!("{META}DeleteOptions"), false));
@@ -373,7 +381,11 @@ impl Builder<'_> {
     }
 
     fn get_parameters(&self) -> Vec<Parameter> {
-        if self.resource.is_custom() { vec![RESOURCE_VERSION] } else { Vec::new() }
+        if self.resource.is_custom() {
+            vec![RESOURCE_VERSION]
+        } else {
+            Vec::new()
+        }
     }
 
     fn put(&self, id: String, text: String, definition: String) -> Operation {
@@ -398,9 +410,11 @@ impl Builder<'_> {
         capitalize(name, &mut title);
         title.push_str(suffix);
         let mut operations: Vec<Operation> = match connect_methods(name) {
-            [] => {
-                subresource.verbs.iter().filter_map(|verb| self.subresource_verb(*verb, subresource, &title)).collect()
-            }
+            [] => subresource
+                .verbs
+                .iter()
+                .filter_map(|verb| self.subresource_verb(*verb, subresource, &title))
+                .collect(),
             methods => methods.iter().map(|method| self.connect(method, name, &title)).collect(),
         };
         for operation in &mut operations {
@@ -436,7 +450,11 @@ impl Builder<'_> {
             _ => return None,
         };
         Some(match name.as_str() {
-            "log" => Operation { response: ResponseBody::Stream, handler: Handler::Log, ..operation },
+            "log" => Operation {
+                response: ResponseBody::Stream,
+                handler: Handler::Log,
+                ..operation
+            },
             _ => Operation { response: ResponseBody::Object(definition), ..operation },
         })
     }
@@ -447,7 +465,11 @@ impl Builder<'_> {
         let id = self.id("connect", title).replacen(&self.title, &with_method, 1);
         let text = format!("connect {} requests to {name} of {}", method.to_ascii_uppercase(), self.resource.kind);
         let operation = self.operation(method, "connect", id, text);
-        Operation { response: ResponseBody::Stream, handler: Handler::Fixed(ANY), ..operation }
+        Operation {
+            response: ResponseBody::Stream,
+            handler: Handler::Fixed(ANY),
+            ..operation
+        }
     }
 
     /// Describes a deprecated `/watch/` path.

@@ -113,7 +113,10 @@ fn operation_v3(operation: &Operation, tag: &str, definitions: &mut Definitions<
     let mut out = common_members(operation, tag);
     let schema = response_schema(&operation.response, definitions);
     let content_for = |types: &[&str], schema: &Value| -> Value {
-        types.iter().map(|media| ((*media).to_owned(), json!({"schema": schema}))).collect()
+        types
+            .iter()
+            .map(|media| ((*media).to_owned(), json!({"schema": schema})))
+            .collect()
     };
     let content = content_for(&produces(operation, definitions.features), &schema);
     let mut responses = JsonMap::new();

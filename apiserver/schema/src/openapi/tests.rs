@@ -98,8 +98,12 @@ fn v3_lists_the_operations_of_a_group_version() {
     assert_eq!(path["patch"]["x-kubernetes-action"], "patch");
     let kind = json!({"group": "apps", "version": "v1", "kind": "Deployment"});
     assert_eq!(path["patch"]["x-kubernetes-group-version-kind"], kind);
-    let names: Vec<&str> =
-        path["patch"]["parameters"].as_array().unwrap().iter().map(|one| one["name"].as_str().unwrap()).collect();
+    let names: Vec<&str> = path["patch"]["parameters"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|one| one["name"].as_str().unwrap())
+        .collect();
     assert_eq!(names, ["dryRun", "fieldManager", "fieldValidation", "force"]);
     let scale = &document["paths"]["/apis/apps/v1/namespaces/{namespace}/deployments/{name}/scale"];
     assert_eq!(scale["get"]["operationId"], "readAppsV1NamespacedDeploymentScale");
@@ -121,7 +125,12 @@ fn v3_schemas_have_defaults_enums_and_patch_metadata() {
     assert_eq!(port["required"], json!(["containerPort"]));
     assert_eq!(port["properties"]["protocol"]["default"], "TCP");
     assert_eq!(port["properties"]["protocol"]["enum"], json!(["SCTP", "TCP", "UDP"]));
-    assert!(port["properties"]["protocol"]["description"].as_str().unwrap().starts_with("Protocol for port."));
+    assert!(
+        port["properties"]["protocol"]["description"]
+            .as_str()
+            .unwrap()
+            .starts_with("Protocol for port.")
+    );
     let containers = &schemas["io.k8s.api.core.v1.PodSpec"]["properties"]["containers"];
     assert_eq!(containers["x-kubernetes-patch-merge-key"], "name");
     assert_eq!(containers["x-kubernetes-list-map-keys"], json!(["name"]));
@@ -215,7 +224,11 @@ fn v2_lists_definitions_and_parameters() {
     let metadata = &definitions["io.k8s.api.core.v1.Pod"]["properties"]["metadata"];
     assert_eq!(metadata["$ref"], "#/definitions/io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta");
     assert_eq!(definitions["io.k8s.apimachinery.pkg.api.resource.Quantity"]["type"], "string");
-    assert!(definitions["io.k8s.api.core.v1.ContainerPort"]["properties"]["protocol"].get("default").is_none());
+    assert!(
+        definitions["io.k8s.api.core.v1.ContainerPort"]["properties"]["protocol"]
+            .get("default")
+            .is_none()
+    );
     let patch = &document["paths"]["/api/v1/nodes/{name}"]["patch"];
     assert_eq!(patch["parameters"][0]["in"], "body");
     assert_eq!(patch["parameters"][1]["name"], "dryRun");
@@ -332,7 +345,11 @@ fn fields(mut bytes: &[u8]) -> Vec<(u32, Vec<u8>)> {
 
 fn child(bytes: &[u8], path: &[u32]) -> Vec<u8> {
     path.iter().fold(bytes.to_vec(), |bytes, number| {
-        fields(&bytes).into_iter().find(|(field, _)| field == number).unwrap_or_else(|| panic!("no field {number}")).1
+        fields(&bytes)
+            .into_iter()
+            .find(|(field, _)| field == number)
+            .unwrap_or_else(|| panic!("no field {number}"))
+            .1
     })
 }
 
@@ -340,16 +357,28 @@ fn child(bytes: &[u8], path: &[u32]) -> Vec<u8> {
 fn v2_encodes_as_protobuf() {
     let document = Builder::new(&sample(), Features::default()).v2(Encoding::Protobuf);
     assert_eq!(child(&document, &[1]), b"2.0");
-    let definitions: Vec<Vec<u8>> =
-        fields(&document).into_iter().filter(|(field, _)| *field == 9).map(|(_, entry)| child(&entry, &[1])).collect();
-    let pod = definitions.iter().find(|entry| child(entry, &[1]) == b"io.k8s.api.core.v1.Pod").unwrap();
+    let definitions: Vec<Vec<u8>> = fields(&document)
+        .into_iter()
+        .filter(|(field, _)| *field == 9)
+        .map(|(_, entry)| child(&entry, &[1]))
+        .collect();
+    let pod = definitions
+        .iter()
+        .find(|entry| child(entry, &[1]) == b"io.k8s.api.core.v1.Pod")
+        .unwrap();
     assert_eq!(child(pod, &[2, 22, 1]), b"object");
     let extension = child(pod, &[2, 31]);
     assert_eq!(child(&extension, &[1]), b"x-kubernetes-group-version-kind");
     assert_eq!(child(&extension, &[2, 2]), br#"[{"group":"","kind":"Pod","version":"v1"}]"#);
-    let paths: Vec<Vec<u8>> =
-        fields(&document).into_iter().filter(|(field, _)| *field == 8).map(|(_, entry)| child(&entry, &[2])).collect();
-    let node = paths.iter().find(|entry| child(entry, &[1]) == b"/api/v1/nodes/{name}").unwrap();
+    let paths: Vec<Vec<u8>> = fields(&document)
+        .into_iter()
+        .filter(|(field, _)| *field == 8)
+        .map(|(_, entry)| child(&entry, &[2]))
+        .collect();
+    let node = paths
+        .iter()
+        .find(|entry| child(entry, &[1]) == b"/api/v1/nodes/{name}")
+        .unwrap();
     let patch = child(node, &[2, 8]);
     let queries: Vec<String> = fields(&patch)
         .into_iter()
@@ -368,15 +397,24 @@ fn v3_encodes_as_protobuf() {
     let document = Builder::new(&sample(), Features::default()).v3("apis/o-crd-openapi.io/v1", Encoding::Protobuf);
     assert_eq!(child(&document, &[1]), b"3.0.0");
     assert_eq!(child(&document, &[2, 6]), b"v0.1.0");
-    let components: Vec<Vec<u8>> =
-        fields(&document).into_iter().filter(|(field, _)| *field == 5).map(|(_, part)| part).collect();
+    let components: Vec<Vec<u8>> = fields(&document)
+        .into_iter()
+        .filter(|(field, _)| *field == 5)
+        .map(|(_, part)| part)
+        .collect();
     assert!(
         components.iter().all(|part| fields(part).iter().all(|(field, _)| *field == 1)),
         "expected no security schemes"
     );
-    let schemas: Vec<Vec<u8>> =
-        components.iter().filter(|part| fields(part)[0].0 == 1).map(|part| child(part, &[1, 1])).collect();
-    let doc = schemas.iter().find(|entry| child(entry, &[1]) == b"io.o-crd-openapi.v1.Doc").unwrap();
+    let schemas: Vec<Vec<u8>> = components
+        .iter()
+        .filter(|part| fields(part)[0].0 == 1)
+        .map(|part| child(part, &[1, 1]))
+        .collect();
+    let doc = schemas
+        .iter()
+        .find(|entry| child(entry, &[1]) == b"io.o-crd-openapi.v1.Doc")
+        .unwrap();
     let schema = child(doc, &[2, 1]);
     assert_eq!(child(&schema, &[34]), b"a doc");
     let metadata: Vec<u8> = fields(&child(&schema, &[31]))
@@ -399,7 +437,10 @@ fn definitions_follow_the_release() {
     assert_eq!([&old["info"]["version"], &new["info"]["version"]], [&json!("v1.36.2"), &json!("v1.37.0")]);
     let both = |definition: &str, pointer: &str| {
         [&old, &new].map(|document| {
-            document["definitions"][format!("io.k8s.{definition}")].pointer(pointer).cloned().unwrap_or_default()
+            document["definitions"][format!("io.k8s.{definition}")]
+                .pointer(pointer)
+                .cloned()
+                .unwrap_or_default()
         })
     };
     assert_eq!(

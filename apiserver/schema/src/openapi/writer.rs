@@ -25,7 +25,12 @@ pub struct DocumentFragment {
 impl Writer {
     /// `custom` is set if the document contains only custom resources.
     pub(super) fn new(dialect: OpenApiVersion, encoding: Encoding, custom: bool) -> Self {
-        Writer { dialect, encoding, fragment: DocumentFragment::default(), custom }
+        Writer {
+            dialect,
+            encoding,
+            fragment: DocumentFragment::default(),
+            custom,
+        }
     }
 
     pub(super) fn write_path(&mut self, path: &str, item: &Value) {

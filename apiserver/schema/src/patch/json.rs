@@ -106,7 +106,11 @@ impl JsonPatch {
                 operations.len()
             )));
         }
-        Ok(JsonPatch { operations, numbers: NumberLiterals::find(patch), strict_errors })
+        Ok(JsonPatch {
+            operations,
+            numbers: NumberLiterals::find(patch),
+            strict_errors,
+        })
     }
 
     /// Decodes the patch of an admission webhook, which upstream passes to its library without the checks of a PATCH
@@ -129,7 +133,11 @@ impl JsonPatch {
             Operation::decode(item, 0, &mut Vec::new())
         };
         let operations = items.into_iter().map(operation).collect::<Result<_, _>>()?;
-        Ok(JsonPatch { operations, numbers: NumberLiterals::find(patch), strict_errors: Vec::new() })
+        Ok(JsonPatch {
+            operations,
+            numbers: NumberLiterals::find(patch),
+            strict_errors: Vec::new(),
+        })
     }
 
     /// Whether the patch does nothing.
@@ -157,7 +165,9 @@ impl JsonPatch {
     pub fn apply(&self, mut doc: Value) -> Result<Value, PatchError> {
         let mut budget = Budget { copied: 0, steps: 0, depth: depth(&doc) };
         for operation in &self.operations {
-            operation.apply(&mut doc, &mut budget).map_err(|error| operation.patch_error(error))?;
+            operation
+                .apply(&mut doc, &mut budget)
+                .map_err(|error| operation.patch_error(error))?;
             budget.check()?;
         }
         Ok(doc)
@@ -245,7 +255,11 @@ impl Operation {
             other => Kind::Unknown(other.unwrap_or("unknown").to_owned()),
         };
         let value = fields.remove("value").unwrap_or_default();
-        strict_errors.extend(fields.keys().map(|name| format!("json patch unknown field \"[{index}].{name}\"")));
+        strict_errors.extend(
+            fields
+                .keys()
+                .map(|name| format!("json patch unknown field \"[{index}].{name}\"")),
+        );
         Ok(Operation { kind, path, from, value })
     }
 
@@ -285,7 +299,11 @@ impl Operation {
             Kind::Test => {
                 let path = self.path()?;
                 let actual = if path.is_empty() { &*doc } else { get(doc, path)? };
-                if *actual == self.value { Ok(()) } else { Err(OperationError::TestFailed) }
+                if *actual == self.value {
+                    Ok(())
+                } else {
+                    Err(OperationError::TestFailed)
+                }
             }
             Kind::Unknown(kind) => Err(format!("Unexpected kind: {kind}").into()),
         }
@@ -304,7 +322,11 @@ impl Operation {
     }
 
     fn format_missing_path(&self, missing: &str) -> String {
-        let end = if self.from.as_deref() == Some(missing) { "from" } else { "destination" };
+        let end = if self.from.as_deref() == Some(missing) {
+            "from"
+        } else {
+            "destination"
+        };
         let (name, detail) = match self.kind {
             Kind::Add => ("add", format!("doc is missing path: \"{missing}\"")),
             Kind::Remove => ("remove", format!("doc is missing path: \"{missing}\"")),
@@ -387,9 +409,9 @@ fn add(doc: &mut Value, path: &str, value: Value, budget: &mut Budget) -> Result
 fn remove(doc: &mut Value, path: &str, budget: &mut Budget) -> Result<Value, OperationError> {
     let (container, key) = find_parent(doc, path)?;
     match container {
-        Value::Object(fields) => {
-            fields.remove(&key).ok_or_else(|| format!("Unable to remove nonexistent key: {key}: missing value").into())
-        }
+        Value::Object(fields) => fields
+            .remove(&key)
+            .ok_or_else(|| format!("Unable to remove nonexistent key: {key}: missing value").into()),
         Value::Array(items) => {
             let at = existing_index(&key, items.len())?;
             budget.steps += items.len() - at;
@@ -423,8 +445,14 @@ fn replace(doc: &mut Value, path: &str, value: &Value) -> Result<(), OperationEr
 
 /// An index below `len`; negative ones count from the end.
 fn existing_index(key: &str, len: usize) -> Result<usize, String> {
-    let index: i64 = key.parse().map_err(|_| format!("value was not a proper array index: '{key}'"))?;
-    let position = if index < 0 { index.checked_add_unsigned(len as u64) } else { Some(index) };
+    let index: i64 = key
+        .parse()
+        .map_err(|_| format!("value was not a proper array index: '{key}'"))?;
+    let position = if index < 0 {
+        index.checked_add_unsigned(len as u64)
+    } else {
+        Some(index)
+    };
     position
         .and_then(|at| usize::try_from(at).ok())
         .filter(|&at| at < len)

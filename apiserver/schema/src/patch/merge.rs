@@ -39,7 +39,11 @@ impl MergePatch {
                 )));
             }
         };
-        let strict_errors = document.duplicates.iter().map(|path| format!("duplicate field {path:?}")).collect();
+        let strict_errors = document
+            .duplicates
+            .iter()
+            .map(|path| format!("duplicate field {path:?}"))
+            .collect();
         Ok(MergePatch { fields, numbers: NumberLiterals::find(patch), strict_errors })
     }
 
@@ -97,7 +101,11 @@ fn too_deep() -> PatchError {
 fn without_nulls(value: &Value) -> Value {
     match value {
         Value::Object(fields) => Value::Object(
-            fields.iter().filter(|(_, v)| !v.is_null()).map(|(k, v)| (k.clone(), without_nulls(v))).collect(),
+            fields
+                .iter()
+                .filter(|(_, v)| !v.is_null())
+                .map(|(k, v)| (k.clone(), without_nulls(v)))
+                .collect(),
         ),
         Value::Array(items) => Value::Array(items.iter().map(without_nulls).collect()),
         _ => value.clone(),

@@ -67,11 +67,15 @@ fn record_literal(text: &[u8], literals: &mut BTreeMap<u64, String>) {
         return;
     }
     let Ok(text) = std::str::from_utf8(text) else { return };
-    let Some(number) = text.parse::<f64>().ok().and_then(Number::from_f64) else { return };
+    let Some(number) = text.parse::<f64>().ok().and_then(Number::from_f64) else {
+        return;
+    };
     let mut printed = Vec::new();
     codec::print_number(&number, &mut printed);
     if printed != text.as_bytes() && text.parse::<i64>().is_err() && text.parse::<u64>().is_err() {
-        literals.entry(number.as_f64().unwrap_or_default().to_bits()).or_insert_with(|| text.to_owned());
+        literals
+            .entry(number.as_f64().unwrap_or_default().to_bits())
+            .or_insert_with(|| text.to_owned());
     }
 }
 

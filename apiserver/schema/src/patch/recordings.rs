@@ -25,12 +25,18 @@ struct Results {
 #[test]
 fn recorded_patches_match_upstream() {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/oracle/scenarios");
-    let mut files: Vec<PathBuf> = std::fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let mut files: Vec<PathBuf> = std::fs::read_dir(directory)
+        .unwrap()
+        .map(|entry| entry.unwrap().path())
+        .collect();
     files.sort();
     let mut results = Results::default();
     // The other scenarios patch fields that the server changes afterwards: certificates, Secrets' stringData, Services.
     let about_patches = |name: &str| name.starts_with("machinery-") || name.starts_with("kind-");
-    for file in files.iter().filter(|file| file.extension().is_some_and(|extension| extension == "yaml")) {
+    for file in files
+        .iter()
+        .filter(|file| file.extension().is_some_and(|extension| extension == "yaml"))
+    {
         if about_patches(&file.file_stem().unwrap().to_string_lossy()) {
             replay(file, &mut results);
         }
@@ -52,15 +58,18 @@ fn recorded_patches_match_upstream() {
 
 fn replay(file: &Path, results: &mut Results) {
     let text = quote_y_and_n(&std::fs::read_to_string(file).unwrap());
-    let scenario =
-        crate::yaml::to_json(text.as_bytes()).unwrap_or_else(|error| panic!("{}: {error}", file.display())).value;
+    let scenario = crate::yaml::to_json(text.as_bytes())
+        .unwrap_or_else(|error| panic!("{}: {error}", file.display()))
+        .value;
     let responses = std::fs::read_to_string(file.with_extension("answers.json")).unwrap();
     let responses: Value =
         serde_json::from_str(&responses.replace("<time>", TIME).replace("<ip>", "10.0.0.1")).unwrap();
     // The stored object at each path, as far as the responses reveal it.
     let mut objects: HashMap<String, Value> = HashMap::new();
     for (step, response) in scenario["steps"].as_array().unwrap().iter().zip(responses.as_array().unwrap()) {
-        let Some((method, url)) = step["do"].as_str().and_then(|line| line.split_once(' ')) else { continue };
+        let Some((method, url)) = step["do"].as_str().and_then(|line| line.split_once(' ')) else {
+            continue;
+        };
         let (path, query) = url.split_once('?').unwrap_or((url, ""));
         let body = &response["body"];
         let name = format!("{}: {} {}", file.file_stem().unwrap().display(), step["do"], step["body"]);
@@ -109,7 +118,9 @@ fn check(name: &str, step: &Value, response: &Value, before: Option<&Value>, res
         other => other.to_string(),
     };
     let content_type = step["headers"]["Content-Type"].as_str().unwrap_or_default();
-    let Some(before) = before.filter(|_| !body.contains("{ns}") && !body.contains("{r")) else { return };
+    let Some(before) = before.filter(|_| !body.contains("{ns}") && !body.contains("{r")) else {
+        return;
+    };
     // Skip objects that the server changes after the patch: a CSR's signer is fixed, stringData becomes data, and
     // admission adds tolerations.
     let changed_afterwards = ["certificatesigningrequests", "stringData", "\"tolerations\":[{\"key\":\"lab\""];

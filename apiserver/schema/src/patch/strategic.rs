@@ -54,7 +54,11 @@ impl StrategicPatch {
                 )));
             }
         };
-        let strict_errors = document.duplicates.iter().map(|path| format!("duplicate field {path:?}")).collect();
+        let strict_errors = document
+            .duplicates
+            .iter()
+            .map(|path| format!("duplicate field {path:?}"))
+            .collect();
         Ok(StrategicPatch { fields, strict_errors })
     }
 
@@ -86,7 +90,11 @@ fn merge_map(original: &mut Map, patch: &Map, schema: &Schema) -> Result<(), Pat
     match patch.get(PATCH) {
         None => {}
         Some(directive) if directive == "replace" => {
-            *original = patch.iter().filter(|(k, _)| *k != PATCH).map(|(k, v)| (k.clone(), v.clone())).collect();
+            *original = patch
+                .iter()
+                .filter(|(k, _)| *k != PATCH)
+                .map(|(k, v)| (k.clone(), v.clone()))
+                .collect();
             return Ok(());
         }
         Some(directive) if directive == "delete" => {
@@ -163,14 +171,23 @@ fn merge_list(
     field: &ListField<'_>,
     deleting: bool,
 ) -> Result<Vec<Value>, PatchError> {
-    if field.merge || deleting { lists::merge(original, change, field, deleting) } else { Ok(change.to_vec()) }
+    if field.merge || deleting {
+        lists::merge(original, change, field, deleting)
+    } else {
+        Ok(change.to_vec())
+    }
 }
 
 /// Applies `$retainKeys`, which removes all other fields of the original. The patch must not set a field that it does
 /// not retain. Upstream: `applyRetainKeysDirective`.
 fn retain_keys(original: &mut Map, patch: &Map, keys: &Value) -> Result<(), PatchError> {
     let malformed = || PatchError::BadRequest("invalid patch format of retainKeys".to_owned());
-    let keys: HashSet<&str> = keys.as_array().ok_or_else(malformed)?.iter().filter_map(Value::as_str).collect();
+    let keys: HashSet<&str> = keys
+        .as_array()
+        .ok_or_else(malformed)?
+        .iter()
+        .filter_map(Value::as_str)
+        .collect();
     for (key, value) in patch {
         let is_directive = key == RETAIN_KEYS || key.starts_with(DELETE_FROM_LIST) || key.starts_with(SET_ORDER);
         if !is_directive && !value.is_null() && !keys.contains(key.as_str()) {
@@ -229,7 +246,10 @@ fn strip_directives(value: &Value, drop_nulls: bool) -> Option<Value> {
         Value::Object(fields) if fields.contains_key(PATCH) => None,
         Value::Object(fields) => {
             let kept = fields.iter().filter(|(_, field)| !(drop_nulls && field.is_null()));
-            Some(Value::Object(kept.filter_map(|(k, v)| Some((k.clone(), strip_directives(v, drop_nulls)?))).collect()))
+            Some(Value::Object(
+                kept.filter_map(|(k, v)| Some((k.clone(), strip_directives(v, drop_nulls)?)))
+                    .collect(),
+            ))
         }
         Value::Array(items) => {
             Some(Value::Array(items.iter().filter_map(|item| strip_directives(item, drop_nulls)).collect()))

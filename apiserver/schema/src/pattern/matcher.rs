@@ -40,10 +40,18 @@ pub struct Program {
 
 impl Program {
     pub fn compile(hir: &Hir, instructions_max: usize) -> Result<Self, PatternError> {
-        let mut compiler = Compiler { program: Program::default(), class_indexes: HashMap::new(), instructions_max };
+        let mut compiler = Compiler {
+            program: Program::default(),
+            class_indexes: HashMap::new(),
+            instructions_max,
+        };
         let end = compiler.push(Instruction::Match)?;
         let start = compiler.compile(hir, end)?;
-        Ok(Program { start, is_anchored: hir.properties().look_set_prefix().contains(Look::Start), ..compiler.program })
+        Ok(Program {
+            start,
+            is_anchored: hir.properties().look_set_prefix().contains(Look::Start),
+            ..compiler.program
+        })
     }
 
     /// Returns the first `limit` matches that do not overlap.
@@ -96,7 +104,9 @@ impl Compiler {
             HirKind::Empty => Ok(next),
             HirKind::Literal(literal) => {
                 let text = String::from_utf8_lossy(&literal.0);
-                text.chars().rev().try_fold(next, |next, c| self.push(Instruction::Char(c, next)))
+                text.chars()
+                    .rev()
+                    .try_fold(next, |next, c| self.push(Instruction::Char(c, next)))
             }
             HirKind::Class(class) => {
                 let index = self.class_index(class);
@@ -133,7 +143,13 @@ impl Compiler {
     /// Compiles `x{2,4}` as `xx(xx?)?`, `x{2,}` as `xx+` and `x*` as `(x+)?`.
     fn repetition(&mut self, repetition: &Repetition, next: Address) -> Compiled {
         let Repetition { min, max, greedy, sub } = repetition;
-        let optional = |body| if *greedy { Instruction::Split(body, next) } else { Instruction::Split(next, body) };
+        let optional = |body| {
+            if *greedy {
+                Instruction::Split(body, next)
+            } else {
+                Instruction::Split(next, body)
+            }
+        };
         let mut start = next;
         let mut copies = *min;
         if let Some(max) = max {
@@ -170,7 +186,9 @@ fn holds(look: Look, text: &[u8], at: usize) -> Option<bool> {
 
 fn contains(class: &ClassUnicode, c: char) -> bool {
     let ranges = class.ranges();
-    ranges.get(ranges.partition_point(|range| range.end() < c)).is_some_and(|range| range.start() <= c)
+    ranges
+        .get(ranges.partition_point(|range| range.end() < c))
+        .is_some_and(|range| range.start() <= c)
 }
 
 /// A possible match: its next instruction, and the byte offset at which it began.

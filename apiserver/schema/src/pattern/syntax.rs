@@ -42,7 +42,11 @@ pub fn check_syntax(pattern: &str) -> Result<(), SyntaxError<'_>> {
             *highest = count.max(*highest);
         }
     }
-    if groups.is_empty() { Ok(()) } else { Err(SyntaxError("missing closing )", pattern)) }
+    if groups.is_empty() {
+        Ok(())
+    } else {
+        Err(SyntaxError("missing closing )", pattern))
+    }
 }
 
 fn consumed<'p>(text: &'p str, rest: &str) -> &'p str {
@@ -56,7 +60,9 @@ fn skip_char(text: &str) -> &str {
 /// Consumes `*`, `+`, `?` or a count in braces, and returns its highest explicit count.
 fn repetition(text: &str) -> Result<Option<(u32, &str)>, SyntaxError<'_>> {
     let operator = text.strip_prefix(['*', '+', '?']).map(|rest| (1, 1, rest));
-    let Some((least, most, rest)) = operator.or_else(|| counts(text)) else { return Ok(None) };
+    let Some((least, most, rest)) = operator.or_else(|| counts(text)) else {
+        return Ok(None);
+    };
     if least > most || most > REPEAT_MAX {
         return Err(SyntaxError("invalid repeat count", consumed(text, rest)));
     }
@@ -66,7 +72,9 @@ fn repetition(text: &str) -> Result<Option<(u32, &str)>, SyntaxError<'_>> {
 /// Consumes `{2}`, `{2,}` or `{2,3}`. Any other brace is a literal.
 pub(super) fn counts(text: &str) -> Option<(u32, u32, &str)> {
     let (least, rest) = number(text.strip_prefix('{')?)?;
-    let (most, rest) = rest.strip_prefix(',').map_or((least, rest), |rest| number(rest).unwrap_or((least, rest)));
+    let (most, rest) = rest
+        .strip_prefix(',')
+        .map_or((least, rest), |rest| number(rest).unwrap_or((least, rest)));
     Some((least, most, rest.strip_prefix('}')?))
 }
 
@@ -92,11 +100,21 @@ fn repeat<'p>(operand: Option<u32>, count: u32, text: &'p str, rest: &'p str) ->
 /// Consumes `(`, `(?P<name>`, `(?flags:` or `(?flags)`.
 fn group_start(text: &str) -> Rest<'_> {
     const FLAGS: [char; 4] = ['i', 'm', 's', 'U'];
-    let Some(options) = text.strip_prefix("(?") else { return Ok(&text[1..]) };
-    if let Some(named) = options.strip_prefix("P<").or(options.strip_prefix('<')).filter(|named| !named.is_empty()) {
+    let Some(options) = text.strip_prefix("(?") else {
+        return Ok(&text[1..]);
+    };
+    if let Some(named) = options
+        .strip_prefix("P<")
+        .or(options.strip_prefix('<'))
+        .filter(|named| !named.is_empty())
+    {
         let (name, rest) = named.split_once('>').unwrap_or_default();
         let is_word = !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-        return if is_word { Ok(rest) } else { Err(SyntaxError("invalid named capture", consumed(text, rest))) };
+        return if is_word {
+            Ok(rest)
+        } else {
+            Err(SyntaxError("invalid named capture", consumed(text, rest)))
+        };
     }
     let end = options.trim_start_matches(FLAGS);
     let end = end.strip_prefix('-').map_or(end, |cleared| cleared.trim_start_matches(FLAGS));
@@ -137,7 +155,11 @@ fn named_class(text: &str) -> Option<Rest<'_>> {
             let end = name.trim_start_matches(char::is_alphanumeric);
             let rest = end.strip_prefix(":]")?;
             let is_known = POSIX_CLASSES.split(' ').any(|known| known == consumed(name, end));
-            if is_known { Ok(rest) } else { Err(SyntaxError(BAD_RANGE, consumed(text, rest))) }
+            if is_known {
+                Ok(rest)
+            } else {
+                Err(SyntaxError(BAD_RANGE, consumed(text, rest)))
+            }
         }
         _ => return None,
     })
@@ -146,9 +168,15 @@ fn named_class(text: &str) -> Option<Rest<'_>> {
 /// Consumes `a` or `a-z`.
 fn range(text: &str) -> Rest<'_> {
     let (low, rest) = character(text)?;
-    let Some(end) = rest.strip_prefix('-').filter(|end| end.starts_with(|c| c != ']')) else { return Ok(rest) };
+    let Some(end) = rest.strip_prefix('-').filter(|end| end.starts_with(|c| c != ']')) else {
+        return Ok(rest);
+    };
     let (high, rest) = character(end)?;
-    if low <= high { Ok(rest) } else { Err(SyntaxError(BAD_RANGE, consumed(text, rest))) }
+    if low <= high {
+        Ok(rest)
+    } else {
+        Err(SyntaxError(BAD_RANGE, consumed(text, rest)))
+    }
 }
 
 /// Consumes a plain or escaped character, and returns its code point.
@@ -157,14 +185,23 @@ pub(super) fn character(text: &str) -> Result<(u32, &str), SyntaxError<'_>> {
         return Ok((text.chars().next().map_or(0, u32::from), skip_char(text)));
     };
     let rest = skip_char(escape);
-    let (code, rest) = match escape.chars().next().ok_or(SyntaxError("trailing backslash at end of expression", ""))? {
+    let (code, rest) = match escape
+        .chars()
+        .next()
+        .ok_or(SyntaxError("trailing backslash at end of expression", ""))?
+    {
         digit @ '0'..='7' if digit == '0' || rest.starts_with(|c: char| c.is_digit(8)) => {
             let (digits, rest) = escape.split_at(escape.chars().take(3).take_while(|c| c.is_digit(8)).count());
             (u32::from_str_radix(digits, 8).ok(), rest)
         }
         'x' if rest.starts_with('{') => {
             let end = rest[1..].trim_start_matches(|c: char| c.is_ascii_hexdigit());
-            (u32::from_str_radix(consumed(&rest[1..], end), 16).ok().filter(|_| end.starts_with('}')), skip_char(end))
+            (
+                u32::from_str_radix(consumed(&rest[1..], end), 16)
+                    .ok()
+                    .filter(|_| end.starts_with('}')),
+                skip_char(end),
+            )
         }
         'x' => (rest.get(..2).and_then(|digits| u32::from_str_radix(digits, 16).ok()), skip_char(skip_char(rest))),
         'a' => (Some(7), rest),

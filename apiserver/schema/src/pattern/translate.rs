@@ -83,8 +83,9 @@ fn translate_class(text: &str, out: &mut String) -> usize {
 
 /// Translates a character, a range or a nested class. A dash outside a range is a literal.
 fn translate_class_item(text: &str, out: &mut String) -> usize {
-    let after_name =
-        text.strip_prefix("[:").map(|name| name.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^'));
+    let after_name = text
+        .strip_prefix("[:")
+        .map(|name| name.trim_start_matches(|c: char| c.is_ascii_lowercase() || c == '^'));
     if let Some(rest) = after_name.and_then(|rest| rest.strip_prefix(":]")) {
         let length = text.len() - rest.len();
         out.push_str(&text[..length]);
@@ -94,7 +95,9 @@ fn translate_class_item(text: &str, out: &mut String) -> usize {
         Some('\\') => translate_escape(text, true, out),
         other => other.map_or(0, |c| push_literal(c, out)),
     };
-    let is_class = text.strip_prefix('\\').is_some_and(|rest| rest.starts_with(|c| "dDsSwWpP".contains(c)));
+    let is_class = text
+        .strip_prefix('\\')
+        .is_some_and(|rest| rest.starts_with(|c| "dDsSwWpP".contains(c)));
     let start = out.len();
     let low = translate_char(text, out);
     let Some(high) = text[low..].strip_prefix('-').filter(|high| !is_class && !high.starts_with(']')) else {

@@ -23,9 +23,13 @@ pub fn encode(value: &Value, schema: &Schema, out: &mut Vec<u8>) {
 /// the fields of its message. A change of the status thus does not encode the spec again.
 pub fn encode_update(value: &Value, schema: &Schema, old: &Value, old_fields: &[u8], out: &mut Vec<u8>) {
     let is_flat = |object: &&Object| object.fields().iter().all(|field| field.proto_path().len() <= 1);
-    let Some(object) = schema.as_object().filter(is_flat) else { return encode(value, schema, out) };
+    let Some(object) = schema.as_object().filter(is_flat) else {
+        return encode(value, schema, out);
+    };
     for field in object.by_proto().iter().map(|at| &object.fields()[usize::from(*at)]) {
-        let Some(number) = field.proto_path().first().copied().map(u32::from) else { continue };
+        let Some(number) = field.proto_path().first().copied().map(u32::from) else {
+            continue;
+        };
         let is_unchanged = field.schema().as_object().is_some() && value[&field.key].is_shared_with(&old[&field.key]);
         match Reader(old_fields, "").flatten().find(|(found, _)| *found == number) {
             Some((_, WireValue::Bytes(bytes))) if is_unchanged => write_bytes(number, bytes, out),
@@ -110,7 +114,11 @@ fn write_key(number: u32, wire_type: WireType, out: &mut Vec<u8>) {
 /// Most keys and lengths take one byte, for which prost's general `BufMut` is several times slower.
 #[inline]
 fn push_varint(value: u64, out: &mut Vec<u8>) {
-    if value < 0x80 { out.push(value as u8) } else { encode_varint(value, out) }
+    if value < 0x80 {
+        out.push(value as u8)
+    } else {
+        encode_varint(value, out)
+    }
 }
 
 /// Appends an integer or boolean field; negative numbers take ten bytes, as int32 and int64 do.
@@ -177,7 +185,10 @@ fn write_group(
             order = rest;
             continue;
         }
-        let end = order.iter().position(|at| path_at(*at).get(depth) != Some(&number)).unwrap_or(order.len());
+        let end = order
+            .iter()
+            .position(|at| path_at(*at).get(depth) != Some(&number))
+            .unwrap_or(order.len());
         let (group, rest) = order.split_at(end);
         write_nested(u32::from(number), out, |out| write_group(object, group, depth + 1, out, write));
         order = rest;
@@ -240,7 +251,9 @@ fn write_scalar_content(value: &Value, kind: ScalarKind, out: &mut Vec<u8>) {
     match kind {
         ScalarKind::Bytes => {
             let start = out.len();
-            crate::text::BASE64.decode_vec(text_value, out).unwrap_or_else(|_| out.truncate(start));
+            crate::text::BASE64
+                .decode_vec(text_value, out)
+                .unwrap_or_else(|_| out.truncate(start));
         }
         ScalarKind::Quantity => match value {
             Value::Number(number) => write_string(1, &number.to_string(), out),
@@ -248,7 +261,11 @@ fn write_scalar_content(value: &Value, kind: ScalarKind, out: &mut Vec<u8>) {
         },
         ScalarKind::Time | ScalarKind::MicroTime => {
             // The zero time is the empty message.
-            let parse = if kind == ScalarKind::Time { Timestamp::parse } else { Timestamp::parse_micro };
+            let parse = if kind == ScalarKind::Time {
+                Timestamp::parse
+            } else {
+                Timestamp::parse_micro
+            };
             if let Ok(time) = parse(text_value) {
                 write_varint(1, time.seconds, out);
                 write_varint(2, i64::from(time.nanos), out);

@@ -145,7 +145,11 @@ fn remove_newer_fields(value: &mut Value) {
         Value::Object(members) => {
             members.retain(|name, _| !NEWER.contains(&name.as_str()));
             let attributes = members.get_mut("attributes").and_then(Value::as_object_mut);
-            for attribute in attributes.into_iter().flat_map(|all| all.values_mut()).filter_map(Value::as_object_mut) {
+            for attribute in attributes
+                .into_iter()
+                .flat_map(|all| all.values_mut())
+                .filter_map(Value::as_object_mut)
+            {
                 attribute.retain(|name, _| !NEWER_IN_ATTRIBUTES.contains(&name.as_str()));
             }
             members.values_mut().for_each(remove_newer_fields);
@@ -168,7 +172,9 @@ fn every_kind_round_trips_through_prost() {
             let mut message = Vec::new();
             encode(&object, &schema, &mut message);
             let reencoded = reencode(&message).unwrap_or_else(|e| panic!("{group}/{version} {name}: {e}: {object}"));
-            let decoded = crate::codec::decode_value(&decode(&reencoded, &schema).unwrap(), &schema).unwrap().value;
+            let decoded = crate::codec::decode_value(&decode(&reencoded, &schema).unwrap(), &schema)
+                .unwrap()
+                .value;
             assert_eq!(decoded, object, "{group}/{version} {name}");
         }
     }

@@ -59,7 +59,9 @@ fn decodes_numbers_ports_and_quantities() {
 /// golang-k8s-api-dev (see `generate/README.md`).
 #[test]
 fn upstream_samples_round_trip() {
-    let Some(samples) = kuorum_test_support::tools::upstream_fixtures() else { return };
+    let Some(samples) = kuorum_test_support::tools::upstream_fixtures() else {
+        return;
+    };
     let mut differing = Vec::new();
     let mut rewritten = Vec::new();
     let mut count = 0;
@@ -72,10 +74,14 @@ fn upstream_samples_round_trip() {
         let envelope = decode_envelope(&body).unwrap();
         let meta = &envelope.type_meta;
         let (group, version) = meta.api_version.split_once('/').unwrap_or(("", &meta.api_version));
-        let Some(schema) = crate::catalog().kind(group, version, &meta.kind) else { continue };
+        let Some(schema) = crate::catalog().kind(group, version, &meta.kind) else {
+            continue;
+        };
         let json = std::fs::read(path.with_extension("json")).unwrap();
         let mut want = crate::codec::decode_json(&json, &schema).unwrap().value;
-        want.as_object_mut().unwrap().retain(|name, _| name != "kind" && name != "apiVersion");
+        want.as_object_mut()
+            .unwrap()
+            .retain(|name, _| name != "kind" && name != "apiVersion");
         let mut reencoded = Vec::new();
         if let Ok(object) = decode(envelope.raw, &schema) {
             let mut raw = Vec::new();
@@ -137,7 +143,10 @@ impl ValueGenerator {
     }
 
     fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        self.0 = self
+            .0
+            .wrapping_mul(6_364_136_223_846_793_005)
+            .wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 33) % bound
     }
 

@@ -22,7 +22,11 @@ pub(super) fn transcode(source: &Source, schema: &Schema, out: &mut Vec<u8>) -> 
         return false;
     };
     let start = out.len();
-    source.parser().transcode_struct(object, source.depth(), out).inspect_err(|NotJson| out.truncate(start)).is_ok()
+    source
+        .parser()
+        .transcode_struct(object, source.depth(), out)
+        .inspect_err(|NotJson| out.truncate(start))
+        .is_ok()
 }
 
 /// Like [`transcode`], for the entries of a map of bytes. Those of a Secret can be large, and are not copied on the way.
@@ -32,7 +36,11 @@ pub(super) fn transcode_byte_map(number: u32, source: &Source, schema: &Schema, 
         return false;
     }
     let start = out.len();
-    source.parser().transcode_byte_entries(number, out).inspect_err(|NotJson| out.truncate(start)).is_ok()
+    source
+        .parser()
+        .transcode_byte_entries(number, out)
+        .inspect_err(|NotJson| out.truncate(start))
+        .is_ok()
 }
 
 fn write_byte_entry(number: u32, key: &str, base64: &str, out: &mut Vec<u8>) -> Result<(), NotJson> {
@@ -83,7 +91,9 @@ impl Parser<'_> {
 
     /// Appends nothing if the field is unset.
     fn transcode_field(&mut self, field: &Field, depth: usize, out: &mut Vec<u8>) -> Result<(), NotJson> {
-        let Some(number) = field.proto_path().last().copied().map(u32::from) else { return self.reader.skip(depth) };
+        let Some(number) = field.proto_path().last().copied().map(u32::from) else {
+            return self.reader.skip(depth);
+        };
         let schema = field.schema();
         let struct_items = schema.as_list().and_then(|list| list.items().as_object());
         match (self.reader.peek(), schema.node(), struct_items) {

@@ -48,7 +48,11 @@ impl QuantityParts<'_> {
             Radix::Ten => {
                 let fraction = self.fraction.len();
                 let scale = exponent - fraction as i64;
-                let zeros = whole.bytes().chain(self.fraction.bytes()).rev().take_while(|digit| *digit == b'0');
+                let zeros = whole
+                    .bytes()
+                    .chain(self.fraction.bytes())
+                    .rev()
+                    .take_while(|digit| *digit == b'0');
                 whole.len() + fraction <= DECIMAL_DIGITS_MAX
                     && scale >= i64::from(NANO)
                     && scale % 3 == 0

@@ -30,7 +30,11 @@ pub struct Attributes<'a> {
 impl<'a> Attributes<'a> {
     /// Returns the attributes of a non-resource request.
     pub fn for_path(user: &'a User, verb: &'a str, path: &'a str) -> Self {
-        Attributes { path, is_resource: false, ..Attributes::for_resource(user, verb, "", "") }
+        Attributes {
+            path,
+            is_resource: false,
+            ..Attributes::for_resource(user, verb, "", "")
+        }
     }
 
     /// Returns the attributes of a request for all objects of a resource. Narrow them with struct update syntax.

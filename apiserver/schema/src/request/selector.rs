@@ -95,7 +95,11 @@ pub fn parse_label_selector(text: &str) -> Vec<Requirement> {
             selector::Operator::DoesNotExist => Operator::DoesNotExist,
             _ => return None,
         };
-        Some(Requirement { key: r.key().to_owned(), operator, values: r.values().to_vec() })
+        Some(Requirement {
+            key: r.key().to_owned(),
+            operator,
+            values: r.values().to_vec(),
+        })
     };
     requirements.iter().filter_map(requirement).collect()
 }
@@ -112,8 +116,10 @@ mod tests {
         assert!(!fields.requires_field("status.phase", "Failed"));
         assert!(!Selector::Raw("spec.nodeName=n1,,=,").requires_field("x", ""));
         let labels = Selector::Raw("a in (b,c),!d,e").label_requirements().into_owned();
-        let formatted: Vec<String> =
-            labels.iter().map(|r| format!("{} {} {:?}", r.key, r.operator.as_str(), r.values)).collect();
+        let formatted: Vec<String> = labels
+            .iter()
+            .map(|r| format!("{} {} {:?}", r.key, r.operator.as_str(), r.values))
+            .collect();
         assert_eq!(formatted, ["a In [\"b\", \"c\"]", "d DoesNotExist []", "e Exists []"]);
         assert!(Selector::Raw("a in (").label_requirements().is_empty());
     }

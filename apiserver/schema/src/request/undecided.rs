@@ -35,7 +35,8 @@ impl<F> GuardError<F> {
     }
 
     pub fn map<G>(self, convert: impl FnOnce(F) -> G) -> GuardError<G> {
-        self.into_failure().map_or_else(GuardError::Undecided, |failure| GuardError::Failed(convert(failure)))
+        self.into_failure()
+            .map_or_else(GuardError::Undecided, |failure| GuardError::Failed(convert(failure)))
     }
 }
 

@@ -24,17 +24,29 @@ pub const ANONYMOUS: &str = "system:anonymous";
 impl User {
     /// The placeholder for a request that failed authentication. It has no name and no groups.
     pub fn unknown() -> &'static User {
-        static UNKNOWN: User =
-            User { name: String::new(), uid: String::new(), groups: Vec::new(), extra: BTreeMap::new() };
+        static UNKNOWN: User = User {
+            name: String::new(),
+            uid: String::new(),
+            groups: Vec::new(),
+            extra: BTreeMap::new(),
+        };
         &UNKNOWN
     }
 
     pub fn new(name: &str, groups: &[String]) -> Self {
-        User { name: name.to_owned(), groups: groups.to_vec(), ..User::default() }
+        User {
+            name: name.to_owned(),
+            groups: groups.to_vec(),
+            ..User::default()
+        }
     }
 
     pub fn anonymous() -> Self {
-        User { name: ANONYMOUS.to_owned(), groups: vec![UNAUTHENTICATED.to_owned()], ..User::default() }
+        User {
+            name: ANONYMOUS.to_owned(),
+            groups: vec![UNAUTHENTICATED.to_owned()],
+            ..User::default()
+        }
     }
 
     /// The server's own identity, used by controllers and during bootstrap.

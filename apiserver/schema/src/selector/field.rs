@@ -52,7 +52,9 @@ impl FieldSelector {
 
     /// A selector of one term `field=value`.
     pub fn equal_to(field: impl Into<String>, value: impl Into<String>) -> Self {
-        FieldSelector { terms: Box::new([Term { field: field.into(), value: value.into(), equal: true }]) }
+        FieldSelector {
+            terms: Box::new([Term { field: field.into(), value: value.into(), equal: true }]),
+        }
     }
 
     /// The conditions, all of which must hold.
@@ -72,7 +74,10 @@ impl FieldSelector {
 
     /// Returns the single value that `field` must have, if any, for index lookups. Upstream: `RequiresExactMatch`.
     pub fn requires_exact_match(&self, field: &str) -> Option<&str> {
-        self.terms.iter().find(|term| term.equal && term.field == field).map(|term| term.value.as_str())
+        self.terms
+            .iter()
+            .find(|term| term.equal && term.field == field)
+            .map(|term| term.value.as_str())
     }
 }
 

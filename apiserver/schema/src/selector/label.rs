@@ -210,8 +210,9 @@ impl Selector {
             None | Some(Value::Null) => {}
             Some(Value::Object(labels)) => {
                 for (key, value) in labels {
-                    let value =
-                        value.as_str().ok_or(SelectorError::InvalidStructure("matchLabels values must be strings"))?;
+                    let value = value
+                        .as_str()
+                        .ok_or(SelectorError::InvalidStructure("matchLabels values must be strings"))?;
                     let requirement = Requirement::new(key.as_str(), Operator::Equals, vec![value.to_owned()]);
                     requirements.push(requirement.map_err(SelectorError::Invalid)?);
                 }
@@ -249,9 +250,9 @@ impl Selector {
             Selector::Everything => true,
             Selector::Nothing => false,
             Selector::All(_, Some(index)) => index.matches(labels),
-            Selector::All(requirements, None) => {
-                requirements.iter().all(|requirement| requirement.matches_value(labels.get(&requirement.key)))
-            }
+            Selector::All(requirements, None) => requirements
+                .iter()
+                .all(|requirement| requirement.matches_value(labels.get(&requirement.key))),
         }
     }
 
@@ -353,7 +354,9 @@ impl Labels for HashMap<String, String> {
 
 /// One entry of `matchExpressions`.
 fn expression_requirement(json: &Value) -> Result<Requirement, SelectorError> {
-    let object = json.as_object().ok_or(SelectorError::InvalidStructure("a match expression must be an object"))?;
+    let object = json
+        .as_object()
+        .ok_or(SelectorError::InvalidStructure("a match expression must be an object"))?;
     let text = |name| object.get(name).and_then(Value::as_str).unwrap_or_default();
     let operator = match text("operator") {
         "In" => Operator::In,

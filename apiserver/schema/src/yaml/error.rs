@@ -42,5 +42,9 @@ pub(super) fn parser_error(line: usize, message: &str) -> YamlError {
 }
 
 fn with_line(line: usize, message: &str) -> YamlError {
-    YamlError::Syntax(if line == 0 { message.to_owned() } else { format!("line {line}: {message}") })
+    YamlError::Syntax(if line == 0 {
+        message.to_owned()
+    } else {
+        format!("line {line}: {message}")
+    })
 }

@@ -223,7 +223,9 @@ impl<'t> Parser<'t> {
             TokenKind::Scalar { .. } => {
                 self.state = self.pop();
                 let token = self.scanner.next()?;
-                let TokenKind::Scalar { value, plain } = token.kind else { return Ok((Event::StreamEnd, start)) };
+                let TokenKind::Scalar { value, plain } = token.kind else {
+                    return Ok((Event::StreamEnd, start));
+                };
                 // The non-specific tag `!` is equivalent to no tag.
                 let bare = properties.tag.as_deref() == Some("!");
                 let properties = Properties { tag: properties.tag.filter(|_| !bare), ..properties };
@@ -433,7 +435,14 @@ impl<'t> Parser<'t> {
     /// Yields an empty node, which resolves to `null`.
     fn empty(&mut self, state: ParserState, mark: Mark) -> LocatedEvent<'t> {
         self.state = state;
-        (Event::Scalar { value: "".into(), plain: true, properties: Properties::default() }, mark.line)
+        (
+            Event::Scalar {
+                value: "".into(),
+                plain: true,
+                properties: Properties::default(),
+            },
+            mark.line,
+        )
     }
 
     fn end_collection(&mut self, mark: Mark) -> Result<LocatedEvent<'t>, YamlError> {

@@ -58,7 +58,9 @@ pub(super) fn resolve(text: &str, plain: bool, tag: Option<&str>) -> Result<Scal
         (CoreTag::Binary, _) => {
             // Go's base64 decoder skips line breaks.
             let text: String = text.chars().filter(|c| !matches!(c, '\n' | '\r')).collect();
-            let bytes = STANDARD.decode(text).map_err(|_| "!!binary value contains invalid base64 data".to_owned())?;
+            let bytes = STANDARD
+                .decode(text)
+                .map_err(|_| "!!binary value contains invalid base64 data".to_owned())?;
             Ok(Scalar::Text(String::from_utf8_lossy(&bytes).into_owned()))
         }
         (CoreTag::Float, Scalar::Int(int)) => Ok(Scalar::Float(int as f64)),

@@ -135,7 +135,10 @@ impl<'t> Scanner<'t> {
     pub(super) fn next(&mut self) -> Result<Token<'t>, YamlError> {
         self.peek()?;
         self.tokens_taken += 1;
-        Ok(self.tokens.pop_front().unwrap_or(Token { kind: TokenKind::StreamEnd, mark: self.mark }))
+        Ok(self
+            .tokens
+            .pop_front()
+            .unwrap_or(Token { kind: TokenKind::StreamEnd, mark: self.mark }))
     }
 
     /// Reads at least one more token from the text.
@@ -219,7 +222,11 @@ impl<'t> Scanner<'t> {
         self.unroll_indent(-1);
         self.remove_simple_key()?;
         self.simple_key_allowed = false;
-        self.push(if self.byte(0) == b'-' { TokenKind::DocumentStart } else { TokenKind::DocumentEnd });
+        self.push(if self.byte(0) == b'-' {
+            TokenKind::DocumentStart
+        } else {
+            TokenKind::DocumentEnd
+        });
         (0..3).for_each(|_| self.skip());
         Ok(())
     }
@@ -321,7 +328,11 @@ impl<'t> Scanner<'t> {
         if name.is_empty() || !ends {
             return Err(self.error("did not find expected alphabetic or numeric character"));
         }
-        let kind = if is_alias { TokenKind::Alias(name) } else { TokenKind::Anchor(name) };
+        let kind = if is_alias {
+            TokenKind::Alias(name)
+        } else {
+            TokenKind::Anchor(name)
+        };
         self.tokens.push_back(Token { kind, mark });
         Ok(())
     }
@@ -340,7 +351,8 @@ impl<'t> Scanner<'t> {
         self.simple_key_allowed = true;
         let mark = self.mark;
         let value = Cow::Owned(self.scan_block_scalar()?);
-        self.tokens.push_back(Token { kind: TokenKind::Scalar { value, plain: false }, mark });
+        self.tokens
+            .push_back(Token { kind: TokenKind::Scalar { value, plain: false }, mark });
         Ok(())
     }
 
@@ -349,7 +361,8 @@ impl<'t> Scanner<'t> {
         self.simple_key_allowed = false;
         let mark = self.mark;
         let value = self.scan_quoted_scalar()?;
-        self.tokens.push_back(Token { kind: TokenKind::Scalar { value, plain: false }, mark });
+        self.tokens
+            .push_back(Token { kind: TokenKind::Scalar { value, plain: false }, mark });
         Ok(())
     }
 
@@ -358,7 +371,8 @@ impl<'t> Scanner<'t> {
         self.simple_key_allowed = false;
         let mark = self.mark;
         let value = self.scan_plain_scalar()?;
-        self.tokens.push_back(Token { kind: TokenKind::Scalar { value, plain: true }, mark });
+        self.tokens
+            .push_back(Token { kind: TokenKind::Scalar { value, plain: true }, mark });
         Ok(())
     }
 

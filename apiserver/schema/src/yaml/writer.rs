@@ -253,7 +253,9 @@ fn is_base60(s: &str) -> bool {
     !rest.is_empty()
         && first.starts_with(|c: char| c.is_ascii_digit())
         && first.bytes().all(|b| b.is_ascii_digit() || b == b'_')
-        && rest.iter().all(|p| matches!(p.as_bytes(), [b'0'..=b'9'] | [b'0'..=b'5', b'0'..=b'9']))
+        && rest
+            .iter()
+            .all(|p| matches!(p.as_bytes(), [b'0'..=b'9'] | [b'0'..=b'5', b'0'..=b'9']))
         && part.bytes().all(|b| b.is_ascii_digit() || b == b'_')
 }
 
@@ -265,7 +267,11 @@ fn is_timestamp(s: &str) -> bool {
     }
     let mut at = 5;
     let mut number = |most: usize| {
-        let length = bytes[at.min(bytes.len())..].iter().take(most).take_while(|b| b.is_ascii_digit()).count();
+        let length = bytes[at.min(bytes.len())..]
+            .iter()
+            .take(most)
+            .take_while(|b| b.is_ascii_digit())
+            .count();
         at += length;
         (length > 0, at)
     };

@@ -65,8 +65,10 @@ fn member_json(state: &MemberState) -> Value {
         "follower"
     };
     let member_prefix = format!("{id}:");
-    let alarms =
-        status.alarms.iter().filter_map(|alarm| Some(format!("alarm {}", alarm.strip_prefix(&member_prefix)?)));
+    let alarms = status
+        .alarms
+        .iter()
+        .filter_map(|alarm| Some(format!("alarm {}", alarm.strip_prefix(&member_prefix)?)));
     json!({
         "name": state.name,
         "role": role,
@@ -89,7 +91,11 @@ fn fault_tolerance(members: &[MemberState]) -> usize {
 
 /// Lists the certificates and CAs of this front-end and of the members, those that expire first at the top.
 fn certificates(app: &App, members: &[MemberState]) -> Value {
-    let own = app.expiries.list().into_iter().map(|(name, not_after)| (not_after, "this front-end", name));
+    let own = app
+        .expiries
+        .list()
+        .into_iter()
+        .map(|(name, not_after)| (not_after, "this front-end", name));
     let mut all: Vec<_> = own.collect();
     for member in members {
         let reported = member.status.iter().flat_map(|status| &status.certificates);
@@ -106,7 +112,9 @@ fn certificates(app: &App, members: &[MemberState]) -> Value {
 
 /// Lists the files that are not in force, each after the name of its server.
 fn failed_reloads(members: &[MemberState]) -> Value {
-    let own = kuorum_platform::reloading::failures().into_iter().map(|file| format!("This front-end: {file}"));
+    let own = kuorum_platform::reloading::failures()
+        .into_iter()
+        .map(|file| format!("This front-end: {file}"));
     let of_members = members.iter().flat_map(|member| {
         let files = member.status.iter().flat_map(|status| &status.failed_reloads);
         files.map(|file| format!("{}: {file}", member.name))
@@ -122,7 +130,11 @@ fn clock_warnings(members: &[MemberState]) -> Value {
 /// Lists the continuous backups. Former leaders have outdated reports, so the lowest lag counts.
 fn backups(members: &[MemberState]) -> Value {
     let mut lags = BTreeMap::new();
-    for backup in members.iter().flat_map(|member| &member.status).flat_map(|status| &status.backups) {
+    for backup in members
+        .iter()
+        .flat_map(|member| &member.status)
+        .flat_map(|status| &status.backups)
+    {
         let (lag_ms, connected) = lags.entry(backup.name.as_str()).or_insert((backup.lag_ms, false));
         *lag_ms = backup.lag_ms.min(*lag_ms);
         *connected = *connected || backup.connected;
@@ -136,7 +148,10 @@ fn backups(members: &[MemberState]) -> Value {
 
 /// Lists the front-ends from their identity Leases.
 fn front_ends(app: &App, members: &[MemberState]) -> Result<Value, ApiError> {
-    let mut alarms = members.iter().flat_map(|member| &member.status).flat_map(|status| &status.alarms);
+    let mut alarms = members
+        .iter()
+        .flat_map(|member| &member.status)
+        .flat_map(|status| &status.alarms);
     let can_renew = app.store.available() && !alarms.any(|alarm| alarm.ends_with(":NOSPACE"));
     let (_, leases) = app.resource_named("coordination.k8s.io", "v1", "leases")?;
     let snapshot = leases.snapshot();
@@ -177,14 +192,18 @@ fn largest_kinds(app: &App) -> Value {
     let mut sizes: Vec<_> = sizes.collect();
     sizes.sort_unstable();
     let largest = sizes.into_iter().take(LARGEST_KINDS);
-    largest.map(|(Reverse(bytes), name, objects)| json!({"name": name, "objects": objects, "bytes": bytes})).collect()
+    largest
+        .map(|(Reverse(bytes), name, objects)| json!({"name": name, "objects": objects, "bytes": bytes}))
+        .collect()
 }
 
 /// Lists the kinds that are served from the store.
 fn uncached_kinds(app: &App) -> Value {
     let served = app.kinds.load();
-    let uncached =
-        served.registry.stored().filter(|kind| app.resource(kind).is_ok_and(|resource| resource.is_evicted()));
+    let uncached = served
+        .registry
+        .stored()
+        .filter(|kind| app.resource(kind).is_ok_and(|resource| resource.is_evicted()));
     uncached.map(|kind| Value::from(kind.qualified_resource())).collect()
 }
 
@@ -239,9 +258,13 @@ fn request_stats(metrics: &str) -> BTreeMap<&str, VerbStats<'_>> {
     let mut verbs = BTreeMap::<_, VerbStats<'_>>::new();
     for (name, labels, value) in metrics.lines().filter_map(parse_sample) {
         let label = |name| {
-            labels.split(',').find_map(|pair| Some(pair.strip_prefix(name)?.strip_prefix('=')?.trim_matches('"')))
+            labels
+                .split(',')
+                .find_map(|pair| Some(pair.strip_prefix(name)?.strip_prefix('=')?.trim_matches('"')))
         };
-        let Some(verb) = label("verb").filter(|verb| !matches!(*verb, "WATCH" | "CONNECT")) else { continue };
+        let Some(verb) = label("verb").filter(|verb| !matches!(*verb, "WATCH" | "CONNECT")) else {
+            continue;
+        };
         let requests = verbs.entry(verb).or_default();
         match name {
             "total" if label("code").is_some_and(|code| code == "429" || code.starts_with('5')) => {
@@ -260,7 +283,9 @@ fn request_stats(metrics: &str) -> BTreeMap<&str, VerbStats<'_>> {
 fn parse_sample(line: &str) -> Option<(&str, &str, f64)> {
     let (name, rest) = line.strip_prefix("apiserver_request_")?.split_once('{')?;
     let (labels, value) = rest.rsplit_once("} ")?;
-    labels.contains("component=\"apiserver\"").then_some((name, labels, value.parse().ok()?))
+    labels
+        .contains("component=\"apiserver\"")
+        .then_some((name, labels, value.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -273,8 +298,11 @@ mod tests {
         let cases = [("s", 0), ("ss", 0), ("sss", 1), ("ssu", 0), ("sse", 0), ("suu", 0), ("sssl", 1), ("ssul", 0)];
         for (members, expected) in cases.into_iter().chain([("sssss", 2), ("ssssu", 1)]) {
             let member = |kind| {
-                let mut state =
-                    MemberState { name: String::new(), is_voter: kind != 'l', status: Ok(Default::default()) };
+                let mut state = MemberState {
+                    name: String::new(),
+                    is_voter: kind != 'l',
+                    status: Ok(Default::default()),
+                };
                 match (kind, &mut state.status) {
                     ('u', status) => *status = Err("no connection".into()),
                     ('e', Ok(status)) => status.errors.push("the disk is full".into()),

@@ -31,7 +31,9 @@ pub fn estimate(request: &Request, level_seats_max: u32, metrics: &FlowMetrics) 
 
 fn list_work(request: &Request, level_seats_max: u32) -> Work {
     // Invalid options are rejected before any work is done.
-    let Ok(options) = ListOptions::parse(request.query()) else { return Work::ONE };
+    let Ok(options) = ListOptions::parse(request.query()) else {
+        return Work::ONE;
+    };
     let from_start = matches!(options.resource_version.as_str(), "" | "0");
     if request.info().verb == Verb::Watch && options.send_initial_events != Some(true) && !from_start {
         return Work::ONE;
@@ -39,7 +41,11 @@ fn list_work(request: &Request, level_seats_max: u32) -> Work {
     let Some(resource) = resource(request) else { return Work::ONE };
     // A resource that is not cached is taken to be as large as the cache.
     let cache_bytes = || request.app.store.memory_shares().objects() as u64;
-    let (objects, bytes) = if resource.is_uncached() { (cache_bytes() >> 10, cache_bytes()) } else { resource.stats() };
+    let (objects, bytes) = if resource.is_uncached() {
+        (cache_bytes() >> 10, cache_bytes())
+    } else {
+        resource.stats()
+    };
     let has_selector = !options.label_selector.is_empty() || !options.field_selector.is_empty();
     let stats = ListStats {
         objects,

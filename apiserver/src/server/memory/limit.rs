@@ -23,6 +23,8 @@ impl Limit {
             ("the machine's memory", kuorum_platform::physical_memory()),
         ];
         let limits = limits.map(|(source, bytes)| Limit { source, bytes: bytes.unwrap_or(u64::MAX) });
-        limits.into_iter().fold(limits[0], |lowest, limit| if limit.bytes < lowest.bytes { limit } else { lowest })
+        limits
+            .into_iter()
+            .fold(limits[0], |lowest, limit| if limit.bytes < lowest.bytes { limit } else { lowest })
     }
 }

@@ -31,7 +31,10 @@ impl Kubelet {
         // kube-apiserver's error reports the node's name as a pod here.
         Kubelet::for_node(
             &request.app,
-            &nodes.get("", name).ok_or_else(|| ApiError::not_found("", "pods", name))?.value(),
+            &nodes
+                .get("", name)
+                .ok_or_else(|| ApiError::not_found("", "pods", name))?
+                .value(),
         )
     }
 
@@ -39,7 +42,13 @@ impl Kubelet {
         let node = Node::of(node);
         let addresses = node.status().addresses();
         let find_by_type = |kind: &String| addresses.iter().find(|address| address.r#type() == *kind);
-        let Some(address) = app.config.backends.kubelet_preferred_address_types.iter().find_map(find_by_type) else {
+        let Some(address) = app
+            .config
+            .backends
+            .kubelet_preferred_address_types
+            .iter()
+            .find_map(find_by_type)
+        else {
             let listed = addresses.iter().map(|a| format!("{{{} {}}}", a.r#type(), a.address()));
             let listed = listed.collect::<Vec<_>>().join(" ");
             return Err(ApiError::plain_500(format!("no preferred addresses found; known addresses: [{listed}]")));

@@ -81,13 +81,26 @@ impl LinkRewriter {
         let unreadable = |error: &dyn std::fmt::Display| {
             ApiError::new(StatusCode::BAD_GATEWAY, "", format!("the proxied page cannot be read: {error}"))
         };
-        let page = Limited::new(body, PAGE_BYTES_MAX).collect().await.map_err(|error| unreadable(&error))?.to_bytes();
+        let page = Limited::new(body, PAGE_BYTES_MAX)
+            .collect()
+            .await
+            .map_err(|error| unreadable(&error))?
+            .to_bytes();
         let rewritten = tokio::task::spawn_blocking(move || {
-            if gzipped && !page.is_empty() { self.rewrite_gzipped_page(&page) } else { Ok(self.rewrite_page(&page)) }
+            if gzipped && !page.is_empty() {
+                self.rewrite_gzipped_page(&page)
+            } else {
+                Ok(self.rewrite_page(&page))
+            }
         });
         Ok(Response::from_parts(
             parts,
-            Body::full(rewritten.await.map_err(ApiError::internal)?.map_err(|error| unreadable(&error))?),
+            Body::full(
+                rewritten
+                    .await
+                    .map_err(ApiError::internal)?
+                    .map_err(|error| unreadable(&error))?,
+            ),
         ))
     }
 
@@ -118,8 +131,11 @@ impl LinkRewriter {
         let name = str::from_utf8(groups.next()?).ok()?.to_lowercase();
         let attributes = groups.next()?;
         let content = groups.next()?;
-        let links: Vec<&str> =
-            LINKS.iter().filter(|(_, tags)| tags.contains(&name.as_str())).map(|(link, _)| *link).collect();
+        let links: Vec<&str> = LINKS
+            .iter()
+            .filter(|(_, tags)| tags.contains(&name.as_str()))
+            .map(|(link, _)| *link)
+            .collect();
         links.first()?;
         let mut tag = format!("<{name}");
         let mut end = 0;
@@ -152,7 +168,8 @@ impl LinkRewriter {
         if path.starts_with(&self.prefix) {
             return Some(format!("{origin}{local}"));
         }
-        path.starts_with('/').then(|| format!("{origin}{}{}{query}", self.prefix, clean_path(path)))
+        path.starts_with('/')
+            .then(|| format!("{origin}{}{}{query}", self.prefix, clean_path(path)))
     }
 }
 

@@ -27,7 +27,10 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
     let base = request.base;
     let query = request.query;
     // Logs are text and errors are objects, so the client must accept both.
-    let offer = Offer { views: Views::All, cbor: request.app.features().enabled(Gate::CBORServingAndStorage) };
+    let offer = Offer {
+        views: Views::All,
+        cbor: request.app.features().enabled(Gate::CBORServingAndStorage),
+    };
     Accept::check_routable(request.headers, offer.media_types().chain(["text/plain"]))?;
     Accept::negotiate(request.headers, None, offer)?;
     let splits_streams = request.app.features().enabled(Gate::PodLogsQuerySplitStreams);
@@ -48,8 +51,11 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
         kubelet_query(query, splits_streams)?
     );
     let clients = &request.app.node_clients;
-    let client =
-        if query.flag("insecureSkipTLSVerifyBackend") { &clients.unverified_kubelet } else { &clients.kubelet };
+    let client = if query.flag("insecureSkipTLSVerifyBackend") {
+        &clients.unverified_kubelet
+    } else {
+        &clients.kubelet
+    };
     let kubelet_response = proxy::send(base, client, proxy::new_request(Method::GET, &url)?)
         .await
         .map_err(|error| ApiError::plain_500(error.format_with_request("Get", &url)))?;
@@ -64,7 +70,10 @@ pub async fn stream_logs(request: &ResourceRequest<'_>) -> Result<Response, ApiE
         ));
     }
     // As in kube-apiserver, an interrupted log ends without an error.
-    let lines = kubelet_response.into_body().into_data_stream().scan((), |(), part| std::future::ready(part.ok()));
+    let lines = kubelet_response
+        .into_body()
+        .into_data_stream()
+        .scan((), |(), part| std::future::ready(part.ok()));
     let response = respond::with_bytes(StatusCode::OK, "", "text/plain")
         .map(|_| Body::stream(lines.take_until(request.app.drain.clone().cancelled_owned())));
     Ok(websocket::upgrade_log_if_requested(base, response))

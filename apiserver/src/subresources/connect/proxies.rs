@@ -63,14 +63,21 @@ pub async fn proxy_request(request: &ResourceRequest<'_>, path: &str, payload: P
         return proxy::upgrade(base, client, outgoing).await;
     }
     proxy::set_header(outgoing.headers_mut(), "x-forwarded-uri", &format!("{prefix}{path}"));
-    let front_end_host =
-        outgoing.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default().to_owned();
+    let front_end_host = outgoing
+        .headers()
+        .get(HOST)
+        .and_then(|host| host.to_str().ok())
+        .unwrap_or_default()
+        .to_owned();
     let backend_response = proxy::send(base, client, outgoing).await.map_err(|error| match error {
         CallError::AddressNotAllowed => ApiError::bad_request(error.to_string()),
         error => unavailable(format!("error trying to reach service: {error}")),
     })?;
     let mut response = proxy::relay_response(base, backend_response);
-    if let Some(entry) = response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private")) {
+    if let Some(entry) = response
+        .headers_mut()
+        .insert(CACHE_CONTROL, HeaderValue::from_static("no-cache, private"))
+    {
         response.headers_mut().append(CACHE_CONTROL, entry);
     }
     LinkRewriter {
@@ -90,7 +97,10 @@ fn resolve_target<'a>(request: &ResourceRequest<'a>) -> Result<ProxyTarget<'a>, 
         || ApiError::bad_request(format!("invalid {} request {:?}", descriptor.singular, request.info.name()));
     let named = SchemeNamePort::parse(request.info.name()).ok_or_else(invalid)?;
     let port = || {
-        (!named.port.is_empty()).then(|| named.port.parse::<u16>().map(i64::from)).transpose().map_err(|_| invalid())
+        (!named.port.is_empty())
+            .then(|| named.port.parse::<u16>().map(i64::from))
+            .transpose()
+            .map_err(|_| invalid())
     };
     let mut client = &clients.workload;
     let mut scheme = named.scheme.unwrap_or("http");
@@ -151,10 +161,16 @@ fn pick_endpoint(
     let (_, endpoints) = request.app.resource_named("", "v1", "endpoints")?;
     let (_, pods) = request.app.resource_named("", "v1", "pods")?;
     // Without Endpoints, kube-apiserver reports the Service as not found.
-    let endpoints = endpoints.get(namespace, name).ok_or_else(|| ApiError::not_found("", "services", name))?.value();
+    let endpoints = endpoints
+        .get(namespace, name)
+        .ok_or_else(|| ApiError::not_found("", "services", name))?
+        .value();
     // Only accept real pod IPs. Otherwise anyone who may write Endpoints could reach any address through the front-end.
     let is_pod = |address: &&EndpointAddress| {
-        let pod = pods.get(namespace, address.target_ref().name()).map(|pod| pod.value()).unwrap_or_default();
+        let pod = pods
+            .get(namespace, address.target_ref().name())
+            .map(|pod| pod.value())
+            .unwrap_or_default();
         address.target_ref().namespace() == namespace
             && Pod::of(&pod).status().pod_ips().iter().any(|entry| entry.ip() == address.ip())
     };
@@ -163,7 +179,11 @@ fn pick_endpoint(
     for subset in subsets {
         if let Some(port) = subset.ports().iter().find(|entry| entry.name() == port) {
             candidates.extend(
-                subset.addresses().iter().filter(is_pod).map(|address| (address.ip().to_owned(), Some(port.port()))),
+                subset
+                    .addresses()
+                    .iter()
+                    .filter(is_pod)
+                    .map(|address| (address.ip().to_owned(), Some(port.port()))),
             );
         }
     }

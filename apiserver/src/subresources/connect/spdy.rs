@@ -42,7 +42,11 @@ pub async fn read_frame(from: &mut (impl AsyncRead + Unpin)) -> io::Result<Frame
     let mut bytes = vec![0; flags_and_length as usize & DATA_BYTES_MAX];
     from.read_exact(&mut bytes).await?;
     if head & CONTROL == 0 {
-        return Ok(Frame::Data { stream: head, bytes, last: (flags_and_length >> 24) as u8 & FLAG_FIN != 0 });
+        return Ok(Frame::Data {
+            stream: head,
+            bytes,
+            last: (flags_and_length >> 24) as u8 & FLAG_FIN != 0,
+        });
     }
     Ok(match (head & 0xffff, bytes.first_chunk().map(|number| u32::from_be_bytes(*number))) {
         (SYN_REPLY, _) => Frame::SynReply,

@@ -21,8 +21,11 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
     let base = request.base;
     let pod = get_cached(request, request.info.name())?;
     let forwards = request.info.subresource() == "portforward";
-    let container =
-        if forwards { None } else { Some(resolve_container(&pod, PodExecOptions::of(options).container())?) };
+    let container = if forwards {
+        None
+    } else {
+        Some(resolve_container(&pod, PodExecOptions::of(options).container())?)
+    };
     let kubelet = Kubelet::for_pod(base, &pod)?;
     let url = match container {
         Some(container) => {
@@ -31,7 +34,11 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
         None => kubelet.url("portForward", request.info) + &kubelet_query(options),
     };
     let features = request.app.features();
-    let gate = if forwards { Gate::PortForwardWebsockets } else { Gate::TranslateStreamCloseWebsocketRequests };
+    let gate = if forwards {
+        Gate::PortForwardWebsockets
+    } else {
+        Gate::TranslateStreamCloseWebsocketRequests
+    };
     let leaves_to_kubelet = kubelet.supports_websocket && features.enabled(Gate::ExtendWebSocketsToKubelet);
     let translates = is_websocket(request.headers) && features.enabled(gate) && !leaves_to_kubelet;
     if translates
@@ -51,7 +58,10 @@ pub async fn open(request: &ResourceRequest<'_>, options: &Value) -> Result<Resp
 fn kubelet_query(options: &Value) -> String {
     let exec = PodExecOptions::of(options);
     let flags = [(exec.stdin(), "input"), (exec.stdout(), "output"), (exec.stderr(), "error"), (exec.tty(), "tty")];
-    let flags = flags.into_iter().filter(|(is_set, _)| *is_set).map(|(_, parameter)| (parameter, "1"));
+    let flags = flags
+        .into_iter()
+        .filter(|(is_set, _)| *is_set)
+        .map(|(_, parameter)| (parameter, "1"));
     let command = exec.command().iter().map(|word| ("command", word));
     let ports = PodPortForwardOptions::of(options)
         .ports()
@@ -60,5 +70,9 @@ fn kubelet_query(options: &Value) -> String {
         .map(Value::to_string)
         .collect::<Vec<_>>()
         .join(",");
-    encode_query(flags.chain(command).chain((!ports.is_empty()).then_some(("port", ports.as_str()))))
+    encode_query(
+        flags
+            .chain(command)
+            .chain((!ports.is_empty()).then_some(("port", ports.as_str()))),
+    )
 }

@@ -61,7 +61,10 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
     let stderr = options.stderr();
     let tty = options.tty();
     let requested = [(ERROR, true), (STDIN, stdin), (STDOUT, stdout), (STDERR, stderr && !tty), (RESIZE, tty)];
-    let channels = requested.into_iter().filter_map(|(channel, requested)| requested.then_some(channel)).collect();
+    let channels = requested
+        .into_iter()
+        .filter_map(|(channel, requested)| requested.then_some(channel))
+        .collect();
     let first_channel = if stdout {
         STDOUT
     } else if stderr {
@@ -69,11 +72,18 @@ pub fn open(request: &Request, url: String, options: &Value) -> Result<Response,
     } else {
         ERROR
     };
-    let session = TranslatedSession { request: request.clone(), url, channels, backlog: Backlog::default() };
+    let session = TranslatedSession {
+        request: request.clone(),
+        url,
+        channels,
+        backlog: Backlog::default(),
+    };
     Ok(switching.map(|_| {
         Body::session(async move {
             if let Ok(client_connection) = client_connection.await {
-                session.run(websocket::accept(client_connection, MESSAGE_BYTES_MAX).await, first_channel).await;
+                session
+                    .run(websocket::accept(client_connection, MESSAGE_BYTES_MAX).await, first_channel)
+                    .await;
             }
         })
     }))
@@ -110,7 +120,9 @@ impl TranslatedSession {
         // The client may still be reading output, and only acknowledges the close once it has read it all.
         let closing = async {
             to_client.send(channel_message(ERROR, status.to_string().as_bytes())).await?;
-            to_client.send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() }))).await?;
+            to_client
+                .send(Message::Close(Some(CloseFrame { code: CloseCode::Normal, reason: "".into() })))
+                .await?;
             pipe::wait_for_client(&mut from_client).await;
             Ok::<_, tokio_tungstenite::tungstenite::Error>(())
         };
@@ -153,7 +165,9 @@ impl TranslatedSession {
             .streams()
             .flat_map(|(stream, channel)| spdy::syn_stream(stream, STREAM_TYPES[usize::from(channel)]))
             .collect();
-        pipe::write_chunk(&mut kubelet, &opening).await.map_err(|error| error.to_string())?;
+        pipe::write_chunk(&mut kubelet, &opening)
+            .await
+            .map_err(|error| error.to_string())?;
         Ok(kubelet)
     }
 
@@ -203,7 +217,11 @@ impl TranslatedSession {
                 .map(|(stream, _)| stream)
         };
         let data = |stream, bytes: &[u8]| {
-            bytes.chunks(spdy::DATA_BYTES_MAX).map(|chunk| spdy::data(stream, chunk)).collect::<Vec<_>>().concat()
+            bytes
+                .chunks(spdy::DATA_BYTES_MAX)
+                .map(|chunk| spdy::data(stream, chunk))
+                .collect::<Vec<_>>()
+                .concat()
         };
         let frames = match message {
             Message::Close(_) => return None,
@@ -227,8 +245,10 @@ impl TranslatedSession {
         to_client: &mut ToClient,
         control_sender: mpsc::Sender<Frame>,
     ) -> Result<Vec<u8>, String> {
-        let mut open: HashMap<u32, u8> =
-            self.streams().filter(|(_, channel)| matches!(*channel, STDOUT | STDERR | ERROR)).collect();
+        let mut open: HashMap<u32, u8> = self
+            .streams()
+            .filter(|(_, channel)| matches!(*channel, STDOUT | STDERR | ERROR))
+            .collect();
         let mut status = Vec::new();
         let mut throttle = Throttle::new(&self.request.app);
         while !open.is_empty() {
@@ -271,7 +291,12 @@ fn exit_status(raw_status: &[u8]) -> Result<Value, String> {
     if raw_status.is_empty() || Status::of(&status).status() == "Success" {
         return Ok(object!(Status { METADATA: {}, STATUS: "Success" }));
     }
-    let Some(cause) = Status::of(&status).details().causes().iter().find(|cause| cause.reason() == "ExitCode") else {
+    let Some(cause) = Status::of(&status)
+        .details()
+        .causes()
+        .iter()
+        .find(|cause| cause.reason() == "ExitCode")
+    else {
         return Err(status[Status::MESSAGE]
             .as_str()
             .map_or_else(|| String::from_utf8_lossy(raw_status).into_owned(), str::to_owned));

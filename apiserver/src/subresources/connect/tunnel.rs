@@ -40,8 +40,11 @@ pub async fn open(request: &Request, mut outgoing: OutgoingRequest) -> Result<Re
     if response.status() != StatusCode::SWITCHING_PROTOCOLS {
         return Ok(proxy::relay_rejected_upgrade(request, response));
     }
-    let chosen =
-        response.headers().get(spdy::PROTOCOL_HEADER).and_then(|chosen| chosen.to_str().ok()).unwrap_or_default();
+    let chosen = response
+        .headers()
+        .get(spdy::PROTOCOL_HEADER)
+        .and_then(|chosen| chosen.to_str().ok())
+        .unwrap_or_default();
     proxy::set_header(switching.headers_mut(), SEC_WEBSOCKET_PROTOCOL, &format!("{PREFIX}{chosen}"));
     let kubelet_connection = proxy::upgraded(&mut response).await?;
     let app = request.app.clone();

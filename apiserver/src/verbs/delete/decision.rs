@@ -25,8 +25,12 @@ pub enum DeleteDecision {
 impl DeleteDecision {
     /// Returns the grace period in seconds, for kinds that support graceful deletion.
     pub fn grace_period(&self, kind: &Kind) -> Option<i64> {
-        let (DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked))) = self else { return None };
-        object_meta(marked).deletion_grace_period_seconds().filter(|_| kind.descriptor.deletion == Deletion::Graceful)
+        let (DeleteDecision::Mark(marked) | DeleteDecision::Remove(Some(marked))) = self else {
+            return None;
+        };
+        object_meta(marked)
+            .deletion_grace_period_seconds()
+            .filter(|_| kind.descriptor.deletion == Deletion::Graceful)
     }
 }
 
@@ -73,13 +77,21 @@ fn decide_namespace(object: &Value, options: &DeleteOptions, now: i64) -> Option
     }
     let mut marked = object.clone();
     object_meta_mut(&mut marked).deletion_timestamp_mut().set(timestamp(now));
-    let legacy_policy = options
-        .orphan_dependents
-        .map(|orphan| if orphan { PropagationPolicy::Orphan } else { PropagationPolicy::Foreground });
+    let legacy_policy = options.orphan_dependents.map(|orphan| {
+        if orphan {
+            PropagationPolicy::Orphan
+        } else {
+            PropagationPolicy::Foreground
+        }
+    });
     if let Some(policy) = legacy_policy.or(options.propagation_policy) {
         set_finalizers(&mut marked, with_gc_finalizer(object, policy));
     }
-    Namespace::of_mut(&mut marked).status_mut().or_insert().phase_mut().set("Terminating");
+    Namespace::of_mut(&mut marked)
+        .status_mut()
+        .or_insert()
+        .phase_mut()
+        .set("Terminating");
     Some(DeleteDecision::Mark(marked))
 }
 
@@ -109,7 +121,9 @@ fn apply_grace_period(kind: &Kind, object: &mut Value, options: &DeleteOptions, 
                 // A timestamp that has saturated does not tell when the deletion began.
                 let ends = Timestamp::parse(meta.deletion_timestamp().unwrap_or_default()).ok();
                 let ends = ends.filter(|ends| ends.seconds < *Timestamp::SECONDS.end());
-                let ends = ends.map_or(now, |ends| ends.seconds.saturating_sub(remaining)).saturating_add(period);
+                let ends = ends
+                    .map_or(now, |ends| ends.seconds.saturating_sub(remaining))
+                    .saturating_add(period);
                 // The new deadline has already passed. Move it to now, and keep a grace period so that the kubelet
                 // still sees it.
                 let (ends, period) = if ends < now { (now, period.min(1)) } else { (ends, period) };
@@ -177,12 +191,20 @@ fn gc_finalizers(default: DefaultDelete, object: &Value, options: &DeleteOptions
     let policy = if default == DefaultDelete::Unsupported {
         PropagationPolicy::Background
     } else if let Some(orphan) = options.orphan_dependents {
-        if orphan { PropagationPolicy::Orphan } else { PropagationPolicy::Background }
+        if orphan {
+            PropagationPolicy::Orphan
+        } else {
+            PropagationPolicy::Background
+        }
     } else if let Some(policy) = options.propagation_policy {
         policy
     } else if let Some(first) = existing.iter().find(|f| *f == ORPHAN || *f == FOREGROUND) {
         // A finalizer on the object overrides the kind's default.
-        if first == ORPHAN { PropagationPolicy::Orphan } else { PropagationPolicy::Foreground }
+        if first == ORPHAN {
+            PropagationPolicy::Orphan
+        } else {
+            PropagationPolicy::Foreground
+        }
     } else if default == DefaultDelete::Orphan {
         PropagationPolicy::Orphan
     } else {
@@ -204,7 +226,12 @@ fn with_gc_finalizer(object: &Value, policy: PropagationPolicy) -> Vec<Value> {
     if existing.iter().filter(is_for_collector).eq(desired) {
         return existing.as_slice().to_vec();
     }
-    existing.iter().filter(|name| !is_for_collector(name)).chain(desired).map(Value::from).collect()
+    existing
+        .iter()
+        .filter(|name| !is_for_collector(name))
+        .chain(desired)
+        .map(Value::from)
+        .collect()
 }
 
 #[cfg(test)]

@@ -60,7 +60,9 @@ impl DeleteOptions {
         fields.dry_run_mut().set(self.dry_run.then(|| vec!["All"]));
         fields.grace_period_seconds_mut().set(self.grace_period_seconds);
         fields.orphan_dependents_mut().set(self.orphan_dependents);
-        fields.propagation_policy_mut().set(self.propagation_policy.map(|policy| format!("{policy:?}")));
+        fields
+            .propagation_policy_mut()
+            .set(self.propagation_policy.map(|policy| format!("{policy:?}")));
         options
     }
 
@@ -82,7 +84,9 @@ impl DeleteOptions {
                 let envelope = protobuf::decode_envelope(body).map_err(bad_request)?;
                 let mut value = protobuf::decode(envelope.raw, &schema).map_err(bad_request)?;
                 ApiDeleteOptions::of_mut(&mut value).kind_mut().set(envelope.type_meta.kind);
-                ApiDeleteOptions::of_mut(&mut value).api_version_mut().set(envelope.type_meta.api_version);
+                ApiDeleteOptions::of_mut(&mut value)
+                    .api_version_mut()
+                    .set(envelope.type_meta.api_version);
                 Bytes::from(serde_json::to_vec(&value).unwrap_or_default())
             }
             Format::Yaml => {
@@ -95,7 +99,11 @@ impl DeleteOptions {
         let meta = codec::type_meta(&json)
             .map_err(|e| ApiError::bad_request(format!("couldn't get version/kind; json parse error: {e}")))?;
         if !meta.kind.is_empty() && meta.kind != "DeleteOptions" {
-            let version = if meta.api_version.is_empty() { "meta.k8s.io/v1" } else { &meta.api_version };
+            let version = if meta.api_version.is_empty() {
+                "meta.k8s.io/v1"
+            } else {
+                &meta.api_version
+            };
             return Err(ApiError::bad_request(format!(
                 "no kind {:?} is registered for version {version:?} in scheme {SCHEME:?}",
                 meta.kind
@@ -203,7 +211,12 @@ mod tests {
         assert_eq!(read("uid=&resourceVersion=").unwrap(), DeleteOptions::default());
         assert_eq!(read("uid=a").unwrap().uid.as_deref(), Some("a"));
         assert_eq!(read("propagationPolicy=Orphan").unwrap().propagation_policy, Some(PropagationPolicy::Orphan));
-        assert!(read("propagationPolicy=Sideways").unwrap_err().to_string().contains(r#""Orphan", "nil""#));
+        assert!(
+            read("propagationPolicy=Sideways")
+                .unwrap_err()
+                .to_string()
+                .contains(r#""Orphan", "nil""#)
+        );
         assert!(read("orphanDependents=true&propagationPolicy=Orphan").is_err());
         assert!(read("dryRun=Maybe").is_err());
     }

@@ -24,7 +24,9 @@ pub async fn delete(request: &ResourceRequest<'_>, dry_run: bool) -> Result<Resp
         let reason = format!("not permitted to do {VERB:?}, reason: {denial}");
         ApiError::forbidden(descriptor.group, descriptor.plural, name, reason)
     };
-    permission::authorize_verb(request.base, VERB).await.map_err(|error| error.map_final(forbidden))?;
+    permission::authorize_verb(request.base, VERB)
+        .await
+        .map_err(|error| error.map_final(forbidden))?;
     let objects = ObjectStorage::new(request)?;
     objects.fence().await?;
     let resource = request.app.resource(request.kind)?;

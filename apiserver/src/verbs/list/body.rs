@@ -51,7 +51,16 @@ impl ListEncoder {
         let verbatim = renderer.verbatim_items();
         let now_unix = clock::unix_now();
         let state = EncoderState::Begin;
-        ListEncoder { renderer, verbatim, items, meta, now_unix, state, expects_pages: false, copied_bytes: 0 }
+        ListEncoder {
+            renderer,
+            verbatim,
+            items,
+            meta,
+            now_unix,
+            state,
+            expects_pages: false,
+            copied_bytes: 0,
+        }
     }
 
     /// Converts the list to protobuf.

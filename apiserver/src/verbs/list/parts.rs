@@ -10,5 +10,9 @@ pub const CHUNK_BYTES: usize = 128 << 10;
 /// producing them is charged to the user's CPU time.
 pub fn into_body(next: impl FnMut() -> Option<BodyPart> + Send + 'static, shared: bool) -> Body {
     let parts = std::iter::from_fn(next);
-    if shared { Body::parts(parts) } else { Body::pull(parts.map(BodyPart::into_bytes)) }
+    if shared {
+        Body::parts(parts)
+    } else {
+        Body::pull(parts.map(BodyPart::into_bytes))
+    }
 }

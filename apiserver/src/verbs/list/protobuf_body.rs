@@ -52,7 +52,14 @@ impl ProtobufList {
         head.truncate(head.len() - wire::ENVELOPE_END.len());
         let bytes = head.len() - metadata.len() + len + wire::ENVELOPE_END.len();
         let is_shared = is_cached && bytes > CHUNK_BYTES;
-        ProtobufList { renderer, head, items, is_shared, bytes, copied_bytes: bytes.min(CHUNK_BYTES) }
+        ProtobufList {
+            renderer,
+            head,
+            items,
+            is_shared,
+            bytes,
+            copied_bytes: bytes.min(CHUNK_BYTES),
+        }
     }
 
     /// The memory that no other list shares.
@@ -82,7 +89,11 @@ impl ProtobufList {
             let has_item = self.items.visit_next(|object| {
                 let message = self.renderer.message(object);
                 wire::write_field_head(ITEMS, message.encoded_len(), out.copied());
-                if self.is_shared { out.push_message(&message) } else { message.write(out.copied()) }
+                if self.is_shared {
+                    out.push_message(&message)
+                } else {
+                    message.write(out.copied())
+                }
             });
             if !has_item {
                 out.copied().extend_from_slice(wire::ENVELOPE_END);

@@ -105,7 +105,12 @@ impl Scan<'_> {
         if is_exact && selection.is_key_range() {
             let rest = self.end_page(&mut cursor, limit);
             let pinned = resource.pin_cursor(&mut cursor);
-            return Ok(Scanned { revision: snapshot.revision(), items: Items::Range(cursor), rest, pinned });
+            return Ok(Scanned {
+                revision: snapshot.revision(),
+                items: Items::Range(cursor),
+                rest,
+                pinned,
+            });
         }
 
         let selected = select(request, selection, cursor.clone(), limit, usize::MAX).await?;
@@ -135,7 +140,10 @@ impl Scan<'_> {
     }
 
     fn single_key(&self) -> Option<String> {
-        self.selection.scope.key(self.resource.spec().namespaced).filter(|_| self.start.is_empty())
+        self.selection
+            .scope
+            .key(self.resource.spec().namespaced)
+            .filter(|_| self.start.is_empty())
     }
 
     /// Returns the objects that the best index leaves.
@@ -148,7 +156,9 @@ impl Scan<'_> {
         let scope = &self.selection.scope;
         let on_node = self.resource.node_cursor(snapshot, scope, &self.start);
         let in_namespace = || snapshot.cursor(scope.namespace.as_deref().unwrap_or(""), &self.start);
-        on_node.filter(|cursor| cursor.remaining() < self.limit).unwrap_or_else(in_namespace)
+        on_node
+            .filter(|cursor| cursor.remaining() < self.limit)
+            .unwrap_or_else(in_namespace)
     }
 
     /// Limits `cursor` to its first `count` objects, and returns [`Scanned::rest`].
@@ -163,7 +173,11 @@ impl Scan<'_> {
     /// Reads until the page is full and one more object shows that it is not the last.
     async fn in_store(&mut self, revision: u64) -> Result<Scanned, ApiError> {
         let Scan { request, resource, selection, limit, .. } = *self;
-        let bytes_max = if self.reads_in_pages() && self.may_cut() { PAGE_BYTES } else { usize::MAX };
+        let bytes_max = if self.reads_in_pages() && self.may_cut() {
+            PAGE_BYTES
+        } else {
+            usize::MAX
+        };
         self.reservation.resize(request, PAGE_BYTES).await?;
 
         let mut range = resource.range_at(revision, &selection.scope, &self.start);
@@ -179,7 +193,11 @@ impl Scan<'_> {
 
             let selected = select(request, selection, batch.cursor("", ""), missing, usize::MAX).await?;
             rejected += selected.scanned - selected.objects.len();
-            bytes += selected.objects.iter().map(|object| unshared_bytes(resource, object)).sum::<usize>();
+            bytes += selected
+                .objects
+                .iter()
+                .map(|object| unshared_bytes(resource, object))
+                .sum::<usize>();
             objects.extend(selected.objects);
             self.reservation.resize(request, bytes.clamp(PAGE_BYTES, bytes_max)).await?;
 
@@ -191,13 +209,20 @@ impl Scan<'_> {
         }
 
         self.reservation.resize(request, bytes.min(bytes_max)).await?;
-        Ok(Scanned { revision, items: Items::Selected(objects.into_iter()), rest, pinned: None })
+        Ok(Scanned {
+            revision,
+            items: Items::Selected(objects.into_iter()),
+            rest,
+            pinned: None,
+        })
     }
 }
 
 /// A past version that is still current is the cache's own.
 fn unshared_bytes(resource: &Resource, object: &Arc<Object>) -> usize {
-    let is_shared = resource.get_key(object.key()).is_some_and(|current| Arc::ptr_eq(&current, object));
+    let is_shared = resource
+        .get_key(object.key())
+        .is_some_and(|current| Arc::ptr_eq(&current, object));
     if is_shared { 0 } else { object.memory_bytes() }
 }
 

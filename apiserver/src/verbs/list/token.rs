@@ -37,7 +37,11 @@ impl ContinueToken {
 
     pub fn encode(&self) -> String {
         let revision = self.revision.map_or(-1, |revision| i64::try_from(revision).unwrap_or(i64::MAX));
-        let wire = EncodedToken { version: VERSION.to_owned(), revision, start: self.start.clone() };
+        let wire = EncodedToken {
+            version: VERSION.to_owned(),
+            revision,
+            start: self.start.clone(),
+        };
         // Serializing strings and numbers cannot fail.
         BASE64.encode(serde_json::to_vec(&wire).unwrap_or_default())
     }
@@ -45,12 +49,15 @@ impl ContinueToken {
     /// Decodes a token. The error is the text that follows `invalid continue token: `. Upstream: `DecodeContinue`.
     pub fn decode(text: &str) -> Result<Self, String> {
         let invalid = |reason: &str| format!("continue key is not valid: {reason}");
-        let json =
-            BASE64.decode(text).map_err(|_| invalid(&kuorum_schema::messages::illegal_base64(first_illegal(text))))?;
+        let json = BASE64
+            .decode(text)
+            .map_err(|_| invalid(&kuorum_schema::messages::illegal_base64(first_illegal(text))))?;
         let wire: EncodedToken = match serde_json::from_slice(&json) {
             Ok(wire) => wire,
             Err(error) => {
-                let reason = codec::type_meta(&json).err().map_or_else(|| error.to_string(), |e| e.to_string());
+                let reason = codec::type_meta(&json)
+                    .err()
+                    .map_or_else(|| error.to_string(), |e| e.to_string());
                 return Err(invalid(&reason));
             }
         };
@@ -68,7 +75,10 @@ impl ContinueToken {
         if !path.is_empty() && path.split('/').any(|part| part.is_empty() || part == "." || part == "..") {
             return Err(invalid(&wire.start));
         }
-        Ok(ContinueToken { revision: u64::try_from(wire.revision).ok(), start: path.to_owned() })
+        Ok(ContinueToken {
+            revision: u64::try_from(wire.revision).ok(),
+            start: path.to_owned(),
+        })
     }
 }
 
@@ -99,7 +109,11 @@ mod tests {
         let prefix = "continue key is not valid: ";
         assert_eq!(ContinueToken::decode("!!").unwrap_err(), format!("{prefix}illegal base64 data at input byte 0"));
         assert!(ContinueToken::decode("eyJ2I").unwrap_err().ends_with("at input byte 4"));
-        assert!(ContinueToken::decode("ey").unwrap_err().ends_with("unexpected end of JSON input"));
+        assert!(
+            ContinueToken::decode("ey")
+                .unwrap_err()
+                .ends_with("unexpected end of JSON input")
+        );
         assert!(error_for(r#"{"v":"v2","rv":1,"start":"a"}"#).ends_with("does not recognize this encoded version v2"));
         assert!(
             error_for(r#"{"v":"meta.k8s.io/v1","rv":0,"start":"a"}"#)

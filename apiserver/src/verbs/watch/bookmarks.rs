@@ -30,7 +30,11 @@ impl BookmarkTimer {
         let mut hasher = DefaultHasher::new();
         peer.hash(&mut hasher);
         let first_turn = *ORIGIN + Duration::from_millis(hasher.finish() % INTERVAL.as_millis() as u64);
-        BookmarkTimer { first_turn, end, sleep: Box::pin(sleep_until(next_due(first_turn, end))) }
+        BookmarkTimer {
+            first_turn,
+            end,
+            sleep: Box::pin(sleep_until(next_due(first_turn, end))),
+        }
     }
 
     pub fn poll_tick(&mut self, cx: &mut Context<'_>) -> Poll<()> {
@@ -43,9 +47,14 @@ impl BookmarkTimer {
 /// Returns the connection's next turn, or a moment shortly before the timeout if that is sooner.
 fn next_due(first_turn: Instant, end: Instant) -> Instant {
     let now = Instant::now();
-    let intervals = (now + DELAY_MIN).saturating_duration_since(first_turn).as_nanos().div_ceil(INTERVAL.as_nanos());
+    let intervals = (now + DELAY_MIN)
+        .saturating_duration_since(first_turn)
+        .as_nanos()
+        .div_ceil(INTERVAL.as_nanos());
     let turn = first_turn + INTERVAL * intervals as u32;
-    end.checked_sub(LAST_BEFORE_END).filter(|last| *last > now).map_or(turn, |last| turn.min(last))
+    end.checked_sub(LAST_BEFORE_END)
+        .filter(|last| *last > now)
+        .map_or(turn, |last| turn.min(last))
 }
 
 #[cfg(test)]

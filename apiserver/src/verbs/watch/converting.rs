@@ -35,7 +35,12 @@ enum Phase {
 impl ConvertingWatch {
     pub fn new(request: &ResourceRequest<'_>) -> Self {
         let (request, kind) = (request.base.clone(), request.kind.clone());
-        ConvertingWatch { request, kind, phase: Phase::WaitingForEvents, converted: Vec::new() }
+        ConvertingWatch {
+            request,
+            kind,
+            phase: Phase::WaitingForEvents,
+            converted: Vec::new(),
+        }
     }
 
     /// Fails when the watch ends, with its ERROR event if it has one.

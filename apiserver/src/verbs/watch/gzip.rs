@@ -36,7 +36,9 @@ pub(super) fn response(request: &ResourceRequest<'_>, events: EventStream) -> Re
         return Response::new(Body::stream(events));
     }
     let mut response = Response::new(Body::stream(GzipStream { events, encoder: Some(Encoder::new()) }));
-    response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+    response
+        .headers_mut()
+        .insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
     response.headers_mut().append(VARY, HeaderValue::from_static("Accept-Encoding"));
     response
 }

@@ -38,7 +38,11 @@ pub async fn subject_status(request: &ResourceRequest<'_>, review: &Value) -> Re
 fn validate(request: &ResourceRequest<'_>, review: &Value) -> Result<(), ApiError> {
     let errors = review::validate(request.kind.descriptor.kind, review, || format_metadata(request, review));
     // kube-apiserver omits the kind from this error.
-    if errors.is_empty() { Ok(()) } else { Err(ApiError::invalid(request.kind.descriptor.group, "", "", &errors)) }
+    if errors.is_empty() {
+        Ok(())
+    } else {
+        Err(ApiError::invalid(request.kind.descriptor.group, "", "", &errors))
+    }
 }
 
 /// Formats the metadata with its fields in the order of the Go type.
@@ -50,7 +54,9 @@ fn format_metadata(request: &ResourceRequest<'_>, review: &Value) -> String {
     }
     let mut out = Vec::new();
     codec::encode(&object!(SubjectAccessReview { METADATA: object_meta(review) }), &request.kind.schema, &mut out);
-    serde_json::from_slice::<MetadataOnly<'_>>(&out).map(|part| part.metadata.get().to_owned()).unwrap_or_default()
+    serde_json::from_slice::<MetadataOnly<'_>>(&out)
+        .map(|part| part.metadata.get().to_owned())
+        .unwrap_or_default()
 }
 
 fn strings(list: Items<'_, &str>) -> Vec<String> {
@@ -58,9 +64,17 @@ fn strings(list: Items<'_, &str>) -> Vec<String> {
 }
 
 fn subject(spec: &SubjectAccessReviewSpec) -> User {
-    let extra: BTreeMap<String, Vec<String>> =
-        spec.extra().iter().map(|(key, values)| (key.to_owned(), strings(values))).collect();
-    User { name: spec.user().to_owned(), uid: spec.uid().to_owned(), groups: strings(spec.groups()), extra }
+    let extra: BTreeMap<String, Vec<String>> = spec
+        .extra()
+        .iter()
+        .map(|(key, values)| (key.to_owned(), strings(values)))
+        .collect();
+    User {
+        name: spec.user().to_owned(),
+        uid: spec.uid().to_owned(),
+        groups: strings(spec.groups()),
+        extra,
+    }
 }
 
 /// Runs the authorizers and builds the review's status.
@@ -102,7 +116,9 @@ async fn decide(request: &ResourceRequest<'_>, user: &User, spec: &SubjectAccess
         SubjectAccessReviewStatus::of_mut(&mut status).reason_mut().set(reason);
     }
     if !errors.is_empty() {
-        SubjectAccessReviewStatus::of_mut(&mut status).evaluation_error_mut().set(errors.join("; "));
+        SubjectAccessReviewStatus::of_mut(&mut status)
+            .evaluation_error_mut()
+            .set(errors.join("; "));
     }
     Ok(status)
 }
@@ -115,15 +131,25 @@ fn parse_selector(resource: &Value, key: Name, errors: &mut Vec<String>) -> Vec<
     let is_field = key == ResourceAttributes::FIELD_SELECTOR;
     let ignored = |how: &str| format!("spec.resourceAttributes.{key} {how} due to parse error");
     if !raw.is_empty() {
-        let is_valid =
-            if is_field { selector::FieldSelector::parse(raw).is_ok() } else { selector::Selector::parse(raw).is_ok() };
+        let is_valid = if is_field {
+            selector::FieldSelector::parse(raw).is_ok()
+        } else {
+            selector::Selector::parse(raw).is_ok()
+        };
         if !is_valid {
             errors.push(ignored("ignored"));
         }
-        return if is_field { parse_field_selector(raw) } else { parse_label_selector(raw) };
+        return if is_field {
+            parse_field_selector(raw)
+        } else {
+            parse_label_selector(raw)
+        };
     }
-    let requirements: Vec<_> =
-        given.requirements().iter().filter_map(|given| parse_requirement(given, is_field)).collect();
+    let requirements: Vec<_> = given
+        .requirements()
+        .iter()
+        .filter_map(|given| parse_requirement(given, is_field))
+        .collect();
     if requirements.len() < given.requirements().len() {
         errors.push(ignored(if requirements.is_empty() { "ignored" } else { "partially ignored" }));
     }

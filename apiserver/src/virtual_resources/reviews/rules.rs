@@ -25,7 +25,9 @@ pub fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Value, Ap
         INCOMPLETE: list.incomplete,
     });
     if !list.errors.is_empty() {
-        SubjectRulesReviewStatus::of_mut(&mut status).evaluation_error_mut().set(list.errors.join("\n"));
+        SubjectRulesReviewStatus::of_mut(&mut status)
+            .evaluation_error_mut()
+            .set(list.errors.join("\n"));
     }
     Ok(status)
 }

@@ -21,12 +21,21 @@ pub async fn status(request: &ResourceRequest<'_>, review: &Value) -> Result<Val
     if requested.is_empty() {
         requested = audiences(&request.app.config).to_vec();
     }
-    let mut value = TokenReview::of(review).status().present().map_or_else(|| json!({}), ToValue::to_value);
+    let mut value = TokenReview::of(review)
+        .status()
+        .present()
+        .map_or_else(|| json!({}), ToValue::to_value);
     let status = TokenReviewStatus::of_mut(&mut value);
     status.authenticated_mut().remove();
     // For a blank token, upstream reports the anonymous user as authenticated. Callers take that for a valid token.
     let Some(token) = as_bearer_token(token) else { return Ok(value) };
-    match request.app.authenticator.tokens.review(token, &requested, &request.user.name).await {
+    match request
+        .app
+        .authenticator
+        .tokens
+        .review(token, &requested, &request.user.name)
+        .await
+    {
         Ok(identity) => {
             status.authenticated_mut().set(true);
             status.user_mut().set(user_info(&identity.user));

@@ -19,7 +19,11 @@ use kuorum_schema::features::Gate;
 
 /// Checks an update of the status subresource, as upstream's `AuthorizedForBinding` and `AuthorizedForDeviceStatus` do.
 pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) -> Result<(), ApiError> {
-    if !request.app.features().enabled(Gate::DRAResourceClaimGranularStatusAuthorization) {
+    if !request
+        .app
+        .features()
+        .enabled(Gate::DRAResourceClaimGranularStatusAuthorization)
+    {
         return Ok(());
     }
     let attributes = request.info.attributes(request.user);
@@ -30,7 +34,12 @@ pub async fn check(request: &ResourceRequest<'_>, claim: &Value, old: &Value) ->
         .iter()
         .any(|field| !equality::equal_field(status, old, *field))
     {
-        let binding = Attributes { subresource: "binding", namespace: "", name: "", ..attributes };
+        let binding = Attributes {
+            subresource: "binding",
+            namespace: "",
+            name: "",
+            ..attributes
+        };
         if let Some(message) = forbidden_message(request, &binding).await? {
             let verb = attributes.verb;
             let changed = "status.allocation or status.reservedFor";
@@ -63,7 +72,9 @@ async fn check_driver(
     let mut first_error = None;
     for verb in verbs {
         let attributes = Attributes { verb, subresource: "driver", name: driver, ..*attributes };
-        let Some(message) = forbidden_message(request, &attributes).await? else { return Ok(None) };
+        let Some(message) = forbidden_message(request, &attributes).await? else {
+            return Ok(None);
+        };
         first_error.get_or_insert(message);
     }
     let verbs = verbs.join(" ");
@@ -117,7 +128,11 @@ fn changed_drivers<'a>(new: &'a ResourceClaimStatus, old: &'a ResourceClaimStatu
     let mut changed: Vec<_> = new
         .devices()
         .iter()
-        .filter(|device| unmatched.remove(&id(device)).is_none_or(|before| !equality::equal(*device, before)))
+        .filter(|device| {
+            unmatched
+                .remove(&id(device))
+                .is_none_or(|before| !equality::equal(*device, before))
+        })
         .collect();
     changed.extend(unmatched.into_values());
     changed.into_iter().map(|device| device.driver()).collect()

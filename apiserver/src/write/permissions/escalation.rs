@@ -73,7 +73,12 @@ pub async fn check_binding(
     fence(request.app, request.deadline).await?;
     // kube-apiserver's error names the requested resource, not the role's.
     let missing = |_| ApiError::not_found(GROUP, request.kind.descriptor.plural, name);
-    let requested = request.app.authorization.rbac.role_rules(kind, name, namespace).map_err(missing)?;
+    let requested = request
+        .app
+        .authorization
+        .rbac
+        .role_rules(kind, name, namespace)
+        .map_err(missing)?;
     confirm_no_escalation(request, binding, &requested).await
 }
 

@@ -16,8 +16,11 @@ use kuorum_schema::{Value, Verb};
 
 pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&Value>) -> Result<(), ApiError> {
     let spec = &object[SPEC];
-    let unchanged =
-        old.is_some_and(|old| [PARAM_KIND, PARAM_REF, POLICY_NAME].iter().all(|field| old[SPEC][field] == spec[field]));
+    let unchanged = old.is_some_and(|old| {
+        [PARAM_KIND, PARAM_REF, POLICY_NAME]
+            .iter()
+            .all(|field| old[SPEC][field] == spec[field])
+    });
     if unchanged || !request.info.subresource().is_empty() {
         return Ok(());
     }
@@ -59,9 +62,14 @@ pub async fn check(request: &ResourceRequest<'_>, object: &Value, old: Option<&V
 async fn param_kind_of_policy(request: &ResourceRequest<'_>, name: &str) -> Result<Value, ApiError> {
     let descriptor = &request.kind.descriptor;
     let (_, policies) =
-        request.app.resource_named(descriptor.group, "v1", &descriptor.plural.replace("policybindings", "policies"))?;
+        request
+            .app
+            .resource_named(descriptor.group, "v1", &descriptor.plural.replace("policybindings", "policies"))?;
     fence(request.app, request.deadline).await?;
-    Ok(policies.get("", name).map(|policy| policy.value()[SPEC][PARAM_KIND].clone()).unwrap_or_default())
+    Ok(policies
+        .get("", name)
+        .map(|policy| policy.value()[SPEC][PARAM_KIND].clone())
+        .unwrap_or_default())
 }
 
 /// Checks read access. An unknown group, version or resource is checked as `*`.
@@ -72,9 +80,17 @@ async fn may_read(
     namespace: &str,
     name: &str,
 ) -> Result<bool, ApiError> {
-    let (group, version) = kind[ParamKind::API_VERSION].as_str().and_then(group_version).unwrap_or(("*", "*"));
-    let resource =
-        request.app.kinds.load().registry.kind(group, version, kind.kind()).map_or("*", |kind| kind.descriptor.plural);
+    let (group, version) = kind[ParamKind::API_VERSION]
+        .as_str()
+        .and_then(group_version)
+        .unwrap_or(("*", "*"));
+    let resource = request
+        .app
+        .kinds
+        .load()
+        .registry
+        .kind(group, version, kind.kind())
+        .map_or("*", |kind| kind.descriptor.plural);
     let attributes = Attributes {
         version,
         namespace,

@@ -62,14 +62,22 @@ async fn a_deletion_cascades_into_and_out_of_the_server() {
 async fn a_foreground_deletion_waits_for_dependents_on_both_sides() {
     let (server, _extension) = start().await;
     let [top, middle, leaf] = create_owner_chain(&server).await;
-    server.patch(&leaf, MERGE, &json!({"metadata": {"finalizers": ["example.com/held"]}})).await.is(200);
+    server
+        .patch(&leaf, MERGE, &json!({"metadata": {"finalizers": ["example.com/held"]}}))
+        .await
+        .is(200);
     server.delete(&format!("{top}?propagationPolicy=Foreground")).await.is(200);
     let controllers = server.run_controllers(COLLECTOR);
-    server.wait_until(&leaf, |leaf| leaf["metadata"]["deletionTimestamp"].is_string()).await;
+    server
+        .wait_until(&leaf, |leaf| leaf["metadata"]["deletionTimestamp"].is_string())
+        .await;
     for path in [&top, &middle] {
         assert_eq!(server.get(path).await.is(200).json()["metadata"]["finalizers"], json!(["foregroundDeletion"]));
     }
-    server.patch(&leaf, MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
+    server
+        .patch(&leaf, MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
     server.wait_until_gone(&top).await;
     server.get(&middle).await.is(404);
     controllers.stop().await;
@@ -102,7 +110,10 @@ async fn a_leftover_api_service_does_not_block_orphaning() {
         "service": {"namespace": "default", "name": "gone"}, "insecureSkipTLSVerify": true,
     });
     let leftover = json!({"metadata": {"name": "v1.gone.example.com"}, "spec": spec});
-    server.post("/apis/apiregistration.k8s.io/v1/apiservices", &leftover).await.is(201);
+    server
+        .post("/apis/apiregistration.k8s.io/v1/apiservices", &leftover)
+        .await
+        .is(201);
     server.post(CONFIG_MAPS, &config_map("owner")).await.is(201);
     let controllers = server.run_controllers(COLLECTOR);
     let owner = format!("{CONFIG_MAPS}/owner");
@@ -153,8 +164,14 @@ async fn a_quota_counts_the_objects() {
     wait_for_usage(&server, "2").await;
 
     // A server's own admission charges the quota before it creates an object, and an unrelated sync keeps that.
-    server.patch(&format!("{QUOTA}/status"), MERGE, &json!({"status": {"used": {COUNT: "3"}}})).await.is(200);
-    server.patch(QUOTA, MERGE, &json!({"spec": {"hard": {COUNT: "50"}}})).await.is(200);
+    server
+        .patch(&format!("{QUOTA}/status"), MERGE, &json!({"status": {"used": {COUNT: "3"}}}))
+        .await
+        .is(200);
+    server
+        .patch(QUOTA, MERGE, &json!({"spec": {"hard": {COUNT: "50"}}}))
+        .await
+        .is(200);
     let synced = server.wait_until(QUOTA, |quota| quota["status"]["hard"][COUNT] == "50").await;
     assert_eq!(synced["status"]["used"][COUNT], "3");
     server.delete(&format!("{WIDGETS}/a")).await.is(200);

@@ -45,13 +45,21 @@ impl ExtensionServer {
         create_crd(&backend, &crd).await;
         // Building the OpenAPI documents would only slow the tests down.
         let fault: Fault = Box::new(|request| request.starts_with("GET /openapi").then(|| (404, String::new())));
-        let state = Arc::new(State { backend, fault: fault.into(), requests: watch::Sender::default() });
+        let state = Arc::new(State {
+            backend,
+            fault: fault.into(),
+            requests: watch::Sender::default(),
+        });
         let shared = state.clone();
         let listener = TestServer::start_custom(move |connection| {
             let state = shared.clone();
             async move {
                 let service = hyper::service::service_fn(move |request| state.clone().respond(request));
-                drop(Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(connection), service).await);
+                drop(
+                    Builder::new(TokioExecutor::new())
+                        .serve_connection(TokioIo::new(connection), service)
+                        .await,
+                );
             }
         })
         .await;
@@ -94,6 +102,10 @@ impl State {
         parts.headers.insert("authorization", "Bearer admin-token".parse().unwrap());
         let payload = Payload::from(body.collect().await.map(|body| body.to_bytes()).unwrap_or_default());
         let peer = Peer::new(([127, 0, 0, 1], 1234).into(), Vec::new());
-        Ok(self.backend.app.handle(peer.into(), http::Request::from_parts(parts, payload)).await)
+        Ok(self
+            .backend
+            .app
+            .handle(peer.into(), http::Request::from_parts(parts, payload))
+            .await)
     }
 }

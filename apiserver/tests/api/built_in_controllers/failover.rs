@@ -126,7 +126,10 @@ async fn a_frozen_controller_deletes_nothing_in_a_recreated_namespace() {
     let server = Server::start().await;
     let config_maps = format!("{NAMESPACE}/configmaps");
     let install = async || {
-        server.post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}})).await.is(201);
+        server
+            .post("/api/v1/namespaces", &json!({"metadata": {"name": "going"}}))
+            .await
+            .is(201);
         for name in ["a", "b", "c"] {
             server.post(&config_maps, &config_map(name)).await.is(201);
         }
@@ -164,7 +167,9 @@ async fn no_write_of_a_deposed_leader_takes_effect() {
     // The successor has the same identity, as after a restart, so it need not wait for the Lease.
     backend(&server).admit_transactions();
     let successor = server.run_controllers("serviceaccount");
-    server.wait_until("/api/v1/namespaces/default/serviceaccounts/default", |found| found["code"] != 404).await;
+    server
+        .wait_until("/api/v1/namespaces/default/serviceaccounts/default", |found| found["code"] != 404)
+        .await;
 
     backend(&server).release_transactions();
     sleep(Duration::from_millis(500)).await;
@@ -172,7 +177,11 @@ async fn no_write_of_a_deposed_leader_takes_effect() {
 
     // A leader also begins a new term if a restore has taken away its key.
     successor.kill().await;
-    server.store.commit(Txn::new().delete(TERM), Instant::now() + TIMEOUT).await.unwrap();
+    server
+        .store
+        .commit(Txn::new().delete(TERM), Instant::now() + TIMEOUT)
+        .await
+        .unwrap();
     server.wait_until_gone(&stray).await;
 }
 

@@ -14,7 +14,10 @@ const CLAIMS: &str = "/api/v1/namespaces/default/persistentvolumeclaims";
 async fn namespaces_that_hang_delay_no_other() {
     let server = Server::start().await;
     let delete_new_namespace = async |name: &str| {
-        server.post("/api/v1/namespaces", &json!({"metadata": {"name": name}})).await.is(201);
+        server
+            .post("/api/v1/namespaces", &json!({"metadata": {"name": name}}))
+            .await
+            .is(201);
         server.delete(&format!("/api/v1/namespaces/{name}")).await.is(200);
     };
     for number in 0..40 {
@@ -54,7 +57,10 @@ async fn the_status_page_names_stuck_objects_while_their_neighbors_go() {
 
     let is_guarded = "oldObject != null && oldObject.metadata.name == 'guarded'";
     unreachable_webhook(&server, "validating", rule("*", "*"), is_guarded).await;
-    server.delete(&format!("{CONFIG_MAPS}/owner?propagationPolicy=Foreground")).await.is(200);
+    server
+        .delete(&format!("{CONFIG_MAPS}/owner?propagationPolicy=Foreground"))
+        .await
+        .is(200);
     let _controllers = server.run_controllers("garbagecollector,pvc-protection");
     pass_seconds(60).await;
 

@@ -15,7 +15,12 @@ async fn create_node(server: &Server, name: &str) {
 
 async fn pod_names(server: &Server) -> Vec<String> {
     let list = server.get(PODS).await.is(200).json();
-    list["items"].as_array().unwrap().iter().map(|pod| pod["metadata"]["name"].as_str().unwrap().to_owned()).collect()
+    list["items"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|pod| pod["metadata"]["name"].as_str().unwrap().to_owned())
+        .collect()
 }
 
 #[tokio::test(start_paused = true)]
@@ -30,7 +35,10 @@ async fn terminating_pods_go_if_their_node_stays_away_or_is_out_of_service() {
     pass_seconds(100).await;
 
     let taint = json!({"key": "node.kubernetes.io/out-of-service", "effect": "NoExecute"});
-    server.patch(&format!("{NODES}/broken"), MERGE, &json!({"spec": {"taints": [taint]}})).await.is(200);
+    server
+        .patch(&format!("{NODES}/broken"), MERGE, &json!({"spec": {"taints": [taint]}}))
+        .await
+        .is(200);
     for node in ["missing", "returning"] {
         server.delete(&format!("{NODES}/{node}")).await.is(200);
     }
@@ -62,7 +70,10 @@ async fn a_pod_that_a_finalizer_keeps_is_marked_as_failed() {
     let _controllers = server.run_controllers("*");
     for (name, node, is_disrupted) in [("stranded", "missing", true), ("unscheduled", "", false)] {
         let path = format!("{PODS}/{name}");
-        server.post(PODS, &with_finalizer(pod(name, node), "batch.kubernetes.io/job-tracking")).await.is(201);
+        server
+            .post(PODS, &with_finalizer(pod(name, node), "batch.kubernetes.io/job-tracking"))
+            .await
+            .is(201);
         server.delete(&path).await.is(200);
         pass_seconds(41).await;
 

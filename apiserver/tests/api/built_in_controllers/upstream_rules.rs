@@ -23,7 +23,9 @@ fn pod_with_cpu(name: &str, cpu: &str) -> Value {
 }
 
 async fn wait_for_usage(server: &Server, used: Value) {
-    server.wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"] == used).await;
+    server
+        .wait_until(&format!("{QUOTAS}/q"), |quota| quota["status"]["used"] == used)
+        .await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -48,7 +50,10 @@ async fn a_role_that_selects_nothing_loses_only_the_rules_that_the_controller_wr
     server.post(ROLES, &part).await.is(201);
     assert_eq!(settled_rules("own").await, rules("nodes"));
 
-    server.patch(&format!("{ROLES}/part"), MERGE, &json!({"metadata": {"labels": null}})).await.is(200);
+    server
+        .patch(&format!("{ROLES}/part"), MERGE, &json!({"metadata": {"labels": null}}))
+        .await
+        .is(200);
     assert_eq!(settled_rules("own").await, Value::Null);
 }
 
@@ -102,22 +107,40 @@ async fn a_claim_gets_its_finalizer_back_and_shows_whether_it_is_used() {
     server.post(PODS, &user).await.is(201);
     server.wait_until(&path, |claim| has_condition(claim, "PodUsingPVC")).await;
 
-    server.patch(&path, MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
-    server.wait_until(&path, |claim| claim["metadata"]["finalizers"] == json!(["kubernetes.io/pvc-protection"])).await;
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
+    server
+        .wait_until(&path, |claim| claim["metadata"]["finalizers"] == json!(["kubernetes.io/pvc-protection"]))
+        .await;
 }
 
 #[tokio::test]
 async fn a_namespace_that_another_finalizer_keeps_reports_that_it_is_empty() {
     let server = Server::start().await;
     let _controllers = server.run_controllers("namespace");
-    server.post("/api/v1/namespaces", &with_finalizer(json!({"metadata": {"name": "going"}}), HOLD)).await.is(201);
+    server
+        .post("/api/v1/namespaces", &with_finalizer(json!({"metadata": {"name": "going"}}), HOLD))
+        .await
+        .is(201);
     let config_maps = format!("{NAMESPACE}/configmaps");
-    server.post(&config_maps, &with_finalizer(config_map("held"), HOLD)).await.is(201);
+    server
+        .post(&config_maps, &with_finalizer(config_map("held"), HOLD))
+        .await
+        .is(201);
 
     server.delete(NAMESPACE).await.is(200);
-    server.wait_until(NAMESPACE, |namespace| has_condition(namespace, "SomeFinalizersRemain")).await;
+    server
+        .wait_until(NAMESPACE, |namespace| has_condition(namespace, "SomeFinalizersRemain"))
+        .await;
 
-    server.patch(&format!("{config_maps}/held"), MERGE, &json!({"metadata": {"finalizers": null}})).await.is(200);
-    let namespace = server.wait_until(NAMESPACE, |namespace| namespace["spec"]["finalizers"].is_null()).await;
+    server
+        .patch(&format!("{config_maps}/held"), MERGE, &json!({"metadata": {"finalizers": null}}))
+        .await
+        .is(200);
+    let namespace = server
+        .wait_until(NAMESPACE, |namespace| namespace["spec"]["finalizers"].is_null())
+        .await;
     assert!(has_condition(&namespace, "ContentRemoved") && has_condition(&namespace, "ContentHasNoFinalizers"));
 }

@@ -15,7 +15,9 @@ async fn every_unknown_and_duplicate_field_is_named_in_order() {
         "inner": {"apiVersion": "v1", "kind": "K", "metadata": {"x": 1}, "kept": 1, "kept": 2},
         "z": 1, "z": 2, "y": 3
     }, "metadata": {"name": "a", "w": 1}}"#;
-    let rejected = server.call_with("POST", &format!("{WIDGETS}?fieldValidation=Strict"), &[], Some(body)).await;
+    let rejected = server
+        .call_with("POST", &format!("{WIDGETS}?fieldValidation=Strict"), &[], Some(body))
+        .await;
     let expected = [
         r#"duplicate field "spec.inner.kept""#,
         r#"duplicate field "spec.z""#,
@@ -49,9 +51,17 @@ async fn metadata_that_is_written_through_the_status_of_a_crd_has_a_manager() {
     let server = Server::start().await;
     create_crd(&server, &widget_crd(json!({"type": "object"}))).await;
     let path = format!("{CRDS}/widgets.example.com/status?fieldManager=labeler");
-    let crd = server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200).json();
+    let crd = server
+        .patch(&path, MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(crd["metadata"]["labels"]["a"], "b");
-    let entry = crd["metadata"]["managedFields"].as_array().unwrap().iter().find(|entry| entry["manager"] == "labeler");
+    let entry = crd["metadata"]["managedFields"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|entry| entry["manager"] == "labeler");
     assert_eq!(entry.unwrap()["fieldsV1"]["f:metadata"]["f:labels"]["f:a"], json!({}));
 }
 
@@ -65,7 +75,12 @@ async fn a_custom_kind_does_not_take_the_openapi_name_of_a_built_in_type() {
     crd["spec"]["names"] = json!({"plural": "pods", "kind": "Pod"});
     create_crd(&server, &crd).await;
     let response = server.get("/openapi/v2").await.is(200);
-    assert_eq!(String::from_utf8_lossy(&response.body).matches(r#""io.k8s.api.core.v1.Pod":"#).count(), 1);
+    assert_eq!(
+        String::from_utf8_lossy(&response.body)
+            .matches(r#""io.k8s.api.core.v1.Pod":"#)
+            .count(),
+        1
+    );
     let document = response.json();
     let spec = |name: &str| document["definitions"][name]["properties"]["spec"].clone();
     assert_eq!(spec("io.k8s.api.core.v1.Pod")["$ref"], "#/definitions/io.k8s.api.core.v1.PodSpec");
@@ -82,15 +97,32 @@ async fn a_built_in_group_version_hides_a_crd_without_objects() {
         json!({"name": "widgets.node.k8s.io", "annotations": {"api-approved.kubernetes.io": "unapproved"}});
     crd["spec"]["group"] = json!("node.k8s.io");
     let schema = json!({"openAPIV3Schema": {"type": "object"}});
-    crd["spec"]["versions"].as_array_mut().unwrap().push(json!({"name": "v9", "served": true, "schema": schema}));
+    crd["spec"]["versions"]
+        .as_array_mut()
+        .unwrap()
+        .push(json!({"name": "v9", "served": true, "schema": schema}));
     create_crd(&server, &crd).await;
     server.get("/apis/node.k8s.io/v1/widgets").await.is(404);
-    assert!(!server.get("/apis/node.k8s.io/v1").await.is(200).json().to_string().contains("widgets"));
+    assert!(
+        !server
+            .get("/apis/node.k8s.io/v1")
+            .await
+            .is(200)
+            .json()
+            .to_string()
+            .contains("widgets")
+    );
 
     let object = json!({"apiVersion": "node.k8s.io/v9", "kind": "Widget", "metadata": {"name": "a"}});
-    server.post("/apis/node.k8s.io/v9/namespaces/default/widgets", &object).await.is(201);
+    server
+        .post("/apis/node.k8s.io/v9/namespaces/default/widgets", &object)
+        .await
+        .is(201);
     let only_v1 = json!({"spec": {"versions": [crd["spec"]["versions"][0]]}});
-    server.patch(&format!("{CRDS}/widgets.node.k8s.io"), MERGE, &only_v1).await.is(200);
+    server
+        .patch(&format!("{CRDS}/widgets.node.k8s.io"), MERGE, &only_v1)
+        .await
+        .is(200);
     server.get("/apis/node.k8s.io/v1/namespaces/default/widgets/a").await.is(200);
 }
 
@@ -103,9 +135,14 @@ async fn a_null_status_is_accepted() {
     let mut object = widget("a", json!({}));
     server.post(WIDGETS, &object).await.is(201);
     object["status"] = json!(null);
-    server.patch(&format!("{WIDGETS}/a/status?fieldManager=m"), APPLY, &object).await.is(200);
+    server
+        .patch(&format!("{WIDGETS}/a/status?fieldManager=m"), APPLY, &object)
+        .await
+        .is(200);
 
-    let cleared = server.patch(&format!("{CRDS}/widgets.example.com/status"), MERGE, &json!({"status": null})).await;
+    let cleared = server
+        .patch(&format!("{CRDS}/widgets.example.com/status"), MERGE, &json!({"status": null}))
+        .await;
     assert_eq!(cleared.is(200).json()["status"]["storedVersions"], json!(["v1"]));
 }
 
@@ -135,7 +172,11 @@ async fn applied_metadata_of_an_embedded_resource_is_typed() {
     create_crd(&server, &widget_crd(embedded)).await;
     for (metadata, code) in [(json!({"creationTimestamp": "soon"}), 422), (json!({"colour": "red"}), 500)] {
         let object = widget("a", json!({"apiVersion": "v1", "kind": "K", "metadata": metadata}));
-        let message = server.patch(&format!("{WIDGETS}/a?fieldManager=m"), APPLY, &object).await.is(code).message();
+        let message = server
+            .patch(&format!("{WIDGETS}/a?fieldManager=m"), APPLY, &object)
+            .await
+            .is(code)
+            .message();
         assert!(message.contains("spec.metadata"), "{message}");
     }
 }
@@ -160,8 +201,9 @@ async fn an_object_is_served_as_stored_until_an_update_of_its_crd_affects_it() {
             let items = server.get(WIDGETS).await.is(200).json()["items"].clone();
             assert_eq!((&items[0]["spec"], &items[1]["spec"]), (&expected, &json!({"size": 5})));
             assert_eq!(server.get(&format!("{WIDGETS}/a")).await.is(200).json(), items[0]);
-            let rows =
-                server.call_with("GET", &format!("{WIDGETS}?includeObject=Object"), &table, None::<String>).await;
+            let rows = server
+                .call_with("GET", &format!("{WIDGETS}?includeObject=Object"), &table, None::<String>)
+                .await;
             assert_eq!(rows.is(200).json()["rows"][0]["object"], items[0]);
         }
         let (kind, widgets) = server.app.resource_named("example.com", "v1", "widgets").unwrap();

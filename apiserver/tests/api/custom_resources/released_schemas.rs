@@ -27,14 +27,21 @@ async fn validation_defaulting_and_watches_work_across_a_release() {
     server.post(WIDGETS, &widget("before", json!({}))).await.is(201);
 
     release_widget_schema(&server);
-    let rejected = server.post(WIDGETS, &widget("invalid", json!({"color": "RED", "size": 9}))).await.is(422);
+    let rejected = server
+        .post(WIDGETS, &widget("invalid", json!({"color": "RED", "size": 9})))
+        .await
+        .is(422);
     let message = rejected.message();
     assert!(message.contains("should match '^[a-z]+$'"), "{message}");
     assert!(message.contains("failed rule: self < 9"), "{message}");
 
     let watch = server.watch(&format!("{WIDGETS}?watch=1&timeoutSeconds=2")).await;
     release_widget_schema(&server);
-    let created = server.post(WIDGETS, &widget("after", json!({"unknown": 1}))).await.is(201).json();
+    let created = server
+        .post(WIDGETS, &widget("after", json!({"unknown": 1})))
+        .await
+        .is(201)
+        .json();
     assert_eq!(created["spec"], json!({"size": 3}));
 
     let events = String::from_utf8(watch.await.is(200).body).unwrap();

@@ -28,7 +28,10 @@ async fn a_field_named_like_the_version_neither_skips_nor_needs_the_conversion_w
     let mistyped = json!({"apiVersion": "example.com/v1", "kind": "Widget", "metadata": {"name": "w"}, "Kind": 7});
     server.patch(&path, MERGE, &spoofed).await.is(200);
     for patch_type in [MERGE, APPLY] {
-        server.patch(&format!("{path}?fieldManager=test"), patch_type, &mistyped).await.is(422);
+        server
+            .patch(&format!("{path}?fieldManager=test"), patch_type, &mistyped)
+            .await
+            .is(422);
     }
     for path in [path.as_str(), WIDGETS] {
         server.get(path).await.is(200);
@@ -51,7 +54,10 @@ async fn only_the_exact_keys_name_the_type_of_a_body() {
         for media_type in ["application/json", "application/yaml"] {
             let path = format!("{WIDGETS}?dryRun=All");
             let body = format!(r#"{{{members},"metadata":{{"name":"w"}}}}"#);
-            server.call_with("POST", &path, &[("content-type", media_type)], Some(body)).await.is(code);
+            server
+                .call_with("POST", &path, &[("content-type", media_type)], Some(body))
+                .await
+                .is(code);
         }
     }
 }
@@ -68,7 +74,11 @@ fn embedded_schema() -> Value {
 async fn no_verb_stores_type_or_object_metadata_of_the_wrong_type() {
     let server = Server::start().await;
     create_crd(&server, &widget_crd(json!({"type": "array", "items": embedded_schema()}))).await;
-    let stored = server.post(WIDGETS, &widget("w", json!([embedded(&json!({}))]))).await.is(201).json();
+    let stored = server
+        .post(WIDGETS, &widget("w", json!([embedded(&json!({}))])))
+        .await
+        .is(201)
+        .json();
     let path = format!("{WIDGETS}/w?fieldManager=test");
     for (field, value, detail) in [
         ("metadata", json!(7), "7: json: cannot unmarshal number into Go value of type v1.ObjectMeta"),
@@ -89,7 +99,9 @@ async fn no_verb_stores_type_or_object_metadata_of_the_wrong_type() {
             let message = response.message();
             assert!(message.ends_with(&format!("spec[0].{field}: Invalid value: {detail}")), "{message}");
         }
-        let applied = server.patch(&format!("{path}&force=true"), APPLY, &widget("w", object["spec"].clone())).await;
+        let applied = server
+            .patch(&format!("{path}&force=true"), APPLY, &widget("w", object["spec"].clone()))
+            .await;
         assert!(applied.code >= 400, "{applied:?}");
 
         let mut root = widget("other", json!([]));

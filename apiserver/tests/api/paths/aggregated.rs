@@ -25,7 +25,10 @@ pub async fn register(server: &Server, extension: &TestServer) {
     let path = "/apis/apiregistration.k8s.io/v1/apiservices";
     server.post(path, &api_service).await.is(201);
     let available = json!({"status": {"conditions": [{"type": "Available", "status": "True"}]}});
-    server.patch(&format!("{path}/v1.extension.example.com/status"), MERGE, &available).await.is(200);
+    server
+        .patch(&format!("{path}/v1.extension.example.com/status"), MERGE, &available)
+        .await
+        .is(200);
 }
 
 /// Returns the path as interpreted by a server that resolves dot segments.
@@ -46,11 +49,22 @@ async fn extension_server_receives_the_authorized_request() {
     let server = Server::start().await;
     let extension = TestServer::start(MockResponses::default()).await;
     register(&server, &extension).await;
-    let names = |subresource| PathParams { base: BASE, resource: "things", namespaced: true, name: "a", subresource };
+    let names = |subresource| PathParams {
+        base: BASE,
+        resource: "things",
+        namespaced: true,
+        name: "a",
+        subresource,
+    };
     let mut forwarded = 0;
-    for probe in ["", "status"].into_iter().flat_map(|subresource| names(subresource).probes(&METHODS)) {
+    for probe in ["", "status"]
+        .into_iter()
+        .flat_map(|subresource| names(subresource).probes(&METHODS))
+    {
         ResponseSummary::read(probe.send(&server, None, String::new()).await).await;
-        let Some(received) = extension.responses.requests().into_iter().nth(forwarded) else { continue };
+        let Some(received) = extension.responses.requests().into_iter().nth(forwarded) else {
+            continue;
+        };
         forwarded += 1;
         let authorized = probe.authorized_as(&server).await;
         let context = format!("{probe:?} is authorized as {authorized:?}, and forwarded as {}", received.path);
@@ -62,7 +76,11 @@ async fn extension_server_receives_the_authorized_request() {
         let path = path.replacen("/v1/watch/", "/v1/", 1).replacen("/v1/proxy/", "/v1/", 1);
         let scope = if authorized.namespace.is_empty() { "" } else { "namespaces" };
         // The name of a list or watch may come from the field selector.
-        let name = if path.ends_with("/things") && matches!(verb, "list" | "watch") { "" } else { &authorized.name };
+        let name = if path.ends_with("/things") && matches!(verb, "list" | "watch") {
+            ""
+        } else {
+            &authorized.name
+        };
         let expected = [BASE, scope, &authorized.namespace, &authorized.resource, name, subresource].join("/");
         let expected: Vec<&str> = expected.split('/').filter(|segment| !segment.is_empty()).collect();
         let got: Vec<&str> = path.split('/').skip(1).collect();

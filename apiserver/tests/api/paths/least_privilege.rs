@@ -116,7 +116,11 @@ fn stored(snapshots: Vec<(Arc<Kind>, Snapshot)>) -> BTreeSet<StoredObject> {
             namespace: object.namespace().to_owned(),
             name: object.name().to_owned(),
             // The server updates a CRD's status asynchronously.
-            revision: if kind.descriptor.kind == "CustomResourceDefinition" { 0 } else { object.revision() },
+            revision: if kind.descriptor.kind == "CustomResourceDefinition" {
+                0
+            } else {
+                object.revision()
+            },
         }));
     }
     all
@@ -126,11 +130,15 @@ fn stored(snapshots: Vec<(Arc<Kind>, Snapshot)>) -> BTreeSet<StoredObject> {
 async fn try_each_permission(subject: Subject) -> usize {
     let descriptor = &subject.kind.descriptor;
     let subresources = descriptor.subresources.iter().map(|subresource| subresource.name).chain([""]);
-    let permissions: Vec<Permission> =
-        subresources.flat_map(|subresource| VERBS.map(|verb| Permission { verb, subresource })).collect();
+    let permissions: Vec<Permission> = subresources
+        .flat_map(|subresource| VERBS.map(|verb| Permission { verb, subresource }))
+        .collect();
     // Remove the permissions that every authenticated user has.
     for binding in ["system:basic-user", "system:cluster-trust-bundle-discovery"] {
-        subject.server.delete(&format!("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{binding}")).await;
+        subject
+            .server
+            .delete(&format!("/apis/rbac.authorization.k8s.io/v1/clusterrolebindings/{binding}"))
+            .await;
     }
     for permission in &permissions {
         permission.grant(&subject).await;

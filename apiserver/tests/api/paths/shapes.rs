@@ -74,11 +74,18 @@ pub struct PathParams<'a> {
 impl PathParams<'_> {
     pub fn probes(&self, methods: &[Method]) -> Vec<Probe> {
         let scope = if self.namespaced { "namespaces/default/" } else { "" };
-        let shapes = if self.subresource.is_empty() { RESOURCE_SHAPES } else { SUBRESOURCE_SHAPES };
+        let shapes = if self.subresource.is_empty() {
+            RESOURCE_SHAPES
+        } else {
+            SUBRESOURCE_SHAPES
+        };
         let mut probes = Vec::new();
         for shape in shapes {
             let uri = shape.replace("{b}", self.base).replace("{c}", &format!("{scope}{{r}}"));
-            let uri = uri.replace("{r}", self.resource).replace("{n}", self.name).replace("{s}", self.subresource);
+            let uri = uri
+                .replace("{r}", self.resource)
+                .replace("{n}", self.name)
+                .replace("{s}", self.subresource);
             let probe = |method: &Method, upgrades| Probe { method: method.clone(), uri: uri.clone(), upgrades };
             probes.extend(methods.iter().map(|method| probe(method, false)));
             if matches!(self.subresource, "exec" | "attach" | "portforward" | "proxy" | "log") {

@@ -76,7 +76,11 @@ impl Subject {
     /// name or one object.
     pub async fn create_objects(&self) {
         for (namespace, name) in [("default", self.name()), ("default", "other"), ("kube-system", self.name())] {
-            let scope = if self.is_namespaced() { format!("/namespaces/{namespace}") } else { String::new() };
+            let scope = if self.is_namespaced() {
+                format!("/namespaces/{namespace}")
+            } else {
+                String::new()
+            };
             self.server
                 .post(&format!("{}{scope}/{}", self.base(), self.kind.descriptor.plural), &self.named(name))
                 .await;
@@ -86,7 +90,14 @@ impl Subject {
     pub fn probes(&self, subresource: &str, methods: &[Method]) -> Vec<Probe> {
         let base = &self.base();
         let resource = self.kind.descriptor.plural;
-        PathParams { base, resource, namespaced: self.is_namespaced(), name: self.name(), subresource }.probes(methods)
+        PathParams {
+            base,
+            resource,
+            namespaced: self.is_namespaced(),
+            name: self.name(),
+            subresource,
+        }
+        .probes(methods)
     }
 
     /// Returns a body with which the request can succeed and change something.

@@ -81,14 +81,27 @@ async fn managers_in_two_api_versions() {
         "spec": {"type": "object", "properties": {"a": text, "b": text}},
         "status": {"type": "object", "properties": {"phase": text}}}}});
     let version = |name: &str, storage: bool| json!({"name": name, "served": true, "storage": storage, "schema": schema, "subresources": {"status": {}}});
-    server.create_crd("parts", "Part", json!([version("v1", true), version("v1beta1", false)])).await;
+    server
+        .create_crd("parts", "Part", json!([version("v1", true), version("v1beta1", false)]))
+        .await;
     let path = |version: &str| format!("/apis/example.org/{version}/namespaces/default/parts/x");
     let part = |spec: Value| json!({"apiVersion": "example.org/v1beta1", "kind": "Part", "metadata": {"name": "x"}, "spec": spec});
-    server.apply(&path("v1beta1"), "user", &part(json!({"a": "1", "b": "1"}))).await.is(201);
+    server
+        .apply(&path("v1beta1"), "user", &part(json!({"a": "1", "b": "1"})))
+        .await
+        .is(201);
     let status = format!("{}/status?fieldManager=controller", path("v1"));
-    let ready = server.patch(&status, MERGE, &json!({"status": {"phase": "Ready"}})).await.is(200).json();
+    let ready = server
+        .patch(&status, MERGE, &json!({"status": {"phase": "Ready"}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(managers(&ready), "user:Apply controller:Update");
-    let applied = server.apply(&path("v1beta1"), "user", &part(json!({"a": "1"}))).await.is(200).json();
+    let applied = server
+        .apply(&path("v1beta1"), "user", &part(json!({"a": "1"})))
+        .await
+        .is(200)
+        .json();
     assert_eq!(applied["spec"], json!({"a": "1"}));
 }
 
@@ -96,12 +109,19 @@ async fn managers_in_two_api_versions() {
 async fn managed_fields_can_be_reset() {
     let server = start().await;
     let path = format!("{CONFIG_MAPS}/c");
-    server.post(&format!("{CONFIG_MAPS}?fieldManager=ci"), &config_map("c")).await.is(201);
+    server
+        .post(&format!("{CONFIG_MAPS}?fieldManager=ci"), &config_map("c"))
+        .await
+        .is(201);
     let changed = merged(config_map("c"), "/data/k", json!("2"));
     // The create made an Update entry, which conflicts with an Apply by a manager of the same name.
     let rejected = server.apply(&path, "ci", &changed).await.is(409).message();
     assert_eq!(rejected, r#"Apply failed with 1 conflict: conflict with "ci" using v1: .data.k"#);
-    let patched = server.patch(&path, MERGE, &json!({"metadata": {"managedFields": [{}]}})).await.is(200).json();
+    let patched = server
+        .patch(&path, MERGE, &json!({"metadata": {"managedFields": [{}]}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(managers(&patched), "");
     let rejected = server.apply(&path, "kubectl", &changed).await.is(409).message();
     assert!(rejected.ends_with(r#"conflict with "before-first-apply" using v1: .data.k"#), "{rejected}");
@@ -180,10 +200,19 @@ async fn every_conflict_is_reported_once() {
         "readinessProbe.periodSeconds",
     ];
     let mut want = vec![".metadata.labels.v".to_owned()];
-    want.extend(container_fields.iter().map(|field| format!(r#"{pod}containers[name="c"].{field}"#)));
+    want.extend(
+        container_fields
+            .iter()
+            .map(|field| format!(r#"{pod}containers[name="c"].{field}"#)),
+    );
     want.push(format!("{pod}tolerations"));
     assert_eq!(fields, want);
-    assert!(rejected["message"].as_str().unwrap().starts_with("Apply failed with 12 conflicts: "));
+    assert!(
+        rejected["message"]
+            .as_str()
+            .unwrap()
+            .starts_with("Apply failed with 12 conflicts: ")
+    );
 }
 
 #[tokio::test]
@@ -207,7 +236,11 @@ async fn malformed_metadata_is_rejected_only_in_an_embedded_resource_of_the_spec
     let message = server.apply(PATH, "user", &widget).await.is(422).message();
     assert!(message.contains("spec.template.metadata: Invalid value"), "{message}");
 
-    let updated = server.apply(&format!("{PATH}/status"), "controller", &widget).await.is(200).json();
+    let updated = server
+        .apply(&format!("{PATH}/status"), "controller", &widget)
+        .await
+        .is(200)
+        .json();
     assert_eq!(updated["metadata"]["creationTimestamp"], created["metadata"]["creationTimestamp"]);
     assert_eq!(updated["status"]["template"]["metadata"], json!({"name": "w"}));
 }

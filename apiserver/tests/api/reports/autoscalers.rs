@@ -48,7 +48,10 @@ async fn round_trip_through_v1_is_lossless() {
     assert_eq!(shares, [&Value::Null, &json!(75)]);
     assert_eq!(new["spec"]["behavior"]["scaleDown"]["stabilizationWindowSeconds"], 60);
     assert_eq!(new["metadata"]["annotations"], json!({"team": "x"}));
-    server.patch(&format!("{OLD}/a"), MERGE, &json!({"spec": {"targetCPUUtilizationPercentage": null}})).await.is(200);
+    server
+        .patch(&format!("{OLD}/a"), MERGE, &json!({"spec": {"targetCPUUtilizationPercentage": null}}))
+        .await
+        .is(200);
     let new = server.get(&format!("{NEW}/a")).await.json();
     assert_eq!(new["spec"]["metrics"].as_array().unwrap().len(), 1);
 }
@@ -69,7 +72,11 @@ async fn v1_annotations_are_parsed_case_insensitively() {
     );
     assert_eq!(new["metadata"].get("annotations"), None);
     let wrong = r#"{"scaleDown":{"stabilizationWindowSeconds":5,"policies":[]}}"#;
-    let rejected = server.post(OLD, &autoscaler("c", json!({BEHAVIOR: wrong}), json!({}))).await.is(422).json();
+    let rejected = server
+        .post(OLD, &autoscaler("c", json!({BEHAVIOR: wrong}), json!({})))
+        .await
+        .is(422)
+        .json();
     assert_eq!(rejected["details"]["causes"][0]["field"], "spec.behavior.scaleDown.policies");
 }
 
@@ -77,19 +84,41 @@ async fn v1_annotations_are_parsed_case_insensitively() {
 async fn cpu_utilization_and_average_value_coexist() {
     let server = start().await;
     let metrics = json!([resource("cpu", json!({"type": "AverageValue", "averageValue": "500m"}))]);
-    server.post(NEW, &autoscaler("d", json!({}), json!({"metrics": metrics}))).await.is(201);
+    server
+        .post(NEW, &autoscaler("d", json!({}), json!({"metrics": metrics})))
+        .await
+        .is(201);
     let patch = json!({"spec": {"targetCPUUtilizationPercentage": 33}});
-    let patched = server.patch(&format!("{OLD}/d?fieldManager=old"), MERGE, &patch).await.is(200).json();
+    let patched = server
+        .patch(&format!("{OLD}/d?fieldManager=old"), MERGE, &patch)
+        .await
+        .is(200)
+        .json();
     assert_eq!(patched["spec"]["targetCPUUtilizationPercentage"], 33);
     let new = server.get(&format!("{NEW}/d")).await.json();
-    let targets: Vec<&Value> =
-        new["spec"]["metrics"].as_array().unwrap().iter().map(|m| &m["resource"]["target"]).collect();
+    let targets: Vec<&Value> = new["spec"]["metrics"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|m| &m["resource"]["target"])
+        .collect();
     assert_eq!((&targets[0]["averageValue"], &targets[1]["averageUtilization"]), (&json!("500m"), &json!(33)));
-    let entry = patched["metadata"]["managedFields"].as_array().unwrap().iter().find(|entry| entry["manager"] == "old");
-    assert!(entry.unwrap()["fieldsV1"]["f:spec"].get("f:targetCPUUtilizationPercentage").is_some());
+    let entry = patched["metadata"]["managedFields"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|entry| entry["manager"] == "old");
+    assert!(
+        entry.unwrap()["fieldsV1"]["f:spec"]
+            .get("f:targetCPUUtilizationPercentage")
+            .is_some()
+    );
     // The defaulted field has a manager too.
-    let created =
-        server.post(&format!("{OLD}?fieldManager=old"), &autoscaler("e", json!({}), json!({}))).await.is(201).json();
+    let created = server
+        .post(&format!("{OLD}?fieldManager=old"), &autoscaler("e", json!({}), json!({})))
+        .await
+        .is(201)
+        .json();
     assert_eq!(created["spec"]["targetCPUUtilizationPercentage"], 80);
     let fields = &created["metadata"]["managedFields"][0]["fieldsV1"]["f:spec"];
     assert!(fields.get("f:targetCPUUtilizationPercentage").is_some(), "{fields}");
@@ -118,7 +147,10 @@ async fn status_write_and_deletion_through_v1_leave_the_spec_alone() {
     server.post(NEW, &sent).await.is(201);
     // A JSON patch can replace only a field that exists, here with its zero value.
     let patch = json!([{"op": "replace", "path": "/status/currentReplicas", "value": 2}]);
-    server.patch(&format!("{OLD}/a/status"), "application/json-patch+json", &patch).await.is(200);
+    server
+        .patch(&format!("{OLD}/a/status"), "application/json-patch+json", &patch)
+        .await
+        .is(200);
     server.delete(&format!("{OLD}/a")).await.is(200);
     let stored = server.get(&format!("{NEW}/a")).await.json();
     assert_eq!((&stored["spec"]["metrics"], &stored["status"]["currentReplicas"]), (&metrics, &json!(2)));
@@ -137,7 +169,9 @@ async fn an_applied_null_conflicts_only_with_managers_of_its_version() {
     let server = start().await;
     let apply = async |manager: &str, version: &str, replicas: Value| {
         let path = format!("/apis/autoscaling/{version}/namespaces/default/horizontalpodautoscalers/a");
-        server.apply(&path, manager, &configuration(version, json!({"minReplicas": replicas}))).await
+        server
+            .apply(&path, manager, &configuration(version, json!({"minReplicas": replicas})))
+            .await
     };
 
     for (version, other_version) in [("v1", "v2"), ("v2", "v1")] {
@@ -154,10 +188,20 @@ async fn an_applied_null_conflicts_only_with_managers_of_its_version() {
 async fn a_manager_in_v1_does_not_keep_an_omitted_field_from_its_default() {
     let server = start().await;
     let path = format!("{NEW}/a");
-    server.apply(&path, "owner", &configuration("v2", json!({"minReplicas": 2}))).await.is(201);
-    server.patch(&format!("{OLD}/a"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}})).await.is(200);
+    server
+        .apply(&path, "owner", &configuration("v2", json!({"minReplicas": 2})))
+        .await
+        .is(201);
+    server
+        .patch(&format!("{OLD}/a"), MERGE, &json!({"metadata": {"labels": {"a": "b"}}}))
+        .await
+        .is(200);
 
-    let pruned = server.apply(&path, "owner", &configuration("v2", json!({}))).await.is(200).json();
+    let pruned = server
+        .apply(&path, "owner", &configuration("v2", json!({})))
+        .await
+        .is(200)
+        .json();
     assert_eq!(pruned["spec"]["minReplicas"], 1);
 }
 
@@ -169,7 +213,11 @@ async fn omitted_current_metrics_stay_only_beside_a_manager_in_v1() {
     let apply = async |status: Value| {
         let mut object = configuration("v2", json!({}));
         object["status"] = status;
-        server.apply(&format!("{NEW}/a/status"), "controller", &object).await.is(200).json()
+        server
+            .apply(&format!("{NEW}/a/status"), "controller", &object)
+            .await
+            .is(200)
+            .json()
     };
 
     for (collection, expected) in [(OLD, metrics.clone()), (NEW, Value::Null)] {

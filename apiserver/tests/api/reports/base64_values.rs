@@ -14,7 +14,10 @@ async fn line_breaks_in_base64_are_ignored() {
     let wrapped = "YWJjZGVm\nZ2hpamts\nbW5vcA==\n";
     let windows = "YWJjZGVm\r\nZ2hpamts\r\nbW5vcA==\r\n";
     for (name, text) in [("a", wrapped), ("b", windows)] {
-        let created = server.post(SECRETS, &json!({"metadata": {"name": name}, "data": {"k": text}})).await.is(201);
+        let created = server
+            .post(SECRETS, &json!({"metadata": {"name": name}, "data": {"k": text}}))
+            .await
+            .is(201);
         assert_eq!(created.json()["data"]["k"], ONE_LINE);
     }
     let path = format!("{SECRETS}/a");
@@ -23,13 +26,26 @@ async fn line_breaks_in_base64_are_ignored() {
         assert_eq!(patched.json()["data"]["m"], ONE_LINE);
     }
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "c"}, "data": {"k": wrapped}});
-    let applied = server.patch(&format!("{SECRETS}/c?fieldManager=x"), APPLY, &secret).await.is(201);
+    let applied = server
+        .patch(&format!("{SECRETS}/c?fieldManager=x"), APPLY, &secret)
+        .await
+        .is(201);
     assert_eq!(applied.json()["data"]["k"], ONE_LINE);
-    let created =
-        server.post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "binaryData": {"k": wrapped}})).await.is(201);
+    let created = server
+        .post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "binaryData": {"k": wrapped}}))
+        .await
+        .is(201);
     assert_eq!(created.json()["binaryData"]["k"], ONE_LINE);
     for (text, offset) in [("YWJj ZGVm", 4), ("YWJjZA", 4), ("YWJjZA==YWJj", 8), ("_-__", 0)] {
-        let rejected = server.post(SECRETS, &json!({"metadata": {"name": "e"}, "data": {"k": text}})).await.is(400);
-        assert!(rejected.message().ends_with(&format!("illegal base64 data at input byte {offset}")), "{text}");
+        let rejected = server
+            .post(SECRETS, &json!({"metadata": {"name": "e"}, "data": {"k": text}}))
+            .await
+            .is(400);
+        assert!(
+            rejected
+                .message()
+                .ends_with(&format!("illegal base64 data at input byte {offset}")),
+            "{text}"
+        );
     }
 }

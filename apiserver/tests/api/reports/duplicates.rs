@@ -19,10 +19,17 @@ async fn duplicate_env_var() {
     let path = format!("{DEPLOYMENTS}/web");
     let order = |names: &[&str]| names.iter().map(|name| json!({"name": name})).collect::<Value>();
     let patch = |order: Value, env: Value| json!({"spec": {"template": {"spec": {"containers": [{"name": "c", "$setElementOrder/env": order, "env": env}]}}}});
-    let patched = server.patch(&path, STRATEGIC, &patch(order(&["D", "A", "D"]), json!([var("A", "z")]))).await.is(200);
+    let patched = server
+        .patch(&path, STRATEGIC, &patch(order(&["D", "A", "D"]), json!([var("A", "z")])))
+        .await
+        .is(200);
     assert_eq!(env(&patched.json()), "D=1 D=2 A=z");
     let twice = json!([var("D", "false"), var("D", "true"), var("A", "q")]);
-    let rejected = server.patch(&path, STRATEGIC, &patch(order(&["D", "A"]), twice)).await.is(500).message();
+    let rejected = server
+        .patch(&path, STRATEGIC, &patch(order(&["D", "A"]), twice))
+        .await
+        .is(500)
+        .message();
     assert!(
         rejected.contains("[map[name:D value:false] map[name:D value:true] map[name:A value:q]]\n doesn't match"),
         "{rejected}"
@@ -60,10 +67,17 @@ async fn duplicate_container_port() {
     };
     let ports = |object: &Value| -> Vec<String> {
         let ports = container(object)["ports"].as_array().unwrap();
-        ports.iter().map(|port| port["name"].as_str().unwrap_or("-").to_owned()).collect()
+        ports
+            .iter()
+            .map(|port| port["name"].as_str().unwrap_or("-").to_owned())
+            .collect()
     };
     let force = "x&force=true";
-    let applied = server.apply(&path, force, &apply(json!({"name": "c", "image": "i2"}))).await.is(200).json();
+    let applied = server
+        .apply(&path, force, &apply(json!({"name": "c", "image": "i2"})))
+        .await
+        .is(200)
+        .json();
     assert_eq!((ports(&applied), env(&applied)), (vec!["p".to_owned(), "q".to_owned()], "E=1 E=2".to_owned()));
     let one = json!({"name": "c", "image": "i2", "ports": [{"containerPort": 93, "name": "r"}]});
     assert_eq!(ports(&server.apply(&path, force, &apply(one)).await.is(200).json()), ["r"]);

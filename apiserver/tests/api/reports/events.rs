@@ -82,7 +82,11 @@ async fn events_are_selected_by_involved_object_and_source() {
     ] {
         let list = server.get(&format!("{path}?fieldSelector={selector}")).await;
         let names = list.json()["items"].as_array().map(|items| {
-            items.iter().map(|item| item["metadata"]["name"].as_str().unwrap().to_owned()).collect::<Vec<_>>().join(" ")
+            items
+                .iter()
+                .map(|item| item["metadata"]["name"].as_str().unwrap().to_owned())
+                .collect::<Vec<_>>()
+                .join(" ")
         });
         assert_eq!(names.unwrap_or_else(|| list.message()), expected, "{selector}");
     }

@@ -15,7 +15,11 @@ async fn create_labeled(server: &Server) {
 
 fn names(list: &Value) -> String {
     let items = list["items"].as_array().unwrap();
-    items.iter().map(|item| item["metadata"]["name"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
+    items
+        .iter()
+        .map(|item| item["metadata"]["name"].as_str().unwrap())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 fn continue_token(list: &Value) -> String {
@@ -37,8 +41,14 @@ async fn pages_with_a_selector() {
         let mut token = String::new();
         let mut rendered = String::new();
         loop {
-            let list = server.get(&format!("{CONFIG_MAPS}?{query}&continue={token}")).await.is(200).json();
-            let remaining = list["metadata"]["remainingItemCount"].as_i64().map(|remaining| format!(" +{remaining}"));
+            let list = server
+                .get(&format!("{CONFIG_MAPS}?{query}&continue={token}"))
+                .await
+                .is(200)
+                .json();
+            let remaining = list["metadata"]["remainingItemCount"]
+                .as_i64()
+                .map(|remaining| format!(" +{remaining}"));
             rendered += &format!("[{}{}]", names(&list), remaining.unwrap_or_default());
             token = continue_token(&list);
             if token.is_empty() {

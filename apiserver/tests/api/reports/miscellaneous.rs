@@ -14,7 +14,10 @@ async fn update_with_a_wrong_uid_or_malformed_version() {
     assert_eq!(format_status(&server.put(&path, &with_uid).await), r#"404 NotFound: configmaps "a" not found"#);
     // For kinds that allow create on update, the UID precondition fails with a conflict.
     let lease = json!({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": {"name": "l", "uid": "u"}});
-    server.put("/apis/coordination.k8s.io/v1/namespaces/default/leases/l", &lease).await.is(409);
+    server
+        .put("/apis/coordination.k8s.io/v1/namespaces/default/leases/l", &lease)
+        .await
+        .is(409);
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     let mut bad_version = config_map("a");
     bad_version["metadata"]["resourceVersion"] = json!("abc");
@@ -29,7 +32,11 @@ async fn dry_run_returns_placeholder_node_ports() {
     let server = start().await;
     let ports = json!([{"name": "a", "port": 80}, {"name": "b", "port": 81}]);
     let service = json!({"metadata": {"name": "a"}, "spec": {"type": "NodePort", "ports": ports}});
-    let created = server.post("/api/v1/namespaces/default/services?dryRun=All", &service).await.is(201).json();
+    let created = server
+        .post("/api/v1/namespaces/default/services?dryRun=All", &service)
+        .await
+        .is(201)
+        .json();
     let node_ports = [0, 1].map(|index| created["spec"]["ports"][index]["nodePort"].as_i64().unwrap());
     assert_eq!(node_ports, [32769, 32770]);
 }
@@ -65,19 +72,31 @@ async fn forbidden_responses_set_nosniff() {
 async fn csr_records_the_requesting_user() {
     let server = start().await;
     let key = rcgen::KeyPair::generate().unwrap();
-    let pem = rcgen::CertificateParams::default().serialize_request(&key).unwrap().pem().unwrap();
+    let pem = rcgen::CertificateParams::default()
+        .serialize_request(&key)
+        .unwrap()
+        .pem()
+        .unwrap();
     let request = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, pem);
     let body = json!({"metadata": {"name": "r"}, "spec": {
         "request": request, "signerName": "example.org/s", "usages": ["client auth"], "extra": {"forged": ["1"]}}});
     let headers =
         [("impersonate-user", "bob"), ("impersonate-group", "system:masters"), ("impersonate-extra-scopes", "read")];
     let path = "/apis/certificates.k8s.io/v1/certificatesigningrequests";
-    let created = server.call_with("POST", path, &headers, Some(body.to_string())).await.is(201).json();
+    let created = server
+        .call_with("POST", path, &headers, Some(body.to_string()))
+        .await
+        .is(201)
+        .json();
     assert_eq!(
         (&created["spec"]["username"], &created["spec"]["extra"]),
         (&json!("bob"), &json!({"scopes": ["read"]}))
     );
-    let kept = server.patch(&format!("{path}/r"), MERGE, &json!({"spec": {"extra": null}})).await.is(200).json();
+    let kept = server
+        .patch(&format!("{path}/r"), MERGE, &json!({"spec": {"extra": null}}))
+        .await
+        .is(200)
+        .json();
     assert_eq!(kept["spec"]["extra"], created["spec"]["extra"]);
 }
 

@@ -20,7 +20,10 @@ async fn an_owner_in_another_namespace_is_reported() {
     let controllers = server.run_controllers("garbage-collector-controller");
     let parent = server.post(CONFIG_MAPS, &config_map("parent")).await.is(201).json();
     let elsewhere = "/api/v1/namespaces/kube-public";
-    server.post(&format!("{elsewhere}/configmaps"), &owned_by(config_map("stranger"), &parent)).await.is(201);
+    server
+        .post(&format!("{elsewhere}/configmaps"), &owned_by(config_map("stranger"), &parent))
+        .await
+        .is(201);
     let role = json!({"metadata": {"name": "role"}, "rules": []});
     server.post(ROLES, &owned_by(role, &parent)).await.is(201);
     server.wait_until_gone(&format!("{elsewhere}/configmaps/stranger")).await;

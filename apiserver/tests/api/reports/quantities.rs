@@ -15,7 +15,11 @@ fn quota(name: &str, hard: Value) -> Value {
 #[tokio::test]
 async fn null_in_a_map_becomes_the_zero_value() {
     let server = start().await;
-    let created = server.post(QUOTAS, &quota("q", json!({"limits.cpu": null, "pods": "5"}))).await.is(201).json();
+    let created = server
+        .post(QUOTAS, &quota("q", json!({"limits.cpu": null, "pods": "5"})))
+        .await
+        .is(201)
+        .json();
     assert_eq!(created["spec"]["hard"], json!({"limits.cpu": "0", "pods": "5"}));
     let patch = json!({"spec": {"hard": {"limits.cpu": null}}});
     let patched = server.patch(&format!("{QUOTAS}/q"), MERGE, &patch).await.is(200).json();

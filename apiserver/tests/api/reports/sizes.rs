@@ -48,7 +48,11 @@ async fn object_size_limit_matches_etcd() {
 async fn managed_fields_are_dropped_before_an_object_is_rejected() {
     let server = start().await;
     create_flow_crd(&server).await;
-    let keys = |count: usize| (0..count).map(|n| (format!("key-{n:040}"), json!(1))).collect::<kuorum_schema::Map>();
+    let keys = |count: usize| {
+        (0..count)
+            .map(|n| (format!("key-{n:040}"), json!(1)))
+            .collect::<kuorum_schema::Map>()
+    };
     let mut flow = flow("a", 0);
     flow["spec"] = keys(18_000).into();
     let created = server.post(FLOWS, &flow).await.is(201).json();
@@ -65,10 +69,15 @@ async fn config_map_of_the_maximum_size() {
     let server = start().await;
     // 1 MiB of zeros in base64.
     let text = format!("{}AA==", "A".repeat(1_398_100));
-    let created =
-        server.post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "binaryData": {"lib.jar": text}})).await.is(201);
+    let created = server
+        .post(CONFIG_MAPS, &json!({"metadata": {"name": "a"}, "binaryData": {"lib.jar": text}}))
+        .await
+        .is(201);
     assert_eq!(created.json()["binaryData"]["lib.jar"], text);
-    let rejected =
-        server.patch(&format!("{CONFIG_MAPS}/a"), MERGE, &json!({"data": {"x": "y"}})).await.is(422).message();
+    let rejected = server
+        .patch(&format!("{CONFIG_MAPS}/a"), MERGE, &json!({"data": {"x": "y"}}))
+        .await
+        .is(422)
+        .message();
     assert!(rejected.ends_with("[]: Too long: may not be more than 1048576 bytes"), "{rejected}");
 }

@@ -34,7 +34,10 @@ async fn the_metadata_of_a_scale_is_validated() {
     let server = start().await;
     let path = format!("{DEPLOYMENTS}/a/scale");
     server.post(DEPLOYMENTS, &deployment("a", json!({}))).await.is(201);
-    server.patch(&path, MERGE, &json!({"metadata": {"labels": {"a b": ""}}})).await.is(422);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"labels": {"a b": ""}}}))
+        .await
+        .is(422);
     server.patch(&path, MERGE, &json!({"metadata": {"uid": "other"}})).await.is(409);
 }
 
@@ -53,7 +56,10 @@ async fn the_scale_of_a_custom_resource_needs_replicas_but_ignores_a_patched_uid
         .await
         .is(201);
     server.patch(&path, MERGE, &json!({})).await.is(400);
-    server.patch(&path, MERGE, &json!({"metadata": {"uid": "other"}, "spec": {"replicas": 0}})).await.is(200);
+    server
+        .patch(&path, MERGE, &json!({"metadata": {"uid": "other"}, "spec": {"replicas": 0}}))
+        .await
+        .is(200);
 }
 
 #[tokio::test]
@@ -62,7 +68,11 @@ async fn the_first_update_of_a_claim_is_always_written() {
     let server = start().await;
     let path = format!("{CLAIMS}/a");
     let spec = json!({"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "1Gi"}}});
-    let created = server.post(CLAIMS, &json!({"metadata": {"name": "a"}, "spec": spec})).await.is(201).json();
+    let created = server
+        .post(CLAIMS, &json!({"metadata": {"name": "a"}, "spec": spec}))
+        .await
+        .is(201)
+        .json();
     let updated = server.put(&path, &created).await.is(200).json();
     assert_ne!(updated["metadata"]["resourceVersion"], created["metadata"]["resourceVersion"]);
     assert_eq!(server.put(&path, &updated).await.is(200).json(), updated);
@@ -75,9 +85,17 @@ async fn a_dry_run_skips_what_the_storage_layer_does() {
     server.post(CONFIG_MAPS, &config_map("a")).await.is(201);
     for (query, link, key) in [("?dryRun=All", json!("x"), "Key: /configmaps/"), ("", json!(null), "Key: /registry/")] {
         let path = format!("{path}{query}");
-        let patched = server.patch(&path, MERGE, &json!({"metadata": {"selfLink": "x"}})).await.is(200).json();
+        let patched = server
+            .patch(&path, MERGE, &json!({"metadata": {"selfLink": "x"}}))
+            .await
+            .is(200)
+            .json();
         assert_eq!(patched["metadata"]["selfLink"], link);
-        let message = server.put(&path, &json!({"metadata": {"name": "a", "uid": "other"}})).await.is(409).message();
+        let message = server
+            .put(&path, &json!({"metadata": {"name": "a", "uid": "other"}}))
+            .await
+            .is(409)
+            .message();
         assert!(message.contains(key), "{message}");
     }
 }

@@ -25,8 +25,11 @@ async fn a_number_in_a_config_map() {
     let rejected = format_status(&server.patch(&path, MERGE, &json!({"data": {"hash": 340914}})).await);
     assert!(rejected.contains(r#"Invalid value: "{\"apiVersion\":\"v1\",\"data\":{\"hash\":340914,"#), "{rejected}");
     assert!(rejected.ends_with("json: cannot unmarshal number into Go struct field ConfigMap.data of type string"));
-    let rejected =
-        format_status(&server.post(CONFIG_MAPS, &json!({"metadata": {"name": "b"}, "data": {"hash": 340914}})).await);
+    let rejected = format_status(
+        &server
+            .post(CONFIG_MAPS, &json!({"metadata": {"name": "b"}, "data": {"hash": 340914}}))
+            .await,
+    );
     assert_eq!(
         rejected,
         r#"400 BadRequest: ConfigMap in version "v1" cannot be handled as a ConfigMap: json: cannot unmarshal number into Go struct field ConfigMap.data of type string"#
@@ -50,11 +53,16 @@ async fn replicas_of_the_wrong_type() {
         ("2.5", r#""map[spec:map[replicas:2.5]]": cannot convert float64 to int32"#),
     ] {
         let patch = format!(r#"{{"spec":{{"replicas":{replicas}}}}}"#);
-        let rejected = server.call_with("PATCH", &path, &[("content-type", STRATEGIC)], Some(patch)).await;
+        let rejected = server
+            .call_with("PATCH", &path, &[("content-type", STRATEGIC)], Some(patch))
+            .await;
         assert!(format_status(&rejected).ends_with(expected), "{}", format_status(&rejected));
     }
     let integral_float = r#"{"spec":{"replicas":2.0}}"#;
-    let patched = server.call_with("PATCH", &path, &[("content-type", STRATEGIC)], Some(integral_float)).await.is(200);
+    let patched = server
+        .call_with("PATCH", &path, &[("content-type", STRATEGIC)], Some(integral_float))
+        .await
+        .is(200);
     assert_eq!(patched.json()["spec"]["replicas"], 2);
     let expected = "json: cannot unmarshal number 2.0 into Go struct field DeploymentSpec.spec.replicas of type int32";
     let add = r#"[{"op":"add","path":"/spec/replicas","value":2.0}]"#;

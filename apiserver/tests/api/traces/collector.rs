@@ -28,7 +28,10 @@ pub struct Collector {
 impl Collector {
     pub async fn start() -> Self {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let collector = Collector { address: listener.local_addr().unwrap(), received: Arc::default() };
+        let collector = Collector {
+            address: listener.local_addr().unwrap(),
+            received: Arc::default(),
+        };
         let serving = collector.clone();
         tokio::spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {

@@ -31,14 +31,26 @@ struct State {
 impl Backend {
     pub async fn start() -> Self {
         let key_pem = rcgen::KeyPair::generate().unwrap().serialize_pem();
-        let state = Arc::new(State { key_pem, delay: Mutex::default(), delayed_calls: Mutex::default() });
+        let state = Arc::new(State {
+            key_pem,
+            delay: Mutex::default(),
+            delayed_calls: Mutex::default(),
+        });
         let shared = state.clone();
         let server = TestServer::start_custom(move |connection| {
             let state = shared.clone();
             let service = hyper::service::service_fn(move |request| state.clone().serve(request));
-            async move { auto::Builder::new(TokioExecutor::new()).serve_connection(TokioIo::new(connection), service).await }
+            async move {
+                auto::Builder::new(TokioExecutor::new())
+                    .serve_connection(TokioIo::new(connection), service)
+                    .await
+            }
         });
-        Backend { server: server.await, state, directory: tempfile::tempdir().unwrap() }
+        Backend {
+            server: server.await,
+            state,
+            directory: tempfile::tempdir().unwrap(),
+        }
     }
 
     pub fn set_delay(&self, delay: Duration) {
@@ -118,7 +130,9 @@ impl State {
             "/admit" => with_response(json!({"allowed": false, "status": {"code": 403}})),
             "/convert" => {
                 let mut objects = request["objects"].as_array().unwrap().to_vec();
-                objects.iter_mut().for_each(|object| object["apiVersion"] = request["desiredAPIVersion"].clone());
+                objects
+                    .iter_mut()
+                    .for_each(|object| object["apiVersion"] = request["desiredAPIVersion"].clone());
                 with_response(json!({"result": {"status": "Success"}, "convertedObjects": objects}))
             }
             other => panic!("unexpected call of {other}"),

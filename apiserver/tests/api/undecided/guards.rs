@@ -44,15 +44,33 @@ const PLAIN: Guard = Guard {
     objects: |_| Vec::new(),
 };
 const WEBHOOK: Guard = Guard { has_queue: true, example: ("create", (403, false)), ..PLAIN };
-const WITH_AUTHORIZER: Guard =
-    Guard { configure: |config, backend| authorize(config, backend, "allow", ["RBAC", "Webhook"]), ..WEBHOOK };
+const WITH_AUTHORIZER: Guard = Guard {
+    configure: |config, backend| authorize(config, backend, "allow", ["RBAC", "Webhook"]),
+    ..WEBHOOK
+};
 const GET: (&str, (u16, bool)) = ("get", (200, false));
 
 pub const GUARDS: &[Guard] = &[
     PLAIN,
-    Guard { name: "service account token", example: GET, client: Client::ServiceAccount, ..PLAIN },
-    Guard { name: "bootstrap token", example: GET, client: Client::Token("abcdef.0123456789abcdef"), ..PLAIN },
-    Guard { name: "OIDC", example: GET, client: Client::Oidc, configure: trust_issuer, ..PLAIN },
+    Guard {
+        name: "service account token",
+        example: GET,
+        client: Client::ServiceAccount,
+        ..PLAIN
+    },
+    Guard {
+        name: "bootstrap token",
+        example: GET,
+        client: Client::Token("abcdef.0123456789abcdef"),
+        ..PLAIN
+    },
+    Guard {
+        name: "OIDC",
+        example: GET,
+        client: Client::Oidc,
+        configure: trust_issuer,
+        ..PLAIN
+    },
     Guard {
         name: "token webhook",
         example: GET,
@@ -62,15 +80,29 @@ pub const GUARDS: &[Guard] = &[
         },
         ..WEBHOOK
     },
-    Guard { name: "Node authorizer and NodeRestriction", example: GET, client: Client::Node, ..PLAIN },
+    Guard {
+        name: "Node authorizer and NodeRestriction",
+        example: GET,
+        client: Client::Node,
+        ..PLAIN
+    },
     Guard {
         name: "authorization webhook before RBAC",
         example: ("get", (403, false)),
         configure: |config, backend| authorize(config, backend, "deny", ["Webhook", "RBAC"]),
         ..WEBHOOK
     },
-    Guard { name: "authorization webhook after RBAC", example: ("self access review", (201, true)), ..WITH_AUTHORIZER },
-    Guard { name: "image policy", example: ("create pod", (403, false)), configure: review_images, ..WEBHOOK },
+    Guard {
+        name: "authorization webhook after RBAC",
+        example: ("self access review", (201, true)),
+        ..WITH_AUTHORIZER
+    },
+    Guard {
+        name: "image policy",
+        example: ("create pod", (403, false)),
+        configure: review_images,
+        ..WEBHOOK
+    },
     Guard {
         name: "mutating webhook",
         objects: |backend| webhook(backend, "mutatingwebhookconfigurations", "true"),
@@ -161,8 +193,9 @@ impl Client {
                 token.to_string()
             }
             Client::ServiceAccount => {
-                let issued =
-                    server.post("/api/v1/namespaces/default/serviceaccounts/robot/token", &json!({"spec": {}})).await;
+                let issued = server
+                    .post("/api/v1/namespaces/default/serviceaccounts/robot/token", &json!({"spec": {}}))
+                    .await;
                 issued.is(201).json()["status"]["token"].as_str().unwrap().to_owned()
             }
             Client::Oidc => {
@@ -186,7 +219,10 @@ async fn grant_usual_verbs(server: &Server) {
         "metadata": {"name": "usual"}, "roleRef": {"kind": "ClusterRole", "name": "usual"},
         "subjects": [{"kind": "Group", "name": "system:authenticated"}],
     });
-    server.post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": "usual"}, "rules": rules})).await.is(201);
+    server
+        .post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": "usual"}, "rules": rules}))
+        .await
+        .is(201);
     server.post(&format!("{RBAC}/clusterrolebindings"), &binding).await.is(201);
 }
 

@@ -55,7 +55,9 @@ impl Request {
         Outcome {
             code: response.code,
             is_marked: is_mutated
-                || [r#""allowed":true"#, r#""authenticated":true"#].iter().any(|yes| body.contains(yes)),
+                || [r#""allowed":true"#, r#""authenticated":true"#]
+                    .iter()
+                    .any(|yes| body.contains(yes)),
             has_retry_after: response.headers.contains_key("retry-after"),
             _body: body.chars().take(300).collect(),
         }
@@ -71,7 +73,9 @@ fn pod(metadata: Value, node: &str) -> Value {
 
 /// Creates the objects that the requests read and change. No two requests change the same one.
 pub async fn create_objects(server: &Server) {
-    let csr = rcgen::CertificateParams::default().serialize_request(&rcgen::KeyPair::generate().unwrap()).unwrap();
+    let csr = rcgen::CertificateParams::default()
+        .serialize_request(&rcgen::KeyPair::generate().unwrap())
+        .unwrap();
     let csr = json!({"request": BASE64_STANDARD.encode(csr.pem().unwrap()), "signerName": "a.io/b", "usages": ["client auth"]});
     let mut template = pod(json!({"labels": {"a": "b"}}), "");
     template["spec"]["volumes"] = Value::Null;
@@ -138,5 +142,8 @@ pub fn all() -> Vec<Request> {
         ("self access review", "POST", format!("{AUTHORIZATION}/selfsubjectaccessreviews"), json!({"spec": {"resourceAttributes": {"verb": "ban"}}})),
         ("rules review", "POST", format!("{AUTHORIZATION}/selfsubjectrulesreviews"), json!({"spec": {"namespace": "default"}})),
     ];
-    table.into_iter().map(|(name, method, path, body)| Request { name, method, path, body }).collect()
+    table
+        .into_iter()
+        .map(|(name, method, path, body)| Request { name, method, path, body })
+        .collect()
 }

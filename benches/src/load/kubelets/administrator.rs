@@ -29,7 +29,10 @@ pub async fn run(mut rest: Rest, namespace: String, operation: Operation) {
         rest = rest.new_process();
         let began = Instant::now();
         let statistics = &rest.transport.statistics;
-        let result = timeout(DEADLINE, get_and_delete(&rest, &collection, &name)).await.context("timeout").flatten();
+        let result = timeout(DEADLINE, get_and_delete(&rest, &collection, &name))
+            .await
+            .context("timeout")
+            .flatten();
         statistics.record(operation, began, result.as_ref().map(|()| 0));
         if result.is_err() && operation == Operation::Administer {
             statistics.locked_out(began);
@@ -44,7 +47,10 @@ async fn create(rest: &Rest, collection: &str, name: &str) -> Result<Bytes> {
 
 async fn get_and_delete(rest: &Rest, collection: &str, name: &str) -> Result<()> {
     for method in [Method::GET, Method::DELETE] {
-        match rest.fetch(method, &format!("{collection}/{name}"), Bytes::new(), Operation::Administer.timeout()).await {
+        match rest
+            .fetch(method, &format!("{collection}/{name}"), Bytes::new(), Operation::Administer.timeout())
+            .await
+        {
             Err(error) if Failure::of(&error) != Failure::Status(404) => return Err(error),
             _ => {}
         }

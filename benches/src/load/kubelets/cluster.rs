@@ -45,10 +45,18 @@ impl Cluster {
         let mut pod = spec.pod("pod-<number>", "load", &format!("{prefix}-<nodeid>"));
         // A kubelet gets only the tokens that its Pods ask for.
         let token = json!({"name": "token", "projected": {"sources": [{"serviceAccountToken": {"path": "token"}}]}});
-        pod["spec"]["volumes"].as_array_mut().context("a Pod without volumes")?.push(token);
+        pod["spec"]["volumes"]
+            .as_array_mut()
+            .context("a Pod without volumes")?
+            .push(token);
         pod["spec"]["serviceAccountName"] = "default".into();
         let template = protobuf::encode(&pod)?;
-        Ok(Cluster { nodes, pods: nodes * u64::from(run.args.pods_per_node), prefix, template })
+        Ok(Cluster {
+            nodes,
+            pods: nodes * u64::from(run.args.pods_per_node),
+            prefix,
+            template,
+        })
     }
 
     /// Creates the namespaces, the Services, the Pods and what those mount. Returns the resourceVersion after that.
@@ -58,7 +66,9 @@ impl Cluster {
             create_namespace(client, &namespace).await?;
             for (resource, name) in mounted() {
                 let object = json!({"metadata": {"name": name}, "data": {"file": "a3Vv".repeat(256)}});
-                client.create_if_absent(&format!("/api/v1/namespaces/{namespace}/{resource}"), &object).await?;
+                client
+                    .create_if_absent(&format!("/api/v1/namespaces/{namespace}/{resource}"), &object)
+                    .await?;
             }
             Ok(())
         })
@@ -69,13 +79,25 @@ impl Cluster {
             client.create_if_absent(&self.services(), &service).await
         })
         .await?;
-        let writers: Vec<_> = clients.iter().map(|client| client.clone().with_header("accept", MEDIA_TYPE)).collect();
+        let writers: Vec<_> = clients
+            .iter()
+            .map(|client| client.clone().with_header("accept", MEDIA_TYPE))
+            .collect();
         run.populate("Pods", &writers, self.pods, async |client, pod| {
-            client.fetch(Method::POST, &self.pods_beside(pod), MEDIA_TYPE, self.manifest(pod)).await.map(drop)
+            client
+                .fetch(Method::POST, &self.pods_beside(pod), MEDIA_TYPE, self.manifest(pod))
+                .await
+                .map(drop)
         })
         .await?;
-        let list = clients[0].clone().expect(Method::GET, &format!("{ALL_PODS}?limit=1"), Bytes::new(), &[200]).await?;
-        Ok(list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?.parse()?)
+        let list = clients[0]
+            .clone()
+            .expect(Method::GET, &format!("{ALL_PODS}?limit=1"), Bytes::new(), &[200])
+            .await?;
+        Ok(list["metadata"]["resourceVersion"]
+            .as_str()
+            .context("a list without resourceVersion")?
+            .parse()?)
     }
 
     pub fn pods_of(&self, node: u64) -> String {

@@ -65,7 +65,10 @@ impl Controller {
 
     async fn update(&mut self) -> Result<()> {
         let lease = &mut self.lease;
-        let response = self.rest.call(Operation::LeaderElection, Method::PUT, &lease.path, lease.renewed()?).await?;
+        let response = self
+            .rest
+            .call(Operation::LeaderElection, Method::PUT, &lease.path, lease.renewed()?)
+            .await?;
         lease.set(&response);
         Ok(())
     }

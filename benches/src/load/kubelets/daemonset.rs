@@ -16,7 +16,12 @@ const DELAY_MAX: Duration = Duration::from_secs(2);
 
 pub async fn run(rest: Rest, agents: usize) {
     let ways = [Operation::AgentList, Operation::AgentPagedList, Operation::AgentStreamingList];
-    let agents: JoinSet<()> = ways.into_iter().cycle().take(agents).map(|way| agent(rest.new_process(), way)).collect();
+    let agents: JoinSet<()> = ways
+        .into_iter()
+        .cycle()
+        .take(agents)
+        .map(|way| agent(rest.new_process(), way))
+        .collect();
     agents.join_all().await;
 }
 

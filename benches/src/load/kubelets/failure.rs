@@ -30,12 +30,19 @@ impl Failure {
     fn of_cause(cause: &(dyn std::error::Error + 'static)) -> Option<Failure> {
         if let Some(status) = cause.downcast_ref::<Status>() {
             let too_large = status.message.contains("Too large resource version");
-            Some(if too_large { Failure::VersionTooLarge } else { Failure::Status(status.code) })
+            Some(if too_large {
+                Failure::VersionTooLarge
+            } else {
+                Failure::Status(status.code)
+            })
         } else if let Some(error) = cause.downcast_ref::<hyper::Error>() {
             (error.is_canceled() || error.is_closed()).then_some(Failure::Unprocessed)
         } else if let Some(error) = cause.downcast_ref::<h2::Error>() {
             let refused = error.is_go_away() || error.reason() == Some(h2::Reason::REFUSED_STREAM);
-            error.get_io().map(Failure::of_io).or((refused && error.is_remote()).then_some(Failure::Unprocessed))
+            error
+                .get_io()
+                .map(Failure::of_io)
+                .or((refused && error.is_remote()).then_some(Failure::Unprocessed))
         } else if cause.is::<Elapsed>() {
             Some(Failure::Timeout)
         } else {

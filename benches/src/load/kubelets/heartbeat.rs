@@ -49,7 +49,10 @@ impl Heartbeat {
     async fn update(&mut self) -> Result<()> {
         let began = Instant::now();
         let lease = &mut self.lease;
-        let response = self.rest.call(Operation::RenewLease, Method::PUT, &lease.path, lease.renewed()?).await?;
+        let response = self
+            .rest
+            .call(Operation::RenewLease, Method::PUT, &lease.path, lease.renewed()?)
+            .await?;
         lease.set(&response);
         self.rest.transport.statistics.lease_renewed(self.node, began);
         Ok(())

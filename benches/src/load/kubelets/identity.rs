@@ -74,8 +74,14 @@ impl Users {
     }
 
     fn client(&self, target: Target, role: Role) -> Rest {
-        let machine = if self.one_address { Machine::default() } else { Machine::separate() };
-        Rest { transport: Transport::new(target, role, machine, self.statistics.clone()) }
+        let machine = if self.one_address {
+            Machine::default()
+        } else {
+            Machine::separate()
+        };
+        Rest {
+            transport: Transport::new(target, role, machine, self.statistics.clone()),
+        }
     }
 }
 

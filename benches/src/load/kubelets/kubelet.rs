@@ -52,13 +52,19 @@ impl Kubelet {
             "apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": {"kubernetes.io/hostname": name}},
             "status": {"capacity": {"cpu": "16", "memory": "64Gi", "pods": "110"}},
         });
-        client.fetch(Method::POST, "/api/v1/nodes", MEDIA_TYPE, protobuf::encode(&object)?).await?;
+        client
+            .fetch(Method::POST, "/api/v1/nodes", MEDIA_TYPE, protobuf::encode(&object)?)
+            .await?;
         let lease = Lease::create(client, "kube-node-lease", &name).await?;
 
         let follow = |path: String| Reflector::new(&rest, &path, None);
         let mut pods = follow(cluster.pods_of(node));
         let mut others = Vec::from(cluster.kubelet_watches(node).map(follow));
-        others.extend(cluster.mounts(node).map(|path| follow(path).with_timeout(MOUNT_TIMEOUT_SECONDS)));
+        others.extend(
+            cluster
+                .mounts(node)
+                .map(|path| follow(path).with_timeout(MOUNT_TIMEOUT_SECONDS)),
+        );
         if let Some(proxy) = proxy {
             proxy.transport.connection().await?;
             others.extend(cluster.proxy_watches(node).map(|path| Reflector::new(&proxy, &path, None)));
@@ -69,7 +75,17 @@ impl Kubelet {
 
         let pod_uid = protobuf::metadata(&rest.get(Operation::GetOwnPod, &cluster.pod(node)).await?)?.uid;
         let heartbeat = Heartbeat { node, rest: rest.clone(), lease };
-        Ok((Kubelet { node, pod_uid, cluster, rest, status_manager: Mutex::default(), informers }, heartbeat))
+        Ok((
+            Kubelet {
+                node,
+                pod_uid,
+                cluster,
+                rest,
+                status_manager: Mutex::default(),
+                informers,
+            },
+            heartbeat,
+        ))
     }
 
     /// Upstream: `updateNodeStatus`.
@@ -91,7 +107,9 @@ impl Kubelet {
         }
         let ready = json!({"type": "Ready", "status": "True", "lastHeartbeatTime": now().to_rfc3339()});
         let patch = json!({"status": {"conditions": [ready]}}).to_string();
-        self.rest.call(Operation::PatchNodeStatus, Method::PATCH, &format!("{node}/status"), patch.into()).await
+        self.rest
+            .call(Operation::PatchNodeStatus, Method::PATCH, &format!("{node}/status"), patch.into())
+            .await
     }
 
     pub async fn update_pod_status(&self, pod: u64) {
@@ -108,7 +126,11 @@ impl Kubelet {
         let path = format!("{path}/status");
         let patch = pod_status(CONTAINERS, rand::random());
         let write = self.rest.call(Operation::PatchPodStatus, Method::PATCH, &path, patch);
-        self.rest.transport.statistics.expect_event(self.node, pod_name(pod), write).await
+        self.rest
+            .transport
+            .statistics
+            .expect_event(self.node, pod_name(pod), write)
+            .await
     }
 
     /// Drops an Event that the server rejects. Upstream: `recordToSink`.
@@ -150,7 +172,9 @@ impl Kubelet {
             "apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest",
             "spec": {"expirationSeconds": 3607, "boundObjectRef": pod},
         }))?;
-        self.rest.call(Operation::RequestToken, Method::POST, &self.cluster.token(self.node), request).await
+        self.rest
+            .call(Operation::RequestToken, Method::POST, &self.cluster.token(self.node), request)
+            .await
     }
 }
 

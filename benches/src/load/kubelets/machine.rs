@@ -24,7 +24,9 @@ impl Machine {
     /// Only a server on the IPv4 loopback sees the machine's address.
     pub async fn connect(self, authority: &str) -> Result<TcpStream> {
         let server = authority.parse().ok().filter(|server: &SocketAddrV4| server.ip().is_loopback());
-        let Some((address, server)) = self.0.zip(server) else { return Ok(TcpStream::connect(authority).await?) };
+        let Some((address, server)) = self.0.zip(server) else {
+            return Ok(TcpStream::connect(authority).await?);
+        };
         let socket = TcpSocket::new_v4()?;
         let mut ports = PORTS.map(|_| rand::random_range(PORTS));
         ensure!(ports.any(|port| socket.bind((address, port).into()).is_ok()), "cannot bind a port of {address}");

@@ -165,12 +165,19 @@ impl Reflector {
         self.has_watched = true;
         let began = Instant::now();
         let events = self.rest.watch(&watch_path(&self.collection, &start, seconds)).await?;
-        Ok(Watch { events, deadline: began + Duration::from_secs(seconds), empty_since: Some(began) })
+        Ok(Watch {
+            events,
+            deadline: began + Duration::from_secs(seconds),
+            empty_since: Some(began),
+        })
     }
 
     fn fail(&mut self, error: &anyhow::Error) -> Failure {
         self.interrupt();
-        self.rest.transport.statistics.record(Operation::WatchOutage, Instant::now(), Err(error));
+        self.rest
+            .transport
+            .statistics
+            .record(Operation::WatchOutage, Instant::now(), Err(error));
         Failure::of(error)
     }
 

@@ -41,7 +41,9 @@ impl Rest {
     pub async fn call(&self, operation: Operation, method: Method, path: &str, body: Bytes) -> Result<Bytes> {
         let began = Instant::now();
         let result = self.fetch(method, path, body, operation.timeout()).await;
-        self.transport.statistics.record(operation, began, result.as_ref().map(|body| body.len() as u64));
+        self.transport
+            .statistics
+            .record(operation, began, result.as_ref().map(|body| body.len() as u64));
         result
     }
 
@@ -61,7 +63,9 @@ impl Rest {
     }
 
     pub async fn watch(&self, path: &str) -> Result<Events> {
-        self.send(&Method::GET, path, Bytes::new(), Failure::ends_watch).await.map(Events::new)
+        self.send(&Method::GET, path, Bytes::new(), Failure::ends_watch)
+            .await
+            .map(Events::new)
     }
 
     /// Lists at `version`, which may be empty. Only the server limits how long that takes.
@@ -85,7 +89,9 @@ impl Rest {
     }
 
     async fn page(&self, path: &str) -> Result<List> {
-        let mut body = self.send(&Method::GET, path, Bytes::new(), |failure| failure == Failure::Disconnected).await?;
+        let mut body = self
+            .send(&Method::GET, path, Bytes::new(), |failure| failure == Failure::Disconnected)
+            .await?;
         let mut head = Vec::new();
         let mut bytes = 0;
         while let Some(frame) = body.frame().await {

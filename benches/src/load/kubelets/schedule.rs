@@ -44,7 +44,8 @@ impl Schedule {
                 let _ = this.user.get(Operation::GetPod, &this.cluster.pod(this.any_pod())).await;
             }),
             self.repeat(Duration::from_secs(5), |this, _| async move {
-                this.list(Operation::ListNamespace, &this.cluster.pods_beside(this.any_pod())).await;
+                this.list(Operation::ListNamespace, &this.cluster.pods_beside(this.any_pod()))
+                    .await;
             }),
             self.repeat(Duration::from_secs(25), |this, _| async move {
                 this.list(Operation::ListCluster, ALL_PODS).await;
@@ -83,17 +84,28 @@ impl Schedule {
         let pod = self.cluster.pods + n;
         let path = cluster.pods_beside(pod);
         let write = self.user.call(Operation::CreatePod, Method::POST, &path, cluster.manifest(pod));
-        let _ = self.user.transport.statistics.expect_event(pod % cluster.nodes, pod_name(pod), write).await;
+        let _ = self
+            .user
+            .transport
+            .statistics
+            .expect_event(pod % cluster.nodes, pod_name(pod), write)
+            .await;
     }
 
     async fn patch_service(self: Arc<Self>, n: u64) {
         let patch = json!({"metadata": {"annotations": {"change": n.to_string()}}}).to_string();
-        let _ = self.user.call(Operation::PatchService, Method::PATCH, &self.cluster.service(n), patch.into()).await;
+        let _ = self
+            .user
+            .call(Operation::PatchService, Method::PATCH, &self.cluster.service(n), patch.into())
+            .await;
     }
 
     async fn list(&self, operation: Operation, collection: &str) {
         let began = Instant::now();
         let result = self.user.list(collection, "").await;
-        self.user.transport.statistics.record(operation, began, result.as_ref().map(|list| list.bytes));
+        self.user
+            .transport
+            .statistics
+            .record(operation, began, result.as_ref().map(|list| list.bytes));
     }
 }

@@ -36,7 +36,14 @@ impl Statistics {
         let phase = Phase::default();
         let now = Instant::now();
         let nodes = vec![Node::default(); nodes as usize];
-        Statistics(Mutex::new(State { phase, phase_began: now, load_began: now, nodes, watches_down: 0, pod_version }))
+        Statistics(Mutex::new(State {
+            phase,
+            phase_began: now,
+            load_began: now,
+            nodes,
+            watches_down: 0,
+            pod_version,
+        }))
     }
 
     /// Records an operation that ends now, with the size of its response.

@@ -67,7 +67,11 @@ impl Transport {
     }
 
     pub async fn round_trip(self: &Arc<Self>, method: &Method, path: &str, body: &Bytes) -> Result<Response<Incoming>> {
-        let content_type = if method == Method::PATCH { "application/strategic-merge-patch+json" } else { MEDIA_TYPE };
+        let content_type = if method == Method::PATCH {
+            "application/strategic-merge-patch+json"
+        } else {
+            MEDIA_TYPE
+        };
         self.add(Count::Requests, 1);
         let mut retries = 0..UNPROCESSED_RETRIES_MAX;
         let is_paced = self.is_node() && path.contains("watch=true");
@@ -76,7 +80,12 @@ impl Transport {
                 self.connect(true).await?;
                 WATCH_REQUESTS.wait().await;
             }
-            match self.connect(is_paced).await?.send(method.clone(), path, content_type, body.clone()).await {
+            match self
+                .connect(is_paced)
+                .await?
+                .send(method.clone(), path, content_type, body.clone())
+                .await
+            {
                 Err(error) if Failure::of(&error) == Failure::Unprocessed && retries.next().is_some() => {}
                 result => return result,
             }
@@ -123,7 +132,9 @@ impl Transport {
             anyhow::Ok((permit, self.machine.connect(&self.target.authority).await?))
         };
         let (_permit, tcp) = timeout(DIAL_TIMEOUT, connect).await.context("dial")??;
-        let tls = timeout(HANDSHAKE_TIMEOUT, tls_handshake(&self.target, tcp)).await.context("TLS handshake")??;
+        let tls = timeout(HANDSHAKE_TIMEOUT, tls_handshake(&self.target, tcp))
+            .await
+            .context("TLS handshake")??;
         self.add(Count::Handshakes, 1);
         if self.usable_connection().is_none() {
             // Boxed, because most dials of a storm do not get here.

@@ -42,8 +42,17 @@ impl Fixtures {
         let namespace = args.namespace.clone();
         let overflow = format!("{namespace}-overflow");
         let informer = format!("{namespace}-informer");
-        let releases = Releases { secrets: format!("/api/v1/namespaces/{namespace}/secrets"), size: args.size };
-        Fixtures { namespace, overflow, informer, is_production: args.production, releases }
+        let releases = Releases {
+            secrets: format!("/api/v1/namespaces/{namespace}/secrets"),
+            size: args.size,
+        };
+        Fixtures {
+            namespace,
+            overflow,
+            informer,
+            is_production: args.production,
+            releases,
+        }
     }
 
     /// Creates what `row` needs.
@@ -88,7 +97,10 @@ impl Fixtures {
 
     async fn prepare_running_pods(&self, run: &Run, clients: &[Client], count: u64) -> Result<()> {
         self.prepare_pods(run, clients, count).await?;
-        if find(clients, &self.pod(count - 1)).await?.is_some_and(|pod| pod["status"]["phase"] == "Running") {
+        if find(clients, &self.pod(count - 1))
+            .await?
+            .is_some_and(|pod| pod["status"]["phase"] == "Running")
+        {
             return Ok(());
         }
         let start = async |client: &mut Client, n| patch_pod_status(client, &self.pod(n), 2, n).await.map(drop);
@@ -98,7 +110,10 @@ impl Fixtures {
     /// These Pods have a third container in place of a status, which saves a write for each.
     async fn prepare_informer_pods(&self, run: &Run, clients: &[Client]) -> Result<()> {
         let collection = self.informer_pods();
-        if find(clients, &format!("{collection}/pod-{}", INFORMER_PODS - 1)).await?.is_some() {
+        if find(clients, &format!("{collection}/pod-{}", INFORMER_PODS - 1))
+            .await?
+            .is_some()
+        {
             return Ok(());
         }
         create_namespace(&mut clients[0].clone(), &self.informer).await?;
@@ -110,7 +125,10 @@ impl Fixtures {
 
     async fn prepare_custom_resources(&self, run: &Run, clients: &[Client]) -> Result<()> {
         self.define_custom_resources(&mut clients[0].clone()).await?;
-        if find(clients, &format!("{}/pool-{}", self.custom_resources("v1"), CUSTOM_RESOURCES - 1)).await?.is_some() {
+        if find(clients, &format!("{}/pool-{}", self.custom_resources("v1"), CUSTOM_RESOURCES - 1))
+            .await?
+            .is_some()
+        {
             return Ok(());
         }
         let apply = async |client: &mut Client, n| self.apply_custom(client, n, FIRST_TAG).await.map(drop);
@@ -120,7 +138,9 @@ impl Fixtures {
     /// Creates the CRD and waits until both versions are served.
     async fn define_custom_resources(&self, client: &mut Client) -> Result<()> {
         let definitions = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions";
-        client.create_if_absent(definitions, &workloads::custom_resource_definition()).await?;
+        client
+            .create_if_absent(definitions, &workloads::custom_resource_definition())
+            .await?;
         let deadline = Instant::now() + ESTABLISH_TIMEOUT;
         for version in ["v1", "v2"] {
             while let Err(error) = client.get(&format!("{}?limit=1", self.custom_resources(version))).await {
@@ -165,7 +185,9 @@ impl Fixtures {
         let request = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": {}});
         let mut requests = vec![request; NODES as usize];
         for (n, request) in (0..).zip(&mut requests).filter(|_| self.is_production) {
-            let pod = find(std::slice::from_ref(client), &self.pod(n)).await?.context("a Pod is missing")?;
+            let pod = find(std::slice::from_ref(client), &self.pod(n))
+                .await?
+                .context("a Pod is missing")?;
             let name = &pod["metadata"]["name"];
             let uid = &pod["metadata"]["uid"];
             request["spec"]["boundObjectRef"] = json!({"apiVersion": "v1", "kind": "Pod", "name": name, "uid": uid});
@@ -225,7 +247,12 @@ fn pods(namespace: &str) -> String {
 }
 
 fn spec(containers: usize, image_tag: &str) -> PodSpec<'_> {
-    PodSpec { containers, image_tag, config_map: "settings", secret: "keys" }
+    PodSpec {
+        containers,
+        image_tag,
+        config_map: "settings",
+        secret: "keys",
+    }
 }
 
 async fn find(clients: &[Client], path: &str) -> Result<Option<Value>> {
@@ -234,11 +261,17 @@ async fn find(clients: &[Client], path: &str) -> Result<Option<Value>> {
 }
 
 pub async fn post(client: &mut Client, path: &str, object: &Value) -> Result<u64> {
-    Ok(client.fetch(Method::POST, path, "application/json", object.to_string().into()).await?.len() as u64)
+    Ok(client
+        .fetch(Method::POST, path, "application/json", object.to_string().into())
+        .await?
+        .len() as u64)
 }
 
 async fn apply(client: &mut Client, path: &str, object: &Value) -> Result<u64> {
     let path = format!("{path}?fieldManager=gitops");
     let body = object.to_string();
-    Ok(client.fetch(Method::PATCH, &path, "application/apply-patch+yaml", body.into()).await?.len() as u64)
+    Ok(client
+        .fetch(Method::PATCH, &path, "application/apply-patch+yaml", body.into())
+        .await?
+        .len() as u64)
 }

@@ -23,22 +23,36 @@ impl Senders {
             return Ok(Senders { row, controller: target.clone(), ca: None });
         };
         let path = format!("/api/v1/namespaces/{}/serviceaccounts/controller/token", args.namespace);
-        let response = administrator.expect(Method::POST, &path, r#"{"spec":{}}"#.into(), &[201]).await?;
+        let response = administrator
+            .expect(Method::POST, &path, r#"{"spec":{}}"#.into(), &[201])
+            .await?;
         let token = response["status"]["token"].as_str().context("a TokenRequest without a token")?;
-        Ok(Senders { row, controller: target.with_token(token)?, ca: Some(ClientCa::read(cert, key)?) })
+        Ok(Senders {
+            row,
+            controller: target.with_token(token)?,
+            ca: Some(ClientCa::read(cert, key)?),
+        })
     }
 
     /// Opens a connection of a controller.
     pub async fn controller(&self) -> Result<Client> {
         let client = self.connect(&self.controller).await?;
-        Ok(if self.ca.is_some() { client.with_header("user-agent", "controller") } else { client })
+        Ok(if self.ca.is_some() {
+            client.with_header("user-agent", "controller")
+        } else {
+            client
+        })
     }
 
     /// Opens a connection of a node, if nodes have their own identities.
     pub async fn node(&self, name: &str) -> Result<Option<Client>> {
         let Some(ca) = &self.ca else { return Ok(None) };
         let identity = ca.issue(&format!("system:node:{name}"), Some("system:nodes"))?;
-        Ok(Some(self.connect(&self.controller.with_identity(identity)?).await?.with_header("user-agent", "kubelet")))
+        Ok(Some(
+            self.connect(&self.controller.with_identity(identity)?)
+                .await?
+                .with_header("user-agent", "kubelet"),
+        ))
     }
 
     /// Real connections last for hours, so their first request is not measured.

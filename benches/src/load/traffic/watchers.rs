@@ -30,16 +30,23 @@ pub async fn start(
     let watches: Vec<(String, u64)> = match row {
         Row::PatchStatusWatched => vec![(fixtures.core("pods"), count); WATCHERS_OF_ALL],
         // The writes go to the nodes in turns.
-        Row::PatchStatusWatchedByNode => {
-            (0..NODES).map(|node| (fixtures.pods_of_node(node), count.saturating_sub(node).div_ceil(NODES))).collect()
-        }
+        Row::PatchStatusWatchedByNode => (0..NODES)
+            .map(|node| (fixtures.pods_of_node(node), count.saturating_sub(node).div_ceil(NODES)))
+            .collect(),
         _ => return Ok(watchers),
     };
-    let list = client.expect(Method::GET, &fixtures.core("pods?limit=1"), Bytes::new(), &[200]).await?;
-    let version = list["metadata"]["resourceVersion"].as_str().context("a list without resourceVersion")?;
+    let list = client
+        .expect(Method::GET, &fixtures.core("pods?limit=1"), Bytes::new(), &[200])
+        .await?;
+    let version = list["metadata"]["resourceVersion"]
+        .as_str()
+        .context("a list without resourceVersion")?;
     for (number, (path, events)) in (0..).zip(watches) {
-        let node =
-            if row == Row::PatchStatusWatchedByNode { senders.node(&fixtures.node(number)).await? } else { None };
+        let node = if row == Row::PatchStatusWatchedByNode {
+            senders.node(&fixtures.node(number)).await?
+        } else {
+            None
+        };
         let mut client = match node {
             Some(node) => node,
             None => senders.controller().await?,
@@ -66,7 +73,11 @@ pub async fn start(
 
 /// Waits until each watch has received its events.
 pub async fn finish(watchers: JoinSet<Result<()>>) -> Result<()> {
-    tokio::time::timeout(DRAIN_TIMEOUT, watchers.join_all()).await.context("events are missing")?.into_iter().collect()
+    tokio::time::timeout(DRAIN_TIMEOUT, watchers.join_all())
+        .await
+        .context("events are missing")?
+        .into_iter()
+        .collect()
 }
 
 /// Starts an informer and ends it once it has its `expected` objects. Returns their size in bytes.

@@ -45,21 +45,40 @@ pub struct RunArgs {
 }
 
 fn parse_period(text: &str) -> Result<Duration, String> {
-    Some(parse_duration(text)?).filter(|period| period.as_secs() > 0).ok_or_else(|| "the minimum is 1s".into())
+    Some(parse_duration(text)?)
+        .filter(|period| period.as_secs() > 0)
+        .ok_or_else(|| "the minimum is 1s".into())
 }
 
 /// A longer interval would raise the alert for a backup that is behind.
 fn parse_segment_interval(text: &str) -> Result<Duration, String> {
     let is_allowed = |interval: &Duration| (100..=60_000).contains(&interval.as_millis());
-    Some(parse_duration(text)?).filter(is_allowed).ok_or_else(|| "the range is 100ms to 1m".into())
+    Some(parse_duration(text)?)
+        .filter(is_allowed)
+        .ok_or_else(|| "the range is 100ms to 1m".into())
 }
 
 pub async fn run(args: RunArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
-    let RunArgs { location, retention, base_interval, segment_interval, new_base, backup_name, take_over } = args;
+    let RunArgs {
+        location,
+        retention,
+        base_interval,
+        segment_interval,
+        new_base,
+        backup_name,
+        take_over,
+    } = args;
     let location = super::locate(&location)?;
     let client = Client::new(connection)?;
     let report = |event| print_event(&event, out);
-    let options = Options { name: backup_name, base_interval, segment_interval, retention, new_base, take_over };
+    let options = Options {
+        name: backup_name,
+        base_interval,
+        segment_interval,
+        retention,
+        new_base,
+        take_over,
+    };
     let writer = Writer::new(location, options, &report);
     let members = RefCell::default();
     let connect = async || {
@@ -106,10 +125,14 @@ async fn connect_through(client: &Client, url: &str) -> Result<(Channel, Vec<Mem
     let members = list_members(url, &mut connection).await?;
     let leader = match status.member.is_some_and(|member| member.id == status.leader_id) {
         true => Some(url),
-        false => {
-            members.iter().find(|m| m.id == status.leader_id).and_then(|m| m.client_urls.first()).map(|url| &**url)
-        }
+        false => members
+            .iter()
+            .find(|m| m.id == status.leader_id)
+            .and_then(|m| m.client_urls.first())
+            .map(|url| &**url),
     };
-    let channel = client.channel(leader.with_context(|| format!("{url} has no leader"))?, None).await?;
+    let channel = client
+        .channel(leader.with_context(|| format!("{url} has no leader"))?, None)
+        .await?;
     Ok((channel, members))
 }

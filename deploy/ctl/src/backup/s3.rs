@@ -32,11 +32,15 @@ const RETRIES_MAX: usize = 4;
 pub fn locate(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Location> {
     let path = url.strip_prefix(SCHEME).unwrap_or(url);
     let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
-    let is_plain = bucket.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
+    let is_plain = bucket
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte));
     ensure!(is_plain && !bucket.is_empty(), "expected s3://BUCKET/PREFIX");
     let credentials = env("AWS_ACCESS_KEY_ID").zip(env("AWS_SECRET_ACCESS_KEY"));
     let (key_id, secret) = credentials.context("set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY to use a bucket")?;
-    let region = env("AWS_REGION").or_else(|| env("AWS_DEFAULT_REGION")).unwrap_or_else(|| "us-east-1".into());
+    let region = env("AWS_REGION")
+        .or_else(|| env("AWS_DEFAULT_REGION"))
+        .unwrap_or_else(|| "us-east-1".into());
     let token = env("AWS_SESSION_TOKEN");
     // `object_store` panics on what it cannot put into a header.
     let header_parts = format!("{key_id}{region}{}", token.as_deref().unwrap_or_default());
@@ -48,7 +52,11 @@ pub fn locate(url: &str, env: impl Fn(&str) -> Option<String>) -> Result<Locatio
     check_endpoint(&endpoint, env("AWS_ALLOW_HTTP").is_some_and(|value| value == "true"))?;
 
     let certificate_authority = env("AWS_CA_BUNDLE").map(|path| Pem::File(path.into()));
-    let server = Kubeconfig { server: endpoint.clone(), certificate_authority, ..Kubeconfig::default() };
+    let server = Kubeconfig {
+        server: endpoint.clone(),
+        certificate_authority,
+        ..Kubeconfig::default()
+    };
     let client = Client::with_route(Route { protocols: Protocols::Http1, ..Route::DIRECT }, &server)?;
     let mut builder = AmazonS3Builder::new()
         .with_http_connector(Outbound(client))
@@ -71,8 +79,11 @@ fn check_endpoint(endpoint: &str, allow_http: bool) -> Result<()> {
         let is_plain = uri.query().is_none() && !endpoint.contains(['@', '#']);
         is_plain && matches!(uri.scheme_str(), Some("http" | "https"))
     };
-    let uri =
-        endpoint.parse::<Uri>().ok().filter(is_server).context("AWS_ENDPOINT_URL must be like https://HOST:PORT")?;
+    let uri = endpoint
+        .parse::<Uri>()
+        .ok()
+        .filter(is_server)
+        .context("AWS_ENDPOINT_URL must be like https://HOST:PORT")?;
     let is_loopback = uri.host().is_some_and(is_loopback_host);
     ensure!(
         uri.scheme_str() == Some("https") || is_loopback || allow_http,
@@ -102,11 +113,16 @@ impl HttpService for Outbound {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let exchange = async {
             let request = request.map(|body| body.map_err(Into::into).boxed_unsync());
-            let response =
-                self.0.stream(request).await.map_err(|error| HttpError::new(HttpErrorKind::Connect, error))?;
+            let response = self
+                .0
+                .stream(request)
+                .await
+                .map_err(|error| HttpError::new(HttpErrorKind::Connect, error))?;
             let (parts, body) = response.into_parts();
             let body = Limited::new(body, RESPONSE_BYTES_MAX).collect().await;
-            let body = body.map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?.to_bytes();
+            let body = body
+                .map_err(|error| HttpError::new_boxed(HttpErrorKind::Interrupted, error))?
+                .to_bytes();
             Ok(HttpResponse::from_parts(parts, HttpResponseBody::new(Full::new(body).map_err(|never| match never {}))))
         };
         let response = tokio::time::timeout(REQUEST_TIMEOUT, exchange).await;

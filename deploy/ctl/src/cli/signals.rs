@@ -24,7 +24,10 @@ pub fn shutdown() -> Result<CancellationToken> {
     let cancel = token.clone();
     let mut terminate = signal(SignalKind::terminate()).context("SIGTERM")?;
     let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT")?;
-    let hangup = (!may_ignore_hangup()).then(|| signal(SignalKind::hangup())).transpose().context("SIGHUP")?;
+    let hangup = (!may_ignore_hangup())
+        .then(|| signal(SignalKind::hangup()))
+        .transpose()
+        .context("SIGHUP")?;
 
     tokio::spawn(async move {
         let hung_up = async move { hangup?.recv().await };
@@ -47,7 +50,10 @@ pub fn shutdown() -> Result<CancellationToken> {
 
 /// Has a second signal remove `directory`, since that exit runs no destructor.
 pub fn remove_on_forced_exit(directory: PathBuf) {
-    REMOVED_ON_FORCED_EXIT.lock().unwrap_or_else(PoisonError::into_inner).push(directory);
+    REMOVED_ON_FORCED_EXIT
+        .lock()
+        .unwrap_or_else(PoisonError::into_inner)
+        .push(directory);
 }
 
 fn force_exit() {

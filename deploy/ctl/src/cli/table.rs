@@ -12,7 +12,9 @@ pub struct Table {
 impl Table {
     /// Creates a table with these column names.
     pub fn new<const N: usize>(header: [&str; N]) -> Self {
-        Self { rows: vec![header.iter().map(|cell| (*cell).to_owned()).collect()] }
+        Self {
+            rows: vec![header.iter().map(|cell| (*cell).to_owned()).collect()],
+        }
     }
 
     /// Adds a row, which must have as many cells as the header. Control characters are escaped.

@@ -11,8 +11,13 @@ fn is_layout_control(c: char) -> bool {
 
 /// Escapes a user's text for a table or a message.
 pub fn printable(text: &str) -> String {
-    let escape =
-        |c: char| if c.is_control() || is_layout_control(c) { c.escape_default().to_string() } else { c.into() };
+    let escape = |c: char| {
+        if c.is_control() || is_layout_control(c) {
+            c.escape_default().to_string()
+        } else {
+            c.into()
+        }
+    };
     text.chars().map(escape).collect()
 }
 
@@ -33,7 +38,11 @@ pub fn printable_json(json: &str) -> String {
 /// text, so an object with one of these is written in the subset of YAML that is JSON.
 pub fn printable_yaml(object: &Value) -> String {
     let text = yaml::write(object);
-    if text.contains(is_layout_control) { printable_json(&format!("{object}\n")) } else { text }
+    if text.contains(is_layout_control) {
+        printable_json(&format!("{object}\n"))
+    } else {
+        text
+    }
 }
 
 #[cfg(test)]

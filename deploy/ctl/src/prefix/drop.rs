@@ -82,10 +82,20 @@ async fn remove(leader: &mut PrefixService, prefix: &Prefix, recursive: bool, ke
     let request = PrefixRequest { prefix: prefix.to_string() };
     let PrefixService { client, timeout, .. } = &mut *leader;
     let dropping = async {
-        let started = async { if recursive { client.remove_all(request).await } else { client.remove(request).await } };
+        let started = async {
+            if recursive {
+                client.remove_all(request).await
+            } else {
+                client.remove(request).await
+            }
+        };
         let mut reports = timeout.limit(started).await??.into_inner();
         loop {
-            match timeout.next(&mut reports).await?.ok_or_else(|| Status::unavailable("the member has stopped"))? {
+            match timeout
+                .next(&mut reports)
+                .await?
+                .ok_or_else(|| Status::unavailable("the member has stopped"))?
+            {
                 PrefixProgress { keys, revision: 0 } => bar.set_position(keys),
                 done => return Ok::<_, Status>(done),
             }

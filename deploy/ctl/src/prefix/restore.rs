@@ -197,11 +197,17 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
     check_room(&statuses, bytes.saturating_sub(freed_bytes))?;
     let left_out = source.report_left_out()?;
     if let Some(cluster) = complete {
-        args.confirmation.ask(&format!("deletes {}{}", describe(cluster), describe_nested(&nested))).await?;
+        args.confirmation
+            .ask(&format!("deletes {}{}", describe(cluster), describe_nested(&nested)))
+            .await?;
     }
 
     let source_revision = source.contents.info().revision;
-    let begin = Begin { prefix: to.to_string(), source_revision, overwrite: complete.is_some() };
+    let begin = Begin {
+        prefix: to.to_string(),
+        source_revision,
+        overwrite: complete.is_some(),
+    };
     let mut leader = overview.leader;
     let (steps, receiver) = mpsc::channel(2);
     let restored = {
@@ -237,7 +243,10 @@ pub async fn run(args: RestoreArgs, client: &Client, out: Output) -> Result<()> 
 
 /// Keeps a restore from filling the store, which would stop the writes of all clusters.
 fn check_room(statuses: &[StatusResponse], added_bytes: u64) -> Result<()> {
-    let room = statuses.iter().map(|status| status.quota_bytes.saturating_sub(status.live_bytes)).min();
+    let room = statuses
+        .iter()
+        .map(|status| status.quota_bytes.saturating_sub(status.live_bytes))
+        .min();
     match room.filter(|room| *room < added_bytes) {
         Some(room) => bail!(
             "the cluster needs {} more, but the store's quota leaves {}",

@@ -22,7 +22,11 @@ pub struct StoredResource {
 impl StoredResource {
     /// Returns the name as in an EncryptionConfiguration.
     pub fn name(&self) -> String {
-        if self.group.is_empty() { self.plural.clone() } else { format!("{}.{}", self.plural, self.group) }
+        if self.group.is_empty() {
+            self.plural.clone()
+        } else {
+            format!("{}.{}", self.plural, self.group)
+        }
     }
 
     /// Returns the prefix of its keys, as a front-end sees them.
@@ -52,12 +56,17 @@ pub fn stored_resources(api: &ApiClient) -> Result<Vec<StoredResource>> {
 fn local_group_versions(api: &ApiClient) -> Result<Vec<(String, String)>> {
     let services = call(api, Method::GET, "/apis/apiregistration.k8s.io/v1/apiservices", None)?;
     let specs = Items::<&APIService>::of(&services[ITEMS]).iter().map(APIService::spec);
-    let remote: HashSet<(&str, &str)> =
-        specs.filter(|spec| spec.service().is_object()).map(|spec| (spec.group(), spec.version())).collect();
+    let remote: HashSet<(&str, &str)> = specs
+        .filter(|spec| spec.service().is_object())
+        .map(|spec| (spec.group(), spec.version()))
+        .collect();
     let groups = call(api, Method::GET, "/apis", None)?;
     let mut local = vec![(String::new(), "/api/v1".to_owned())];
     for group in APIGroupList::of(&groups).groups() {
-        let versions = group.versions().iter().filter(|version| !remote.contains(&(group.name(), version.version())));
+        let versions = group
+            .versions()
+            .iter()
+            .filter(|version| !remote.contains(&(group.name(), version.version())));
         local.extend(versions.map(|version| (group.name().to_owned(), format!("/apis/{}", version.group_version()))));
     }
     Ok(local)

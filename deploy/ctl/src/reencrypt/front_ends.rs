@@ -44,8 +44,10 @@ pub fn check(api: &ApiClient, keys: &WriteKeys, targets: &[Target]) -> Result<()
 /// A front-end that has stopped renewing its Lease still counts, because it may only be cut off.
 fn problems(list: &Value, keys: &WriteKeys, targets: &[Target]) -> Vec<String> {
     let leases = Items::<&Lease>::of(&list[ITEMS]);
-    let running: Vec<&Lease> =
-        leases.iter().filter(|lease| annotation(lease, READINESS_ANNOTATION) != "stopped").collect();
+    let running: Vec<&Lease> = leases
+        .iter()
+        .filter(|lease| annotation(lease, READINESS_ANNOTATION) != "stopped")
+        .collect();
     if running.is_empty() {
         return vec!["no front-end has an identity Lease (see --skip-front-end-check)".to_owned()];
     }

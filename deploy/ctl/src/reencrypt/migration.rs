@@ -45,7 +45,9 @@ impl<'a> Migrator<'a> {
     ) -> Result<Self> {
         let group = STORAGE_VERSION_MIGRATION.group;
         let plural = STORAGE_VERSION_MIGRATION.plural;
-        let served = resources.iter().find(|resource| resource.group == group && resource.plural == plural);
+        let served = resources
+            .iter()
+            .find(|resource| resource.group == group && resource.plural == plural);
         let collection = format!("{}/{plural}", served.context(NOT_SERVED)?.base_path);
         Ok(Migrator { api, collection, start_timeout, progress_timeout })
     }
@@ -101,18 +103,28 @@ struct ProgressView {
 impl ProgressView {
     fn new(resource: String) -> Result<Self> {
         let style = ProgressStyle::with_template("{msg} {wide_bar} {human_pos}/{human_len} objects, {eta} left")?;
-        let bar = ProgressBar::new(0).with_style(style).with_message(resource).with_finish(ProgressFinish::AndClear);
-        Ok(ProgressView { bar, printed_at: Instant::now(), printed_error: String::new() })
+        let bar = ProgressBar::new(0)
+            .with_style(style)
+            .with_message(resource)
+            .with_finish(ProgressFinish::AndClear);
+        Ok(ProgressView {
+            bar,
+            printed_at: Instant::now(),
+            printed_error: String::new(),
+        })
     }
 
     fn show(&mut self, message: &str) {
-        let Some(Running { remaining, total, error }) = Running::parse(message) else { return };
+        let Some(Running { remaining, total, error }) = Running::parse(message) else {
+            return;
+        };
         let resource = self.bar.message();
         let done = total.saturating_sub(remaining);
         self.bar.set_length(total as u64);
         self.bar.set_position(done as u64);
         if let Some(error) = error.filter(|error| *error != self.printed_error) {
-            self.bar.suspend(|| eprintln!("{resource}: retrying after an error: {}", printable(error)));
+            self.bar
+                .suspend(|| eprintln!("{resource}: retrying after an error: {}", printable(error)));
             error.clone_into(&mut self.printed_error);
         }
         if self.bar.is_hidden() && self.printed_at.elapsed() >= PRINT_INTERVAL {

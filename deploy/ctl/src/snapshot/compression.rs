@@ -14,7 +14,11 @@ struct Format {
 const FORMATS: [Format; 6] = [
     Format { name: "gzip", magic: b"\x1f\x8b", command: "gzip -dc" },
     Format { name: "zip", magic: b"PK\x03\x04", command: "unzip -p" },
-    Format { name: "zstd", magic: b"\x28\xb5\x2f\xfd", command: "zstd -dc" },
+    Format {
+        name: "zstd",
+        magic: b"\x28\xb5\x2f\xfd",
+        command: "zstd -dc",
+    },
     Format { name: "xz", magic: b"\xfd7zXZ\x00", command: "xz -dc" },
     Format { name: "bzip2", magic: b"BZh", command: "bzip2 -dc" },
     Format { name: "lz4", magic: b"\x04\x22\x4d\x18", command: "lz4 -dc" },

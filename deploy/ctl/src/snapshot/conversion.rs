@@ -49,16 +49,27 @@ impl ConversionArgs {
 
     pub fn options(&self) -> Result<Options> {
         // A dry run goes on, to find all unreadable values.
-        let on_unreadable = if self.skip_unreadable || self.dry_run { OnUnreadable::Skip } else { OnUnreadable::Stop };
+        let on_unreadable = if self.skip_unreadable || self.dry_run {
+            OnUnreadable::Skip
+        } else {
+            OnUnreadable::Stop
+        };
         let encryption = load_keys(self.encryption_provider_config.as_deref())?;
-        Ok(Options { prefix: self.etcd_prefix.clone().unwrap_or_default(), encryption, on_unreadable })
+        Ok(Options {
+            prefix: self.etcd_prefix.clone().unwrap_or_default(),
+            encryption,
+            on_unreadable,
+        })
     }
 
     /// Returns each further etcd with its resources.
     pub fn overrides(&self) -> Result<Vec<(&str, Vec<ResourceName>)>> {
         let mut etcds: Vec<(&str, Vec<ResourceName>)> = Vec::new();
         for (resource, location) in &self.etcd_servers_overrides {
-            if etcds.iter().any(|(other, resources)| other != location && resources.contains(resource)) {
+            if etcds
+                .iter()
+                .any(|(other, resources)| other != location && resources.contains(resource))
+            {
                 return Err(anyhow!("--etcd-servers-overrides names two places for {resource}"));
             }
             match etcds.iter_mut().find(|(other, _)| other == location) {
@@ -71,7 +82,9 @@ impl ConversionArgs {
 }
 
 pub fn load_keys(encryption_provider_config: Option<&Path>) -> Result<Reencryptor> {
-    let Some(path) = encryption_provider_config else { return Ok(Reencryptor::without_keys()) };
+    let Some(path) = encryption_provider_config else {
+        return Ok(Reencryptor::without_keys());
+    };
     Reencryptor::load(path).context("--encryption-provider-config")
 }
 

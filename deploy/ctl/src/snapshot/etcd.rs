@@ -123,11 +123,20 @@ fn endpoint(url: &str, connection: &ConnectionArgs) -> Result<(Endpoint, Route)>
     ensure!(is_private, "{url}: the cluster's Secrets would cross the network in plaintext. Use https, or loopback");
 
     let socket = socket.map(Into::into);
-    Ok((endpoint, Route { socket, tls, connect_timeout: CONNECT_TIMEOUT, handshake_timeout: CONNECT_TIMEOUT }))
+    Ok((
+        endpoint,
+        Route {
+            socket,
+            tls,
+            connect_timeout: CONNECT_TIMEOUT,
+            handshake_timeout: CONNECT_TIMEOUT,
+        },
+    ))
 }
 
 async fn connect(endpoint: Endpoint, route: Route) -> Result<live::Reader> {
-    let channel =
-        channel::connect(endpoint, route.dialer()).await.map_err(|error| anyhow!("{}", root_cause(&error)))?;
+    let channel = channel::connect(endpoint, route.dialer())
+        .await
+        .map_err(|error| anyhow!("{}", root_cause(&error)))?;
     Ok(live::Reader::connect(channel).await?)
 }

@@ -44,11 +44,17 @@ fn export(args: &ExportArgs, file: &Path, interrupted: CancellationToken, out: O
     let files = output_files(args)?;
     let scratch_beside = args.out.clone().unwrap_or_else(|| std::env::temp_dir().join("export"));
     let contents = Contents::open(file, &scratch_beside).with_context(|| name.clone())?;
-    let mut sink = EtcdSink { prefix: options.prefix.clone(), files, progress: progress_bar(contents.info().keys)? };
+    let mut sink = EtcdSink {
+        prefix: options.prefix.clone(),
+        files,
+        progress: progress_bar(contents.info().keys)?,
+    };
     let report = with_advice(kuorum_migration::export(&Snapshot { contents, name, interrupted }, options, &mut sink))?;
     let names: Vec<String> = sink.files.iter().rev().map(|file| file.path.display().to_string()).collect();
     for file in sink.files {
-        file.writer.finish(report.revision).with_context(|| file.path.display().to_string())?;
+        file.writer
+            .finish(report.revision)
+            .with_context(|| file.path.display().to_string())?;
     }
     drop(sink.progress);
     let summary = (!names.is_empty()).then(|| format!("Snapshot of etcd saved at {}", names.join(", ")));

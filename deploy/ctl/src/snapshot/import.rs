@@ -70,8 +70,10 @@ impl Job {
     fn convert(&self, connection: &ConnectionArgs, interrupted: &CancellationToken, out: Output) -> Result<()> {
         let mut options = self.conversion.options()?;
         let overrides = self.conversion.overrides()?;
-        let locations: Vec<&str> =
-            [self.source.as_str()].into_iter().chain(overrides.iter().map(|other| other.0)).collect();
+        let locations: Vec<&str> = [self.source.as_str()]
+            .into_iter()
+            .chain(overrides.iter().map(|other| other.0))
+            .collect();
         if self.for_several_members {
             ensure!(
                 !locations.iter().copied().any(is_url),
@@ -82,16 +84,20 @@ impl Job {
         }
         let open = |location| Etcd::open(location, connection, self.expect_hash, interrupted.clone());
         let etcds = locations.into_iter().map(open).collect::<Result<Vec<_>>>()?;
-        let overrides =
-            overrides.into_iter().zip(&etcds[1..]).map(|((_, resources), source)| Override { resources, source });
+        let overrides = overrides
+            .into_iter()
+            .zip(&etcds[1..])
+            .map(|((_, resources), source)| Override { resources, source });
         let import = Import { source: &etcds[0], overrides: overrides.collect() };
 
         let target = self.target.as_ref().filter(|_| !self.conversion.dry_run);
         let builder = target.map(|target| Builder::beside(target.path())).transpose()?;
         let mut sink = BuilderSink::new(builder, etcds.iter().map(Etcd::key_count).sum())?;
         let report = with_advice(import.run(options, &mut sink))?;
-        let info =
-            target.zip(sink.builder).map(|(target, builder)| target.write(builder, report.revision)).transpose()?;
+        let info = target
+            .zip(sink.builder)
+            .map(|(target, builder)| target.write(builder, report.revision))
+            .transpose()?;
         drop(sink.progress);
         let summary = target.map(Target::summary);
         report::print(&report, summary.as_deref(), info.as_ref(), &self.conversion, out)
@@ -145,7 +151,9 @@ impl Sink for BuilderSink {
 
     fn put(&mut self, record: &Record) -> io::Result<()> {
         self.bytes += (record.key.len() + record.value.len()) as u64;
-        self.builder.as_mut().map_or(Ok(()), |builder| builder.put(record).map_err(io::Error::other))
+        self.builder
+            .as_mut()
+            .map_or(Ok(()), |builder| builder.put(record).map_err(io::Error::other))
     }
 
     fn advance(&mut self) {

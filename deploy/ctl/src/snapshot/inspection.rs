@@ -80,7 +80,11 @@ impl ClusterData {
         let data = self.clone();
         run_blocking(move |interrupted| {
             let encryption = load_keys(data.encryption_provider_config.as_deref())?;
-            let options = Options { prefix: data.etcd_prefix, encryption, on_unreadable: OnUnreadable::Keep };
+            let options = Options {
+                prefix: data.etcd_prefix,
+                encryption,
+                on_unreadable: OnUnreadable::Keep,
+            };
             let etcd = Etcd::from_file(&data.source, true, interrupted)?;
             let builder = target.as_ref().map(|target| Builder::beside(&target.data_dir)).transpose()?;
             let mut sink = BuilderSink::new(builder, etcd.key_count())?;

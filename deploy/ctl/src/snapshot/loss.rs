@@ -21,7 +21,10 @@ pub fn print(loss: &Loss) {
 
 pub fn to_json(loss: &Loss) -> Value {
     let bound = |key: &Option<Vec<u8>>| key.as_deref().map(text);
-    let ranges = loss.ranges.iter().map(|range| json!({"after": bound(&range.after), "before": bound(&range.before)}));
+    let ranges = loss
+        .ranges
+        .iter()
+        .map(|range| json!({"after": bound(&range.after), "before": bound(&range.before)}));
     json!({
         "ranges": Value::from_iter(ranges), "keys": Value::from_iter(loss.keys.iter().map(|key| text(key))),
         "saved_keys": loss.saved_keys, "missing_keys": loss.missing_keys, "skipped_entries": loss.skipped_entries,
@@ -40,8 +43,11 @@ pub fn summary(loss: &Loss) -> String {
         Some(entries) => format!(", and lacks the writes at the end of the Raft log (entries: {entries})"),
         None => ", and lacks the writes that only the Raft log has".to_owned(),
     };
-    let outdated =
-        if loss.may_be_outdated { " The database's manifest is damaged, so any key may be outdated." } else { "" };
+    let outdated = if loss.may_be_outdated {
+        " The database's manifest is damaged, so any key may be outdated."
+    } else {
+        ""
+    };
     format!(
         "the snapshot was saved, but is incomplete: it has {keys}{log}.{outdated} Keep the data directory, and prefer \
          another member or a recent backup"

@@ -51,7 +51,9 @@ impl MomentArgs {
         }
         let (backup, point) = self.open(&name).await?;
         let interrupted = signals::shutdown()?;
-        let saved = interrupted.run_until_cancelled(backup.snapshot(&point, backup::progress_bar()?)).await;
+        let saved = interrupted
+            .run_until_cancelled(backup.snapshot(&point, backup::progress_bar()?))
+            .await;
         let (file, Restored { avoided, .. }) = saved.context("interrupted")??;
         warn_of_damage(&avoided);
         eprintln!("Read the backup up to {}.", point.moment);
@@ -59,7 +61,10 @@ impl MomentArgs {
     }
 
     fn when(&self) -> When {
-        self.at.map(When::Time).or(self.revision.map(When::Revision)).unwrap_or(When::Latest)
+        self.at
+            .map(When::Time)
+            .or(self.revision.map(When::Revision))
+            .unwrap_or(When::Latest)
     }
 
     pub(super) async fn open(&self, location: &str) -> Result<(Backup, Point)> {
@@ -98,7 +103,9 @@ fn warn_of_damage(avoided: &[String]) {
 pub async fn restore_quietly((backup, point): &(Backup, Point), options: &RestoreOptions) -> Result<SnapshotInfo> {
     // An interruption drops the restore, which removes its temporary files.
     let interrupted = signals::shutdown()?;
-    let restored = interrupted.run_until_cancelled(backup.restore(point, options, backup::progress_bar()?)).await;
+    let restored = interrupted
+        .run_until_cancelled(backup.restore(point, options, backup::progress_bar()?))
+        .await;
     let Restored { info, avoided } = restored.context("interrupted")??;
     warn_of_damage(&avoided);
     Ok(info)
@@ -119,7 +126,11 @@ pub async fn restore(location: &str, moment: &MomentArgs, options: &RestoreOptio
     print_info(&info, out);
     if options.initial_cluster.len() > 1 && moment.revision.is_none() {
         let is_needed = moment.chain.chain.is_some() || backup.ranges().len() > 1;
-        let chain = if is_needed { format!(" --chain {}", point.range.chain) } else { String::new() };
+        let chain = if is_needed {
+            format!(" --chain {}", point.range.chain)
+        } else {
+            String::new()
+        };
         println!(
             "Restore the other members with --revision {}{chain}, so that they have the same data.",
             info.revision

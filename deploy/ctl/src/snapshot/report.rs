@@ -83,12 +83,22 @@ fn details(report: &Report) -> String {
             lines.push(format!("{label}: {count}"));
         }
     }
-    lines.extend(report.kubernetes_version.iter().map(|version| format!("Kubernetes version to serve: {version}")));
+    lines.extend(
+        report
+            .kubernetes_version
+            .iter()
+            .map(|version| format!("Kubernetes version to serve: {version}")),
+    );
     lines.extend(group_lines("Kept as they are", &report.kept));
     lines.extend(group_lines("Left out", &report.left_out));
     if !report.unreadable.is_empty() {
         lines.extend([String::new(), "Cannot be converted:".to_owned()]);
-        lines.extend(report.unreadable.iter().map(|value| format!("  {}: {}", value.key, value.cause)));
+        lines.extend(
+            report
+                .unreadable
+                .iter()
+                .map(|value| format!("  {}: {}", value.key, value.cause)),
+        );
     }
     lines.iter().map(|line| printable(line) + "\n").collect()
 }
@@ -146,7 +156,10 @@ mod tests {
 
     #[test]
     fn keys_and_causes_are_escaped_in_both_formats() {
-        let value = Unreadable { key: "/registry/a\u{202e}b".to_owned(), cause: "bad \u{9b}2J".into() };
+        let value = Unreadable {
+            key: "/registry/a\u{202e}b".to_owned(),
+            cause: "bad \u{9b}2J".into(),
+        };
         let report = Report { unreadable: vec![value], ..Report::default() };
         assert!(details(&report).ends_with("\n\nCannot be converted:\n  /registry/a\\u{202e}b: bad \\u{9b}2J\n"));
 

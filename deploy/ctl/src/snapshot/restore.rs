@@ -58,7 +58,10 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
         initial_cluster_token: args.initial_cluster_token,
     });
     let source = args.file.display().to_string();
-    let etcd_flag = args.conversion.any_given().or(args.skip_hash_check.then_some("--skip-hash-check"));
+    let etcd_flag = args
+        .conversion
+        .any_given()
+        .or(args.skip_hash_check.then_some("--skip-hash-check"));
     if args.moment.is_for_backup(&args.file)? {
         if let Some(flag) = etcd_flag {
             bail!("{flag} applies only to etcd's data, and not to a continuous backup");
@@ -69,7 +72,13 @@ pub async fn run(args: RestoreArgs, connection: &ConnectionArgs, out: Output) ->
         options.as_ref().map(RestoreOptions::check).transpose()?;
         let target = options.map(Target::Member);
         let expect_hash = !args.skip_hash_check;
-        let job = Job { source, target, for_several_members, expect_hash, conversion: args.conversion };
+        let job = Job {
+            source,
+            target,
+            for_several_members,
+            expect_hash,
+            conversion: args.conversion,
+        };
         return job.run(connection, out).await;
     }
     if let Some(flag) = etcd_flag {
@@ -94,8 +103,11 @@ impl RestoreArgs {
     fn initial_cluster(&self) -> Result<BTreeMap<String, Vec<String>>> {
         let mut members = parse_initial_cluster(&self.initial_cluster.join(","))?;
         if members.is_empty() {
-            let urls =
-                if self.peer_urls.is_empty() { vec![DEFAULT_PEER_URL.to_owned()] } else { self.peer_urls.clone() };
+            let urls = if self.peer_urls.is_empty() {
+                vec![DEFAULT_PEER_URL.to_owned()]
+            } else {
+                self.peer_urls.clone()
+            };
             members.insert(self.name.clone(), urls);
         }
         if let Some(urls) = members.get(&self.name).filter(|_| !self.peer_urls.is_empty()) {

@@ -105,7 +105,9 @@ fn create_file(path: &Path, outside: Option<&Path>) -> Result<AtomicFile> {
 
 fn print_result(file: &Path, saved: &Saved, out: Output) {
     let (key, source) = &saved.source;
-    let revision = saved.revision.map_or_else(String::new, |revision| format!(" at revision {revision}"));
+    let revision = saved
+        .revision
+        .map_or_else(String::new, |revision| format!(" at revision {revision}"));
     let last_entry = saved.local_log.and_then(|log| log.last);
     if let Some(LogId { term, index, .. }) = last_entry {
         eprintln!(
@@ -138,8 +140,11 @@ fn print_result(file: &Path, saved: &Saved, out: Output) {
 async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<Saved> {
     history::check_same(&fetch_statuses(client, false).await?.0)?;
     let mut member = PrefixService::connect(client, client.connect_any().await?.0).await?;
-    let response =
-        member.timeout.limit(member.client.save(PrefixRequest { prefix: prefix.to_string() })).await.flatten();
+    let response = member
+        .timeout
+        .limit(member.client.save(PrefixRequest { prefix: prefix.to_string() }))
+        .await
+        .flatten();
     let mut chunks = response.map_err(|status| member.error(status))?.into_inner();
     let mut builder = Builder::beside(file)?;
     let mut revision = 0;
@@ -149,7 +154,13 @@ async fn save_cluster(client: &Client, prefix: &Prefix, file: &Path) -> Result<S
     }
     builder.save(revision, file)?;
     let size = file.metadata().with_context(|| format!("read {}", file.display()))?.len();
-    Ok(Saved { source: ("endpoint", member.endpoint), size, revision: Some(revision), local_log: None, loss: None })
+    Ok(Saved {
+        source: ("endpoint", member.endpoint),
+        size,
+        revision: Some(revision),
+        local_log: None,
+        loss: None,
+    })
 }
 
 fn read_directory(data_dir: &Path, args: &SaveArgs, file: &mut AtomicFile) -> Result<Saved> {
@@ -206,7 +217,10 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
     let mut without_quorum: Vec<(&String, u64)> = Vec::new();
     for (endpoint, status) in &members {
         let member = (endpoint, status.revision);
-        match Download::start(client, endpoint, false).await.and_then(|download| download.reaching(status.revision)) {
+        match Download::start(client, endpoint, false)
+            .await
+            .and_then(|download| download.reaching(status.revision))
+        {
             Ok(download) => return Ok(download),
             Err(status) if status.code() == Code::Unavailable && !require_quorum => without_quorum.push(member),
             Err(status) => {
@@ -220,12 +234,18 @@ async fn choose_member(client: &Client, require_quorum: bool) -> Result<Download
     }
     let mut downloads = Vec::new();
     for (endpoint, revision) in without_quorum {
-        match Download::start(client, endpoint, true).await.and_then(|download| download.reaching(revision)) {
+        match Download::start(client, endpoint, true)
+            .await
+            .and_then(|download| download.reaching(revision))
+        {
             Ok(download) => downloads.push(download),
             Err(status) => failures.push(rpc_error(endpoint, status).to_string()),
         }
     }
-    let best = downloads.into_iter().max_by_key(Download::rank).with_context(|| failures.join("; "))?;
+    let best = downloads
+        .into_iter()
+        .max_by_key(Download::rank)
+        .with_context(|| failures.join("; "))?;
     for failure in failures {
         eprintln!("Warning: a member that may have more data was not compared: {failure}");
     }
@@ -246,7 +266,10 @@ impl Download {
         let timeout = client.stream_timeout;
         let mut connection = connection.map_err(|error| Status::unavailable(format!("{error:#}")))?;
         let mut rest = connection.snapshot(SnapshotRequest { local }).await?.into_inner();
-        let first = timeout.next(&mut rest).await?.ok_or_else(|| Status::internal("the snapshot is empty"))?;
+        let first = timeout
+            .next(&mut rest)
+            .await?
+            .ok_or_else(|| Status::internal("the snapshot is empty"))?;
         Ok(Self { endpoint: endpoint.to_owned(), first, rest, timeout })
     }
 
@@ -282,7 +305,8 @@ impl Download {
             );
             digest.update(&chunk.data);
             size += chunk.data.len() as u64;
-            file.write_all(&chunk.data).with_context(|| format!("write {}", file.path().display()))?;
+            file.write_all(&chunk.data)
+                .with_context(|| format!("write {}", file.path().display()))?;
             if !chunk.sha256.is_empty() {
                 break;
             }
@@ -290,6 +314,12 @@ impl Download {
             chunk = next.with_context(|| format!("{endpoint}: the snapshot ended early, after {size} bytes"))?;
         }
         ensure!(*digest.finish().as_ref() == chunk.sha256[..], "{endpoint}: snapshot digest mismatch");
-        Ok(Saved { source: ("endpoint", endpoint), size, revision, local_log, loss: None })
+        Ok(Saved {
+            source: ("endpoint", endpoint),
+            size,
+            revision,
+            local_log,
+            loss: None,
+        })
     }
 }

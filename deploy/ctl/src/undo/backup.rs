@@ -27,7 +27,10 @@ impl BackupSource {
     }
 
     fn range_of(&self, revision: u64) -> Result<&Range> {
-        let range = self.ranges.iter().find(|range| (range.first.revision..=range.last.revision).contains(&revision));
+        let range = self
+            .ranges
+            .iter()
+            .find(|range| (range.first.revision..=range.last.revision).contains(&revision));
         range
             .ok_or_else(|| Error::Source(format!("the backup lacks revision {revision}: see `kuorum ctl backup list`")))
     }
@@ -47,15 +50,28 @@ impl BackupSource {
 
 impl Source for BackupSource {
     fn ranges(&self) -> Result<Vec<RangeInclusive<u64>>> {
-        Ok(self.ranges.iter().map(|range| range.first.revision..=range.last.revision).collect())
+        Ok(self
+            .ranges
+            .iter()
+            .map(|range| range.first.revision..=range.last.revision)
+            .collect())
     }
 
     fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {
-        let point = Point { moment: Moment { revision, time_ms: 0 }, range: self.range_of(revision)?.clone() };
+        let point = Point {
+            moment: Moment { revision, time_ms: 0 },
+            range: self.range_of(revision)?.clone(),
+        };
         let mut state = self.wait(self.backup.state(&point, self.filter(keys)))?;
         while let Some(records) = self.wait(state.next())? {
             for Record { key, value, create_revision, mod_revision, .. } in records {
-                visit(Change { key, value: Some(value), revision: mod_revision, create_revision, time_ms: 0 })?;
+                visit(Change {
+                    key,
+                    value: Some(value),
+                    revision: mod_revision,
+                    create_revision,
+                    time_ms: 0,
+                })?;
             }
         }
         Ok(())

@@ -67,11 +67,16 @@ struct Entry {
 /// Runs `ctl history`.
 pub async fn run(args: HistoryArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
     let HistoryArgs { object, namespace, diff, output, .. } = args;
-    let view = View { secrets: args.show_secrets, managed_fields: args.show_managed_fields };
+    let view = View {
+        secrets: args.show_secrets,
+        managed_fields: args.show_managed_fields,
+    };
     let source = args.source.open(connection, args.moment).await?;
     let show = move |reader: &Reader, revision: Option<u64>, spinner: &ProgressBar| {
         let id = reader.resolve(&object_name(&object), &namespace)?;
-        let Some(revision) = revision else { return list(reader, &id, diff.then_some(view), spinner, out) };
+        let Some(revision) = revision else {
+            return list(reader, &id, diff.then_some(view), spinner, out);
+        };
         let object = view.show(&reader.object_at(&id, revision)?);
         spinner.finish_and_clear();
         match (output, out) {
@@ -124,7 +129,11 @@ fn list(reader: &Reader, id: &ObjectId, diff: Option<View>, spinner: &ProgressBa
 fn print_table(entries: &[Entry]) {
     let mut table = Table::new(["REVISION", "TIME", "OPERATION", "MANAGER"]);
     for Entry { revision, time, operation, manager, unreadable, .. } in entries {
-        let manager = if unreadable.is_some() { Some("(unreadable)") } else { manager.as_deref() };
+        let manager = if unreadable.is_some() {
+            Some("(unreadable)")
+        } else {
+            manager.as_deref()
+        };
         let [time, manager] = [time.as_deref(), manager].map(|text| text.unwrap_or("-").to_owned());
         table.row([revision.to_string(), time, (*operation).to_owned(), manager]);
     }
@@ -137,7 +146,10 @@ fn print_table(entries: &[Entry]) {
 /// Uses colors on a terminal, unless `NO_COLOR` is set.
 fn print_diff(Entry { revision, time, operation, manager, unreadable, .. }: &Entry, diff: &str) {
     let time = time.as_ref().map(|time| format!(" at {time}")).unwrap_or_default();
-    let manager = manager.as_ref().map(|manager| format!(" by {}", printable(manager))).unwrap_or_default();
+    let manager = manager
+        .as_ref()
+        .map(|manager| format!(" by {}", printable(manager)))
+        .unwrap_or_default();
     println!("{}", style(format!("revision {revision}: {operation}{time}{manager}")).bold());
     if let Some(cause) = unreadable {
         println!("This version is unreadable because {}.", printable(cause));

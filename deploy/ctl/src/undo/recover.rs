@@ -77,7 +77,15 @@ struct AllowedArgs {
 
 /// Runs `ctl recover`.
 pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) -> Result<()> {
-    let RecoverArgs { object, namespace, allowed, skip_unreadable, dry_run, confirmation, .. } = args;
+    let RecoverArgs {
+        object,
+        namespace,
+        allowed,
+        skip_unreadable,
+        dry_run,
+        confirmation,
+        ..
+    } = args;
     let connection = &args.source.connection(connection, args.kubeconfig.as_deref())?;
     let api = ApiClient::new(connection.kubeconfig(args.kubeconfig))?;
     let is_from_store = args.source.backup.is_none();
@@ -85,11 +93,17 @@ pub async fn run(args: RecoverArgs, connection: &ConnectionArgs, out: Output) ->
     let is_cut_short = source.positioned.is_cut_short;
     let reading = source.read(move |reader, revision, _| {
         let namespace = namespace.as_deref().unwrap_or("default");
-        let name = if object.is_empty() { format!("namespace/{namespace}") } else { object_name(&object) };
+        let name = if object.is_empty() {
+            format!("namespace/{namespace}")
+        } else {
+            object_name(&object)
+        };
         let target = reader.resolve(&name, namespace)?;
         let mut selection = select(reader, &target, revision, skip_unreadable)?;
         if is_cut_short {
-            selection.warnings.push("the backup lacks a file, so later versions and deletions are unknown".to_owned());
+            selection
+                .warnings
+                .push("the backup lacks a file, so later versions and deletions are unknown".to_owned());
             selection.is_partial = true;
         }
         match check_cluster(reader, &selection, &api) {
@@ -192,7 +206,9 @@ fn warn(warning: &str) {
 /// Returns a plan that no deletion blocks. It outlasts failures of the API, since the selection may be the only copy.
 fn wait(mut plan: Plan, selection: &Selection, api: &mut ApiClient) -> Plan {
     loop {
-        let Some(id) = plan.terminating().next().map(|step| step.id.clone()) else { return plan };
+        let Some(id) = plan.terminating().next().map(|step| step.id.clone()) else {
+            return plan;
+        };
         // Another deletion may have begun meanwhile.
         plan.endangered.iter().for_each(|endangered| warn(&endangered.warning()));
         eprintln!("Waiting until {id} is gone. The objects are in memory.");
@@ -232,5 +248,8 @@ fn expiry_warning(selection: &Selection) -> String {
 
 fn progress_bar(activity: &'static str, objects: usize) -> Result<ProgressBar> {
     let style = ProgressStyle::with_template("{msg} {wide_bar} {human_pos}/{human_len} objects, {eta} left")?;
-    Ok(ProgressBar::new(objects as u64).with_style(style).with_message(activity).with_finish(ProgressFinish::AndClear))
+    Ok(ProgressBar::new(objects as u64)
+        .with_style(style)
+        .with_message(activity)
+        .with_finish(ProgressFinish::AndClear))
 }

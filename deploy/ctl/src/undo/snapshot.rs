@@ -24,7 +24,9 @@ impl SnapshotSource {
         ensure_uncompressed(path).with_context(|| path.display().to_string())?;
 
         // `kuorum dev` keeps its member in a subdirectory.
-        let data_dir = [path.to_path_buf(), path.join("store")].into_iter().find(|path| path.join("FORMAT").is_file());
+        let data_dir = [path.to_path_buf(), path.join("store")]
+            .into_iter()
+            .find(|path| path.join("FORMAT").is_file());
         let contents = match data_dir {
             Some(data_dir) => Contents::of_directory(&data_dir, &std::env::temp_dir()),
             None if path.is_file() => Contents::open(path, &std::env::temp_dir()),
@@ -34,7 +36,10 @@ impl SnapshotSource {
             engine::Error::InUse(_) => anyhow!("{error}: omit --backup to read the running store's history"),
             error => error.into(),
         });
-        Ok(Some(Self { contents: contents.with_context(|| path.display().to_string())?, spinner: spinner.clone() }))
+        Ok(Some(Self {
+            contents: contents.with_context(|| path.display().to_string())?,
+            spinner: spinner.clone(),
+        }))
     }
 
     pub fn revision_at(&self, time_ms: u64) -> anyhow::Result<u64> {
@@ -50,7 +55,10 @@ impl Source for SnapshotSource {
 
     fn state(&self, revision: u64, keys: &Keys, visit: Visit<'_>) -> Result<()> {
         for (start, end) in keys.covering_ranges() {
-            let mut reader = self.contents.range(&mvcc::Bounds::new(&start, &end), revision).map_err(read_error)?;
+            let mut reader = self
+                .contents
+                .range(&mvcc::Bounds::new(&start, &end), revision)
+                .map_err(read_error)?;
             while let Some(found) = reader.next_key().map_err(read_error)? {
                 self.spinner.inc(1);
                 if keys.contains(&found.key) {
@@ -62,8 +70,10 @@ impl Source for SnapshotSource {
     }
 
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()> {
-        let mut reader =
-            self.contents.change_log(&keys.common_prefix(), *range.start(), *range.end()).map_err(read_error)?;
+        let mut reader = self
+            .contents
+            .change_log(&keys.common_prefix(), *range.start(), *range.end())
+            .map_err(read_error)?;
         while let Some(txn) = reader.next_txn().map_err(read_error)? {
             self.spinner.inc(txn.events.len() as u64);
             let events = txn.events.into_iter().filter(|event| keys.contains(&event.key));

@@ -48,11 +48,23 @@ impl Member {
             let channel = client.stream_channel(&endpoint).await?;
             // A follower may lack the latest deletion. Without a leader, what it has is the best that there is.
             if status.leader_id != 0 {
-                let fence = RangeRequest { start: "/".into(), linearizable: true, ..RangeRequest::default() };
-                store(channel.clone()).range(fence).await.map_err(|status| rpc_error(&endpoint, status))?;
+                let fence = RangeRequest {
+                    start: "/".into(),
+                    linearizable: true,
+                    ..RangeRequest::default()
+                };
+                store(channel.clone())
+                    .range(fence)
+                    .await
+                    .map_err(|status| rpc_error(&endpoint, status))?;
             }
             let retention = Some(Duration::from_millis(status.retention_ms)).filter(|retention| !retention.is_zero());
-            Ok(Self { endpoint, channel, retention, history: status.known_history() })
+            Ok(Self {
+                endpoint,
+                channel,
+                retention,
+                history: status.known_history(),
+            })
         };
         client.retrying(attempt).await
     }
@@ -100,7 +112,8 @@ impl StoreSource {
             ensure!(next.history == history, "{error}, and {} has another history", next.endpoint);
             Ok(next)
         };
-        self.member.replace(next.await.map_err(|error| Error::Source(format!("{error:#}")))?);
+        self.member
+            .replace(next.await.map_err(|error| Error::Source(format!("{error:#}")))?);
         Ok(())
     }
 
@@ -159,8 +172,12 @@ impl Source for StoreSource {
     fn changes(&self, range: &RangeInclusive<u64>, keys: &Keys, visit: Visit<'_>) -> Result<()> {
         let after_revision = *range.start();
         let up_to_revision = *range.end();
-        let request =
-            HistoryRequest { prefix: keys.common_prefix(), after_revision, up_to_revision, ..Default::default() };
+        let request = HistoryRequest {
+            prefix: keys.common_prefix(),
+            after_revision,
+            up_to_revision,
+            ..Default::default()
+        };
         self.for_each(
             async |channel| store(channel).history(request.clone()).await,
             |batch| batch.events,
@@ -207,7 +224,13 @@ pub(super) fn check_revision_at(found: RevisionAtResponse, time_ms: u64) -> anyh
 }
 
 pub(super) fn change_of_key(KeyValue { key, value, create_revision, mod_revision, .. }: KeyValue) -> Change {
-    Change { key, value: Some(value), revision: mod_revision, create_revision, time_ms: 0 }
+    Change {
+        key,
+        value: Some(value),
+        revision: mod_revision,
+        create_revision,
+        time_ms: 0,
+    }
 }
 
 pub(super) fn change_of_event(event: Event) -> Change {

@@ -24,7 +24,10 @@ pub fn differences(server: &Server) -> Result<Vec<Difference>> {
     if server.program != Program::KubeApiserver {
         return Ok(Vec::new());
     }
-    let hides_flags = server.arguments.iter().any(|word| word.is_unresolved && word.flag_name().is_none());
+    let hides_flags = server
+        .arguments
+        .iter()
+        .any(|word| word.is_unresolved && word.flag_name().is_none());
     ensure!(!hides_flags, "some flags of {} are known only at run time", server.origin);
 
     let names = || server.arguments.iter().filter_map(Word::flag_name);

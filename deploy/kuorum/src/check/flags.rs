@@ -148,7 +148,11 @@ impl<'a> Check<'a> {
             self.skip("--service-account-signing-endpoint, because the signer is not called");
         }
 
-        let named = config.serving.tls_sni_cert_key.iter().filter_map(|text| SniCertKey::parse(text).ok());
+        let named = config
+            .serving
+            .tls_sni_cert_key
+            .iter()
+            .filter_map(|text| SniCertKey::parse(text).ok());
         files.extend(named.flat_map(|pair| [pair.cert, pair.key]));
         files.extend(config.authentication.client_ca_crl_file.clone());
         if self.can_read(&files) {
@@ -177,7 +181,11 @@ impl<'a> Check<'a> {
         let Some(file) = files.iter().find(|file| access(file.as_path(), AccessFlags::R_OK).is_err()) else {
             return true;
         };
-        let problem = if file.try_exists().unwrap_or(true) { "is not readable" } else { "is not on this machine" };
+        let problem = if file.try_exists().unwrap_or(true) {
+            "is not readable"
+        } else {
+            "is not on this machine"
+        };
         self.skip(format!("the files of its flags, because {} {problem}", file.display()));
         false
     }
@@ -200,8 +208,10 @@ impl<'a> Check<'a> {
 pub fn check_features(server: &Server, config: &Config, release: Option<Release>, report: &mut Report) {
     let source = server.program.name();
     let of_image = server.minor_version.map(Release::nearest);
-    if let Some((minor, nearest)) =
-        server.minor_version.zip(of_image).filter(|(minor, to)| *minor != u32::from(to.minor()))
+    if let Some((minor, nearest)) = server
+        .minor_version
+        .zip(of_image)
+        .filter(|(minor, to)| *minor != u32::from(to.minor()))
     {
         let severity = if nearest == Release::LATEST { Blocker } else { Warning };
         report.add(
@@ -211,11 +221,15 @@ pub fn check_features(server: &Server, config: &Config, release: Option<Release>
         );
     }
     let release = config.emulated_version.or(of_image).or(release).unwrap_or(Release::LATEST);
-    let (Ok(gates), Ok(apis)) = (config.gates(), config.apis()) else { return };
+    let (Ok(gates), Ok(apis)) = (config.gates(), config.apis()) else {
+        return;
+    };
     let unbuilt = gates.unbuilt(release);
     for warning in gates.warnings(release) {
         let is_needed = unbuilt.iter().any(|gate| warning.split(' ').any(|word| word == gate.name()));
         report.add(if is_needed { Blocker } else { Warning }, source, warning);
     }
-    apis.warnings(gates.apply(release)).iter().for_each(|warning| report.add(Warning, source, warning));
+    apis.warnings(gates.apply(release))
+        .iter()
+        .for_each(|warning| report.add(Warning, source, warning));
 }

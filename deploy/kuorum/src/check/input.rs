@@ -16,7 +16,11 @@ use super::server::{Server, Word};
 /// Returns the servers of a file, or of the manifests in a directory.
 pub fn read(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
     let earlier_findings = report.findings.len();
-    let servers = if path.is_dir() { read_directory(path, report)? } else { read_file(path, report)? };
+    let servers = if path.is_dir() {
+        read_directory(path, report)?
+    } else {
+        read_file(path, report)?
+    };
 
     ensure!(
         !servers.is_empty() || report.findings.len() > earlier_findings,
@@ -44,9 +48,10 @@ fn read_file(path: &Path, report: &mut Report) -> Result<Vec<Server>> {
     let text = files::read(path, report)?;
 
     match manifest::parse(&text) {
-        Ok(objects) if objects.iter().any(|object| object["kind"].is_set()) => {
-            Ok(objects.iter().flat_map(|object| manifest::servers(object, &origin, report)).collect())
-        }
+        Ok(objects) if objects.iter().any(|object| object["kind"].is_set()) => Ok(objects
+            .iter()
+            .flat_map(|object| manifest::servers(object, &origin, report))
+            .collect()),
         _ if unit::is_unit(&text) => {
             let servers = unit::servers(path, &text, report).with_context(|| origin.clone())?;
             if servers.is_empty() {
@@ -91,5 +96,8 @@ pub fn from_process(pid: u32) -> Result<Vec<Server>> {
 fn process_strings(pid: u32, file: &str) -> Result<Vec<String>> {
     let content =
         kuorum_platform::read_process_file(pid, file).with_context(|| format!("read the {file} of process {pid}"))?;
-    Ok(String::from_utf8_lossy(&content).split_terminator('\0').map(str::to_owned).collect())
+    Ok(String::from_utf8_lossy(&content)
+        .split_terminator('\0')
+        .map(str::to_owned)
+        .collect())
 }

@@ -63,7 +63,8 @@ pub struct Requirements {
 
 impl Report {
     pub fn add(&mut self, severity: Severity, source: &'static str, message: impl fmt::Display) {
-        self.findings.push(Finding { severity, source, message: message.to_string(), origin: None });
+        self.findings
+            .push(Finding { severity, source, message: message.to_string(), origin: None });
     }
 
     pub fn add_file(&mut self, path: &Path) {
@@ -98,10 +99,16 @@ impl fmt::Display for Report {
 
         let sections =
             [(Severity::Blocker, "Blockers"), (Severity::Warning, "Warnings"), (Severity::NotChecked, "Not checked")];
-        for (severity, title) in sections.into_iter().filter(|(severity, _)| self.with(*severity).next().is_some()) {
+        for (severity, title) in sections
+            .into_iter()
+            .filter(|(severity, _)| self.with(*severity).next().is_some())
+        {
             writeln!(f, "{title}:")?;
             for Finding { source, message, origin, .. } in self.with(severity) {
-                let origin = origin.as_ref().map(|origin| format!(" ({})", printable(origin))).unwrap_or_default();
+                let origin = origin
+                    .as_ref()
+                    .map(|origin| format!(" ({})", printable(origin)))
+                    .unwrap_or_default();
                 writeln!(f, "  {source}{origin}: {}", printable(message))?;
             }
             writeln!(f)?;

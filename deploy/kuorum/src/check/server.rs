@@ -75,7 +75,8 @@ impl Server {
     }
 
     pub fn flags(&self) -> impl Iterator<Item = Flag<'_>> {
-        self.arguments.chunk_by(|word, next| word.may_take_value() && next.flag_name().is_none())
+        self.arguments
+            .chunk_by(|word, next| word.may_take_value() && next.flag_name().is_none())
     }
 }
 

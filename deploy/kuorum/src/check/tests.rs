@@ -22,7 +22,10 @@ async fn findings(content: &str) -> Result<Vec<(Severity, String)>> {
 
     let mut findings = report_of(file.path()).await?.findings;
     findings.retain(|finding| !finding.message.starts_with("a default differs"));
-    Ok(findings.into_iter().map(|finding| (finding.severity, finding.message)).collect())
+    Ok(findings
+        .into_iter()
+        .map(|finding| (finding.severity, finding.message))
+        .collect())
 }
 
 fn pod(command: &[&str]) -> Value {
@@ -183,7 +186,11 @@ fn a_default_differs_only_without_its_flag() {
     let needed = |line: &str| -> Vec<&'static str> {
         let words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         let servers = input::from_words(&words, "a test").unwrap();
-        defaults::differences(&servers[0]).unwrap().iter().map(|difference| difference.flag).collect()
+        defaults::differences(&servers[0])
+            .unwrap()
+            .iter()
+            .map(|difference| difference.flag)
+            .collect()
     };
 
     assert_eq!(needed("kube-apiserver --cert-dir=a"), ["--allow-privileged=false", "--authorization-mode=AlwaysAllow"]);

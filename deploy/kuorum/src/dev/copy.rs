@@ -27,15 +27,21 @@ impl StoreCopy {
         // The credentials of a cluster in this directory would log in.
         let is_unused = !store.exists() && !dir.join("pki").exists();
         ensure!(mark.exists() || is_unused, "{name} has a cluster of its own: choose another --data-dir");
-        let is_within =
-            data.source.canonicalize().is_ok_and(|source| source.starts_with(store) || dir.starts_with(source));
+        let is_within = data
+            .source
+            .canonicalize()
+            .is_ok_and(|source| source.starts_with(store) || dir.starts_with(source));
         ensure!(!is_within, "{name} and the source overlap: choose another --data-dir");
         let mark = File::create(&mark).with_context(|| format!("create {}", mark.display()))?;
         ensure!(mark.try_lock().is_ok(), "another process serves {name}: choose another --data-dir");
         remove(store).with_context(|| format!("remove {}", store.display()))?;
 
         signals::remove_on_forced_exit(store.to_owned());
-        let mut copy = StoreCopy { store: store.to_owned(), _mark: mark, description: String::new() };
+        let mut copy = StoreCopy {
+            store: store.to_owned(),
+            _mark: mark,
+            description: String::new(),
+        };
         eprintln!("Reading {}", data.source.display());
         copy.description = data.restore(moment, store).await?;
         Ok(copy)

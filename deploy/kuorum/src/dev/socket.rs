@@ -54,5 +54,7 @@ async fn forward(mut client: UnixStream, store: Connector) -> io::Result<()> {
     if client.peer_cred()?.uid() != nix::unistd::geteuid().as_raw() {
         return Err(io::ErrorKind::PermissionDenied.into());
     }
-    tokio::io::copy_bidirectional(&mut client, &mut store.connect().await?).await.map(drop)
+    tokio::io::copy_bidirectional(&mut client, &mut store.connect().await?)
+        .await
+        .map(drop)
 }

@@ -14,12 +14,15 @@ const METRICS_URLS: &str = "listen-metrics-urls";
 pub fn apply<'a>(server: &'a Command, line: &mut CommandLine<'a>, warnings: &mut Vec<String>) {
     if let Some(arg) = command_line::find(server, "ipv6-loopback-ports") {
         let ports: Vec<u16> = line.flags.iter().flat_map(exposed_ipv6_ports).collect();
-        line.flags.extend(ports.iter().map(|port| Flag { arg, value: port.to_string() }));
+        line.flags
+            .extend(ports.iter().map(|port| Flag { arg, value: port.to_string() }));
     }
     for flag in &mut line.flags {
         let restricted = match flag.name() {
             METRICS_URLS => metrics_on_loopback(&flag.value),
-            _ => ALL_INTERFACES.iter().fold(flag.value.clone(), |value, all| value.replace(all, LOOPBACK)),
+            _ => ALL_INTERFACES
+                .iter()
+                .fold(flag.value.clone(), |value, all| value.replace(all, LOOPBACK)),
         };
         if restricted != flag.value {
             warnings.push(format!("using --{}={restricted}: plaintext is allowed on loopback only", flag.name()));
@@ -29,7 +32,8 @@ pub fn apply<'a>(server: &'a Command, line: &mut CommandLine<'a>, warnings: &mut
     // Installers disable etcd's compaction because kube-apiserver compacts. A front-end does not.
     let disables_compaction = |value: &str| kuorum_go_syntax::parse_duration(value).is_ok_and(|time| time.is_zero());
     let count = line.flags.len();
-    line.flags.retain(|flag| flag.name() != "auto-compaction-retention" || !disables_compaction(&flag.value));
+    line.flags
+        .retain(|flag| flag.name() != "auto-compaction-retention" || !disables_compaction(&flag.value));
     if line.flags.len() < count {
         warnings.push("using the default --auto-compaction-retention instead of 0: front-ends do not compact".into());
     }
@@ -55,7 +59,11 @@ fn metrics_on_loopback(urls: &str) -> String {
     let (exposed, kept): (Vec<&str>, Vec<&str>) = urls.split(',').partition(is_exposed);
     let mut kept: Vec<String> = kept.into_iter().map(str::to_owned).collect();
     for Address { port, .. } in exposed.into_iter().filter_map(address) {
-        if !kept.iter().filter_map(|url| address(url)).any(|other| other.port == port && other.is_loopback()) {
+        if !kept
+            .iter()
+            .filter_map(|url| address(url))
+            .any(|other| other.port == port && other.is_loopback())
+        {
             kept.push(format!("{LOOPBACK}{port}"));
         }
     }

@@ -26,7 +26,10 @@ pub struct AssetsArgs {
 /// Creates the symlinks and prints their directory.
 pub fn run(args: AssetsArgs) -> Result<()> {
     let release = args.emulated_version;
-    let dir = args.dir.or_else(|| default_directory(release)).context("HOME is not set: specify a directory")?;
+    let dir = args
+        .dir
+        .or_else(|| default_directory(release))
+        .context("HOME is not set: specify a directory")?;
     fs::create_dir_all(&dir).with_context(|| format!("create {}", dir.display()))?;
     let dir = dir.canonicalize()?;
     let kuorum = env::current_exe().context("locate the kuorum executable")?;
@@ -61,7 +64,10 @@ fn write_launcher(kuorum: &Path, dir: &Path, release: Release) -> Result<PathBuf
     let apiserver = dir.join(Program::KubeApiserver.name());
     let launcher = dir.join("launcher");
     link(kuorum, &apiserver)?;
-    let quoted = apiserver.to_str().context("the directory's path is not UTF-8")?.replace('\'', r"'\''");
+    let quoted = apiserver
+        .to_str()
+        .context("the directory's path is not UTF-8")?
+        .replace('\'', r"'\''");
     let script = format!("#!/bin/sh\nexport {RELEASE_VARIABLE}={release}\nexec '{quoted}' \"$@\"\n");
     write_atomic(&launcher, script.as_bytes(), 0o755).with_context(|| format!("create {}", launcher.display()))?;
     Ok(launcher)
@@ -69,12 +75,21 @@ fn write_launcher(kuorum: &Path, dir: &Path, release: Release) -> Result<PathBuf
 
 fn default_directory(release: Option<Release>) -> Option<PathBuf> {
     let name = release.map_or_else(|| "assets".to_owned(), |release| format!("assets-{release}"));
-    let chosen = env::var_os("XDG_CACHE_HOME").map(PathBuf::from).filter(|path| path.is_absolute());
-    Some(chosen.or_else(|| Some(env::home_dir()?.join(".cache")))?.join("kuorum").join(name))
+    let chosen = env::var_os("XDG_CACHE_HOME")
+        .map(PathBuf::from)
+        .filter(|path| path.is_absolute());
+    Some(
+        chosen
+            .or_else(|| Some(env::home_dir()?.join(".cache")))?
+            .join("kuorum")
+            .join(name),
+    )
 }
 
 fn find_kubectl() -> Option<PathBuf> {
-    let found = env::split_paths(&env::var_os("PATH")?).map(|dir| dir.join("kubectl")).find(|path| path.is_file())?;
+    let found = env::split_paths(&env::var_os("PATH")?)
+        .map(|dir| dir.join("kubectl"))
+        .find(|path| path.is_file())?;
     std::path::absolute(found).ok()
 }
 

@@ -32,7 +32,9 @@ pub struct CommandLine<'a> {
 pub fn find<'a>(server: &'a Command, name: &str) -> Option<&'a Arg> {
     let name = name.replace('_', "-");
     let has_alias = |arg: &Arg| arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&name.as_str()));
-    server.get_arguments().find(|arg| arg.get_long() == Some(name.as_str()) || has_alias(arg))
+    server
+        .get_arguments()
+        .find(|arg| arg.get_long() == Some(name.as_str()) || has_alias(arg))
 }
 
 impl<'a> CommandLine<'a> {
@@ -43,7 +45,8 @@ impl<'a> CommandLine<'a> {
             let (name, value) = argument.to_str().and_then(split_flag).unwrap_or_default();
             let Some(arg) = find(server, name) else {
                 let is_builtin = value.is_none() && ["help", "version"].contains(&name);
-                line.rest.push(if is_builtin { format!("--{name}").into() } else { argument.clone() });
+                line.rest
+                    .push(if is_builtin { format!("--{name}").into() } else { argument.clone() });
                 continue;
             };
             let next_value = || arguments.next_if(|next| is_value_of(arg, next))?.to_str();
@@ -75,7 +78,10 @@ impl<'a> CommandLine<'a> {
                 None => kept.retain(|(earlier, _)| *earlier != flag.name()),
             }
         }
-        kept.into_iter().map(|(name, value)| format!("--{name}={value}").into()).chain(self.rest).collect()
+        kept.into_iter()
+            .map(|(name, value)| format!("--{name}={value}").into())
+            .chain(self.rest)
+            .collect()
     }
 }
 

@@ -26,7 +26,11 @@ pub fn is_restriction(name: &str) -> bool {
 /// Returns the definition of `--config-file`, which is read before clap parses the other flags.
 pub fn config_file_argument() -> Arg {
     let help = "Configuration file in etcd's format. As in etcd, all other flags and ETCD_* variables are then ignored";
-    Arg::new(COMMAND_LINE_ONLY).long(CONFIG_FILE).value_name("FILE").help(help).help_heading("Member")
+    Arg::new(COMMAND_LINE_ONLY)
+        .long(CONFIG_FILE)
+        .value_name("FILE")
+        .help(help)
+        .help_heading("Member")
 }
 
 /// Returns the flags that `ETCD_…` variables set. A warning names the other variables, but not their values, which
@@ -62,7 +66,11 @@ fn describes_a_service(variable: &str) -> bool {
 pub fn config_file<'a>(server: &'a Command, path: &Path, warnings: &mut Vec<String>) -> Result<Vec<Flag<'a>>> {
     let mut flags = Vec::new();
     for (section, key, value) in entries(settings::read_map(path)?) {
-        let full_key = if section.is_empty() { key.clone() } else { format!("{section}.{key}") };
+        let full_key = if section.is_empty() {
+            key.clone()
+        } else {
+            format!("{section}.{key}")
+        };
         let Some(arg) = flag_name(&section, &key).and_then(|name| find(server, &name)) else {
             warnings.push(format!("unrecognized key {full_key} in {}", path.display()));
             continue;
@@ -87,7 +95,10 @@ fn entries(file: Map) -> Vec<(String, String, Value)> {
     for (key, value) in file {
         match (key.to_ascii_lowercase(), value) {
             (section, Value::Object(map)) if SECTIONS.contains(&section.as_str()) => {
-                entries.extend(map.into_iter().map(|(key, value)| (section.clone(), key.to_ascii_lowercase(), value)));
+                entries.extend(
+                    map.into_iter()
+                        .map(|(key, value)| (section.clone(), key.to_ascii_lowercase(), value)),
+                );
             }
             (key, value) => entries.push((String::new(), key, value)),
         }

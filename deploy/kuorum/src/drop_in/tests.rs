@@ -137,7 +137,11 @@ fn tolerated(flags: &str) -> String {
     config.validate().unwrap();
     let features = config.features(kuorum_schema::features::Release::new(36));
     let is_refused = warnings.contains("kube-apiserver would refuse");
-    config.tolerated_errors(features).into_iter().chain(is_refused.then_some(warnings)).collect()
+    config
+        .tolerated_errors(features)
+        .into_iter()
+        .chain(is_refused.then_some(warnings))
+        .collect()
 }
 
 #[test]
@@ -204,10 +208,18 @@ fn every_boolean_takes_gos_spellings() {
     let command = cli::command();
     for server in ["apiserver", "storage"] {
         let is_boolean = |arg: &&clap::Arg| arg.get_value_parser().type_id() == std::any::TypeId::of::<bool>();
-        let flags: Vec<_> = command.find_subcommand(server).unwrap().get_arguments().filter(is_boolean).collect();
+        let flags: Vec<_> = command
+            .find_subcommand(server)
+            .unwrap()
+            .get_arguments()
+            .filter(is_boolean)
+            .collect();
         assert!(flags.len() >= 3);
         let all = |value| {
-            let flags: String = flags.iter().map(|arg| format!(" --{}={value}", arg.get_long().unwrap())).collect();
+            let flags: String = flags
+                .iter()
+                .map(|arg| format!(" --{}={value}", arg.get_long().unwrap()))
+                .collect();
             parse(&format!("kuorum {server}{flags}")).map(|(command, _)| format!("{command:?}"))
         };
         assert_eq!(all("T").unwrap(), all("true").unwrap());

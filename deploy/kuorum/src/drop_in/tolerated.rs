@@ -53,7 +53,9 @@ const RULES: &[Rule] = &[
 /// Returns a warning for each value that kube-apiserver would refuse.
 pub fn warnings(line: &CommandLine<'_>) -> Vec<String> {
     let refused = line.flags.iter().filter(|flag| !is_accepted(flag.name(), &flag.value));
-    refused.map(|flag| format!("kube-apiserver would refuse the value {:?} of --{}", flag.value, flag.name())).collect()
+    refused
+        .map(|flag| format!("kube-apiserver would refuse the value {:?} of --{}", flag.value, flag.name()))
+        .collect()
 }
 
 fn is_accepted(flag: &str, value: &str) -> bool {
@@ -61,5 +63,8 @@ fn is_accepted(flag: &str, value: &str) -> bool {
     if value.is_empty() {
         return !["service-account-issuer", "service-account-key-file"].contains(&flag);
     }
-    RULES.iter().filter(|(flags, _)| flags.contains(&flag)).all(|(_, is_valid)| value.split(',').all(is_valid))
+    RULES
+        .iter()
+        .filter(|(flags, _)| flags.contains(&flag))
+        .all(|(_, is_valid)| value.split(',').all(is_valid))
 }

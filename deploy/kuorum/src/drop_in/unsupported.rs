@@ -51,7 +51,9 @@ impl FlagGroup {
 }
 
 fn flags_in(table: &'static [FlagGroup]) -> impl Iterator<Item = (&'static str, &'static FlagGroup)> {
-    table.iter().flat_map(|flags| flags.names.iter().map(move |name| (*name, flags)))
+    table
+        .iter()
+        .flat_map(|flags| flags.names.iter().map(move |name| (*name, flags)))
 }
 
 /// Returns the clap arguments for `table`. They are hidden, in part because envtest passes `--insecure-port` to any
@@ -96,9 +98,13 @@ mod tests {
     use crate::drop_in::tables::{ETCD, KUBE_APISERVER};
 
     fn parse(line: &str) -> Result<Vec<String>, String> {
-        let command =
-            clap::Command::new("server").no_binary_name(true).args_override_self(true).args(arguments(KUBE_APISERVER));
-        let matches = command.try_get_matches_from(line.split(' ')).map_err(|error| error.to_string())?;
+        let command = clap::Command::new("server")
+            .no_binary_name(true)
+            .args_override_self(true)
+            .args(arguments(KUBE_APISERVER));
+        let matches = command
+            .try_get_matches_from(line.split(' '))
+            .map_err(|error| error.to_string())?;
         warnings(KUBE_APISERVER, &matches).map_err(|error| error.to_string())
     }
 

@@ -31,7 +31,9 @@ impl Queued {
     pub fn start(output: impl Write + Send + 'static) -> io::Result<Arc<Self>> {
         let queue = Arc::new(Queued::default());
         let writer = queue.clone();
-        std::thread::Builder::new().name("log".to_owned()).spawn(move || writer.write_to(output))?;
+        std::thread::Builder::new()
+            .name("log".to_owned())
+            .spawn(move || writer.write_to(output))?;
         Ok(queue)
     }
 

@@ -32,7 +32,9 @@ impl PublicKey {
     /// Whether the first certificate in `cert_pem` has this key's signature. It may have expired.
     pub fn has_signed(&self, cert_pem: &str) -> bool {
         let chain = pem::certificates(cert_pem.as_bytes());
-        let Some(Ok((_, cert))) = chain.first().map(|der| parse_x509_certificate(der)) else { return false };
+        let Some(Ok((_, cert))) = chain.first().map(|der| parse_x509_certificate(der)) else {
+            return false;
+        };
         SubjectPublicKeyInfo::from_der(&self.0).is_ok_and(|(_, key)| cert.verify_signature(Some(&key)).is_ok())
     }
 }
@@ -56,7 +58,10 @@ impl Bundle {
         for line in text.replace("----------BEGIN ", "-----\n-----BEGIN ").lines() {
             block.extend([line, "\n"]);
             if line.starts_with("-----END ") {
-                entries.push(Entry { key: PublicKey::of_block(&block), text: std::mem::take(&mut block) });
+                entries.push(Entry {
+                    key: PublicKey::of_block(&block),
+                    text: std::mem::take(&mut block),
+                });
             }
         }
         Self(entries)

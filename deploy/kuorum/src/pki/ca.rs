@@ -127,7 +127,12 @@ impl CertificateAuthority {
         let own = bundle.only(&public_key).to_string();
         let issuer = Issuer::from_ca_cert_pem(&own, key).context("read the CA certificate")?;
         let common_name = Record::parse(&own).context("read the CA certificate")?.user;
-        Ok(Self { issuer, common_name, public_key, roots: Roots::from_pem(own.as_bytes())? })
+        Ok(Self {
+            issuer,
+            common_name,
+            public_key,
+            roots: Roots::from_pem(own.as_bytes())?,
+        })
     }
 
     pub fn public_key(&self) -> &PublicKey {
@@ -145,8 +150,14 @@ impl CertificateAuthority {
             Usage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
             Usage::Both => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
         };
-        let cert = params.signed_by(&key, &self.issuer).with_context(|| format!("sign {:?}", leaf.common_name))?;
-        let purpose = if leaf.usage == Usage::Server { Purpose::Server } else { Purpose::Client };
+        let cert = params
+            .signed_by(&key, &self.issuer)
+            .with_context(|| format!("sign {:?}", leaf.common_name))?;
+        let purpose = if leaf.usage == Usage::Server {
+            Purpose::Server
+        } else {
+            Purpose::Client
+        };
         let now = now().unix_timestamp();
         let verified = self.roots.verify(cert.der(), &[], purpose, now);
         verified.with_context(|| format!("the CA cannot issue a valid certificate for {:?}", leaf.common_name))?;
@@ -179,7 +190,10 @@ impl CertificateAuthority {
             signed => signed,
         };
         let signed = signed.context("sign the revocation list")?;
-        RevocationList::parse(signed.der())?.lists.pop().context("read the signed revocation list")
+        RevocationList::parse(signed.der())?
+            .lists
+            .pop()
+            .context("read the signed revocation list")
     }
 }
 

@@ -97,7 +97,9 @@ fn listener_list(list: &mut Option<PathBuf>, ca_file: Option<&Path>, urls: &[Str
 fn default_list(list: &mut Option<PathBuf>, ca_file: Option<&Path>) {
     if list.is_none() {
         // The server reports any other problem with the file.
-        *list = ca_file.map(|ca| ca.with_extension("crl")).filter(|path| path.try_exists().unwrap_or(true));
+        *list = ca_file
+            .map(|ca| ca.with_extension("crl"))
+            .filter(|path| path.try_exists().unwrap_or(true));
     }
 }
 

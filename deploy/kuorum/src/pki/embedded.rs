@@ -36,7 +36,10 @@ pub fn users(config: &Value) -> Vec<User> {
     let user = |entry: &Value| {
         let cert_pem = decode(&entry["user"][CERT]).unwrap_or_default();
         let key_pem = decode(&entry["user"][KEY])?;
-        Some(User { name: entry["name"].as_str()?.to_owned(), credentials: IssuedCertificate { cert_pem, key_pem } })
+        Some(User {
+            name: entry["name"].as_str()?.to_owned(),
+            credentials: IssuedCertificate { cert_pem, key_pem },
+        })
     };
     config["users"].as_array().into_iter().flatten().filter_map(user).collect()
 }
@@ -70,7 +73,10 @@ impl Kubeconfig {
 
     /// Returns the users whose certificates one of `cas` has signed.
     pub fn users_of(&self, cas: &Bundle) -> Vec<User> {
-        users(&self.config).into_iter().filter(|user| cas.has_signed(&user.credentials.cert_pem)).collect()
+        users(&self.config)
+            .into_iter()
+            .filter(|user| cas.has_signed(&user.credentials.cert_pem))
+            .collect()
     }
 
     pub fn set_credentials(&mut self, user: &User, new: &IssuedCertificate) {
@@ -96,7 +102,11 @@ impl Kubeconfig {
 
     /// Writes the file if it was changed.
     pub fn save(&self, written: &mut Vec<PathBuf>) -> Result<()> {
-        if self.is_changed { write(&self.path, &yaml::write(&self.config), MODE_SECRET, written) } else { Ok(()) }
+        if self.is_changed {
+            write(&self.path, &yaml::write(&self.config), MODE_SECRET, written)
+        } else {
+            Ok(())
+        }
     }
 }
 

@@ -45,7 +45,9 @@ impl CertificateInfo {
 /// Whether the first certificate in a PEM text is a CA's. One of version 1 has no extensions, and is one if it is
 /// self-issued.
 pub fn is_ca(pem: &str) -> bool {
-    let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else { return false };
+    let Ok(der) = CertificateDer::from_pem_slice(pem.as_bytes()) else {
+        return false;
+    };
     X509Certificate::from_der(&der).is_ok_and(|(_, cert)| {
         cert.is_ca() || (cert.extensions().is_empty() && cert.subject().as_raw() == cert.issuer().as_raw())
     })
@@ -94,7 +96,10 @@ pub fn inspect(pem: &str) -> Result<CertificateInfo> {
 fn first_text<'a>(
     mut attributes: impl Iterator<Item = &'a x509_parser::x509::AttributeTypeAndValue<'a>>,
 ) -> Option<String> {
-    attributes.next().and_then(|attribute| attribute.as_str().ok()).map(str::to_owned)
+    attributes
+        .next()
+        .and_then(|attribute| attribute.as_str().ok())
+        .map(str::to_owned)
 }
 
 fn address(bytes: &[u8]) -> Result<IpAddr> {

@@ -57,7 +57,9 @@ impl Record {
     }
 
     fn is_obsolete(&self, all: &[Record]) -> bool {
-        let successors = all.iter().filter(|other| other.subject == self.subject && other.not_before > self.not_after);
+        let successors = all
+            .iter()
+            .filter(|other| other.subject == self.subject && other.not_before > self.not_after);
         successors.count() >= SUCCESSORS_MAX
     }
 }

@@ -25,7 +25,10 @@ pub struct CertKeyPaths {
 
 impl CertKeyPaths {
     fn in_dir(dir: &Path, name: &str) -> Self {
-        Self { cert: dir.join(format!("{name}.crt")), key: dir.join(format!("{name}.key")) }
+        Self {
+            cert: dir.join(format!("{name}.crt")),
+            key: dir.join(format!("{name}.key")),
+        }
     }
 
     /// Whether both files exist.

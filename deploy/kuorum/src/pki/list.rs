@@ -31,7 +31,10 @@ pub fn list(layout: &Layout, kubeconfigs: &[PathBuf]) -> Result<()> {
         }
     }
     print!("{table}");
-    for signer in Signer::value_variants().iter().filter(|signer| signer.paths(layout).next().exists()) {
+    for signer in Signer::value_variants()
+        .iter()
+        .filter(|signer| signer.paths(layout).next().exists())
+    {
         println!("The replacement of {signer} is unfinished: see `kuorum pki replace`.");
     }
     Ok(())
@@ -43,7 +46,10 @@ fn row(name: &str, pem: &str) -> Result<[String; 5]> {
         Some(organization) => format!("O={organization}, CN={}", info.leaf.common_name),
         None => format!("CN={}", info.leaf.common_name),
     };
-    let days =
-        if info.is_not_yet_valid() { "not yet valid".to_owned() } else { info.time_left().whole_days().to_string() };
+    let days = if info.is_not_yet_valid() {
+        "not yet valid".to_owned()
+    } else {
+        info.time_left().whole_days().to_string()
+    };
     Ok([name.to_owned(), subject, info.not_after.date().to_string(), days, info.issuer])
 }

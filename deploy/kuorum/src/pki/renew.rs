@@ -107,7 +107,10 @@ pub fn rotate(
 /// Clients need the new certificates, so this suits only a server that writes their kubeconfig itself.
 pub fn renew_invalid_cas(layout: &Layout) -> Result<Vec<PathBuf>> {
     let mut written = Vec::new();
-    for pair in [layout.ca(), layout.front_proxy_ca(), layout.store_ca()].into_iter().filter(CertKeyPaths::exists) {
+    for pair in [layout.ca(), layout.front_proxy_ca(), layout.store_ca()]
+        .into_iter()
+        .filter(CertKeyPaths::exists)
+    {
         let _lock = lock(layout)?;
         let pem = read(&pair.cert)?;
         if is_invalid_own_ca(&pem) {

@@ -65,7 +65,10 @@ pub fn replace(
     let mut replacement = Replacement::open(layout, signer)?;
     if signer == Signer::ClusterCa {
         let cas = replacement.trusted.with(&replacement.old()?);
-        replacement.kubeconfigs = kubeconfigs.iter().map(|path| Kubeconfig::open(path, &cas)).collect::<Result<_>>()?;
+        replacement.kubeconfigs = kubeconfigs
+            .iter()
+            .map(|path| Kubeconfig::open(path, &cas))
+            .collect::<Result<_>>()?;
     }
     match phase {
         Phase::Trust => replacement.trust()?,
@@ -94,7 +97,16 @@ impl<'a> Replacement<'a> {
         let current = signer.paths(layout);
         let (trusted, key) = read_pair(&current)?;
         let next = current.next();
-        Ok(Self { layout, signer, current, next, trusted, key, kubeconfigs: Vec::new(), written: Vec::new() })
+        Ok(Self {
+            layout,
+            signer,
+            current,
+            next,
+            trusted,
+            key,
+            kubeconfigs: Vec::new(),
+            written: Vec::new(),
+        })
     }
 
     fn trust(&mut self) -> Result<()> {
@@ -148,7 +160,10 @@ impl<'a> Replacement<'a> {
         ensure!(is_next_signing && !old.contains(&self.key), "the old {signer} still signs: run --phase sign");
         ensure!(old != Bundle::default(), "{} is missing, which names the old {signer}", self.old_path().display());
         let files = self.leaves_of(&old)?.into_iter().map(|leaf| leaf.pair.cert);
-        let kubeconfigs = self.kubeconfigs.iter().filter(|kubeconfig| !kubeconfig.users_of(&old).is_empty());
+        let kubeconfigs = self
+            .kubeconfigs
+            .iter()
+            .filter(|kubeconfig| !kubeconfig.users_of(&old).is_empty());
         if let Some(path) = files.chain(kubeconfigs.map(|kubeconfig| kubeconfig.path.clone())).next() {
             bail!("{} still has a certificate from the old {signer}, which --phase sign replaces", path.display());
         }

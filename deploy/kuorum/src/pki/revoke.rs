@@ -54,8 +54,16 @@ pub fn revoke(layout: &Layout, selectors: &[Selector], default_audience: Audienc
 
     let mut files = Vec::new();
     for audience in Audience::ALL {
-        let certificates: Vec<_> = selection.certificates.iter().filter(|found| found.audience == audience).collect();
-        let serials: &[Serial] = if audience == default_audience { &selection.unknown_serials } else { &[] };
+        let certificates: Vec<_> = selection
+            .certificates
+            .iter()
+            .filter(|found| found.audience == audience)
+            .collect();
+        let serials: &[Serial] = if audience == default_audience {
+            &selection.unknown_serials
+        } else {
+            &[]
+        };
         if certificates.is_empty() && serials.is_empty() {
             continue;
         }
@@ -67,7 +75,9 @@ pub fn revoke(layout: &Layout, selectors: &[Selector], default_audience: Audienc
         files.push(file);
     }
     if !selection.certificates.is_empty() {
-        report.advice.push(format!("A user may have further certificates. {UNRECORDED}."));
+        report
+            .advice
+            .push(format!("A user may have further certificates. {UNRECORDED}."));
     }
 
     for file in files {

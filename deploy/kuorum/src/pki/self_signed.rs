@@ -35,7 +35,14 @@ pub fn serve_from(dir: &Path, config: &mut Config) -> Result<()> {
 
 fn leaf(config: &Config) -> Leaf {
     let addresses = config.advertise_address.into_iter().chain([config.bind_address]);
-    let addresses = addresses.filter(|address| !address.is_unspecified()).map(|address| address.to_string());
+    let addresses = addresses
+        .filter(|address| !address.is_unspecified())
+        .map(|address| address.to_string());
     let hosts = NAMES.into_iter().map(str::to_owned).chain(addresses).collect();
-    Leaf { common_name: "kube-apiserver".to_owned(), organization: None, hosts, usage: Usage::Server }
+    Leaf {
+        common_name: "kube-apiserver".to_owned(),
+        organization: None,
+        hosts,
+        usage: Usage::Server,
+    }
 }

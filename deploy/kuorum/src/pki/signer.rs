@@ -34,9 +34,10 @@ impl Signer {
             Self::ClusterCa => layout.ca(),
             Self::FrontProxyCa => layout.front_proxy_ca(),
             Self::StoreCa => layout.store_ca(),
-            Self::ServiceAccountKey => {
-                CertKeyPaths { cert: layout.service_account_public_key(), key: layout.service_account_key() }
-            }
+            Self::ServiceAccountKey => CertKeyPaths {
+                cert: layout.service_account_public_key(),
+                key: layout.service_account_key(),
+            },
         }
     }
 

@@ -15,7 +15,10 @@ struct Router {
 
 /// Installs the global recorder. Must be called before either server starts.
 pub fn install() -> Result<()> {
-    let router = Router { front_end: monitoring::recorder(), member: kuorum_storage::metrics_recorder() };
+    let router = Router {
+        front_end: monitoring::recorder(),
+        member: kuorum_storage::metrics_recorder(),
+    };
     metrics::set_global_recorder(router).map_err(|error| anyhow!("{error}"))
 }
 

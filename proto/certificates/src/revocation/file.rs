@@ -19,7 +19,11 @@ const BASE64_LINE_CHARS_MIN: usize = 60;
 
 /// Returns the lists of a file, of which there is at least one.
 pub fn parse(content: &[u8]) -> Result<Vec<Crl>, RevocationListError> {
-    if Crl::parse_first(content).is_ok() { parse_der(content) } else { parse_pem(&String::from_utf8_lossy(content)) }
+    if Crl::parse_first(content).is_ok() {
+        parse_der(content)
+    } else {
+        parse_pem(&String::from_utf8_lossy(content))
+    }
 }
 
 fn parse_der(mut der: &[u8]) -> Result<Vec<Crl>, RevocationListError> {
@@ -40,7 +44,9 @@ fn parse_pem(mut text: &str) -> Result<Vec<Crl>, RevocationListError> {
     while let Some((comment, block)) = text.split_once(BEGIN) {
         check_comment(comment)?;
         let (label, block) = block.split_once(DASHES).ok_or(RevocationListError::Damaged)?;
-        let (body, rest) = block.split_once(&format!("{END}{label}{DASHES}")).ok_or(RevocationListError::Damaged)?;
+        let (body, rest) = block
+            .split_once(&format!("{END}{label}{DASHES}"))
+            .ok_or(RevocationListError::Damaged)?;
         lists.extend(parse_block(label, body)?);
         text = rest;
     }
@@ -76,5 +82,9 @@ fn check_comment(text: &str) -> Result<(), RevocationListError> {
     let mut words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '+' && c != '/');
     // The Base64 of a DER sequence begins with M, which no hexadecimal fingerprint has.
     let has_base64 = words.any(|word| word.find('M').is_some_and(|at| word.len() - at >= BASE64_LINE_CHARS_MIN));
-    if is_binary || has_base64 { Err(RevocationListError::MixedEncodings) } else { Ok(()) }
+    if is_binary || has_base64 {
+        Err(RevocationListError::MixedEncodings)
+    } else {
+        Ok(())
+    }
 }

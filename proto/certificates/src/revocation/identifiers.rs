@@ -40,7 +40,10 @@ impl Fingerprint {
     /// Reads the notation of audit events, of `openssl x509 -fingerprint -sha256`, or the bare digits.
     pub fn parse(text: &str) -> Option<Self> {
         let text = text.to_ascii_lowercase();
-        let digits = text.trim_start_matches("x509sha256=").trim_start_matches("sha256 fingerprint=").replace(':', "");
+        let digits = text
+            .trim_start_matches("x509sha256=")
+            .trim_start_matches("sha256 fingerprint=")
+            .replace(':', "");
         let is_valid = digits.len() == 2 * SHA256_OUTPUT_LEN && digits.bytes().all(|digit| digit.is_ascii_hexdigit());
         is_valid.then_some(Self(digits))
     }

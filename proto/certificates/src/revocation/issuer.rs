@@ -27,7 +27,10 @@ impl Attribute {
     fn new(attribute: &AttributeTypeAndValue<'_>) -> Self {
         let text = decode(attribute.attr_value()).to_ascii_lowercase();
         let words: Vec<&str> = text.split_whitespace().collect();
-        Self { oid: attribute.attr_type().as_bytes().to_vec(), value: words.join(" ") }
+        Self {
+            oid: attribute.attr_type().as_bytes().to_vec(),
+            value: words.join(" "),
+        }
     }
 }
 
@@ -41,5 +44,7 @@ fn decode(value: &Any<'_>) -> String {
     };
     let code_point = |bytes: &[u8]| bytes.iter().fold(0_u32, |code, byte| (code << 8) | u32::from(*byte));
     let code_points = value.data.chunks(char_bytes).map(code_point);
-    code_points.map(|code| char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER)).collect()
+    code_points
+        .map(|code| char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))
+        .collect()
 }

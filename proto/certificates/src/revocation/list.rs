@@ -68,7 +68,9 @@ impl Crl {
 
 /// See [`Crl::ANY_ISSUER_VALIDITY`]. Taking another tool's list for one of these revokes more, never less.
 fn has_any_issuer_form(list: &CertificateRevocationList<'_>) -> bool {
-    let validity = list.next_update().map(|next| next.to_datetime() - list.last_update().to_datetime());
+    let validity = list
+        .next_update()
+        .map(|next| next.to_datetime() - list.last_update().to_datetime());
     let expected_number = BigUint::from(list.iter_revoked_certificates().count() + 1);
 
     validity == Some(Crl::ANY_ISSUER_VALIDITY)
@@ -79,5 +81,6 @@ fn has_any_issuer_form(list: &CertificateRevocationList<'_>) -> bool {
 
 /// Whether entries name other issuers than that of the list (RFC 5280, section 5.3.3).
 fn is_indirect(list: &CertificateRevocationList<'_>) -> bool {
-    list.iter_revoked_certificates().any(|entry| entry.find_extension(&OID_X509_EXT_ISSUER).is_some())
+    list.iter_revoked_certificates()
+        .any(|entry| entry.find_extension(&OID_X509_EXT_ISSUER).is_some())
 }

@@ -54,18 +54,33 @@ pub struct Key {
 impl Key {
     pub fn p256(seed: u8, hash: Hash) -> Self {
         let pair = key_pair(&agreement::ECDH_P256, &sig::ECDSA_P256_SHA256_ASN1_SIGNING, &[seed; 32]);
-        Key { pair, curve: &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07], usual: &digest::SHA256, hash }
+        Key {
+            pair,
+            curve: &[0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07],
+            usual: &digest::SHA256,
+            hash,
+        }
     }
 
     pub fn p384(seed: u8, hash: Hash) -> Self {
         let pair = key_pair(&agreement::ECDH_P384, &sig::ECDSA_P384_SHA384_ASN1_SIGNING, &[seed; 48]);
-        Key { pair, curve: &[0x2b, 0x81, 0x04, 0x00, 0x22], usual: &digest::SHA384, hash }
+        Key {
+            pair,
+            curve: &[0x2b, 0x81, 0x04, 0x00, 0x22],
+            usual: &digest::SHA384,
+            hash,
+        }
     }
 
     pub fn p521(seed: u8, hash: Hash) -> Self {
         let secret = [&[0][..], &[seed; 65]].concat();
         let pair = key_pair(&agreement::ECDH_P521, &sig::ECDSA_P521_SHA512_ASN1_SIGNING, &secret);
-        Key { pair, curve: &[0x2b, 0x81, 0x04, 0x00, 0x23], usual: &digest::SHA512, hash }
+        Key {
+            pair,
+            curve: &[0x2b, 0x81, 0x04, 0x00, 0x23],
+            usual: &digest::SHA512,
+            hash,
+        }
     }
 
     pub fn public(&self) -> Vec<u8> {
@@ -103,7 +118,10 @@ fn key_pair(
     algorithm: &'static EcdsaSigningAlgorithm,
     secret: &[u8],
 ) -> Arc<EcdsaKeyPair> {
-    let public = PrivateKey::from_private_key(curve, secret).unwrap().compute_public_key().unwrap();
+    let public = PrivateKey::from_private_key(curve, secret)
+        .unwrap()
+        .compute_public_key()
+        .unwrap();
     Arc::new(EcdsaKeyPair::from_private_key_and_public_key(algorithm, secret, public.as_ref()).unwrap())
 }
 
@@ -194,7 +212,10 @@ pub fn ca_constraints(path_length: Option<u8>) -> Vec<u8> {
 
 /// Encodes extended key usages under `id-kp`: 1 is server auth, 2 is client auth, 3 is code signing.
 pub fn usage(kinds: &[u8]) -> Vec<u8> {
-    let kinds: Vec<u8> = kinds.iter().flat_map(|kind| der(OID, &[&[0x2b, 6, 1, 5, 5, 7, 3, *kind]])).collect();
+    let kinds: Vec<u8> = kinds
+        .iter()
+        .flat_map(|kind| der(OID, &[&[0x2b, 6, 1, 5, 5, 7, 3, *kind]]))
+        .collect();
     extension(37, false, &der(SEQUENCE, &[&kinds]))
 }
 

@@ -79,7 +79,12 @@ fn random_case(rng: &mut StdRng, groups: &[Vec<Variation>], variations_max: usiz
             variations.push((rng.random_range(0..length), variation.clone()));
         }
     }
-    Case { shape: *SHAPES.choose(rng).unwrap(), length, variations, host: rng.random_bool(0.5).then_some(HOST) }
+    Case {
+        shape: *SHAPES.choose(rng).unwrap(),
+        length,
+        variations,
+        host: rng.random_bool(0.5).then_some(HOST),
+    }
 }
 
 impl Case {

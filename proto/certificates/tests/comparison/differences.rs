@@ -54,7 +54,10 @@ const ACCEPTED: &[Difference] = &[
             ("malformed distribution points", "invalid CRL distribution point"),
         ],
     },
-    Difference { reason: "no handshake succeeds with such a key", cases: &[("key off its curve", "not on curve")] },
+    Difference {
+        reason: "no handshake succeeds with such a key",
+        cases: &[("key off its curve", "not on curve")],
+    },
     Difference {
         reason: "an irregular name matters only to the hosts and constraints of its own type",
         cases: &[
@@ -141,10 +144,17 @@ pub fn why_rejected(variations: &[&str], our_error: &str) -> Option<&'static str
 }
 
 pub fn is_listed(variation: &str) -> bool {
-    ACCEPTED.iter().chain(REJECTED).flat_map(|difference| difference.cases).any(|(name, _)| *name == variation)
+    ACCEPTED
+        .iter()
+        .chain(REJECTED)
+        .flat_map(|difference| difference.cases)
+        .any(|(name, _)| *name == variation)
 }
 
 fn find(differences: &[Difference], variations: &[&str], error: &str) -> Option<&'static str> {
     let applies = |(name, part): &(&str, &str)| variations.contains(name) && error.contains(part);
-    differences.iter().find(|difference| difference.cases.iter().any(applies)).map(|difference| difference.reason)
+    differences
+        .iter()
+        .find(|difference| difference.cases.iter().any(applies))
+        .map(|difference| difference.reason)
 }

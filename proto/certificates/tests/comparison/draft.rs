@@ -71,7 +71,11 @@ impl Draft {
             not_after: time_from_now(DAY),
             subject: common_name(UTF8, format!("level {level}").as_bytes()),
             public_key: key.public(),
-            extensions: vec![if level == 0 { names(&[(2, HOST.as_bytes())]) } else { ca_constraints(None) }],
+            extensions: vec![if level == 0 {
+                names(&[(2, HOST.as_bytes())])
+            } else {
+                ca_constraints(None)
+            }],
             algorithm: key.algorithm(),
             signer: Signer::Ecdsa(key),
             damage: |_| {},
@@ -115,11 +119,19 @@ impl Draft {
 /// Signs each draft with the next, and the last with itself.
 pub fn sign_chain(drafts: &[Draft]) -> Vec<CertificateDer<'static>> {
     let issuers = drafts.iter().skip(1).chain(drafts.last());
-    drafts.iter().zip(issuers).map(|(draft, issuer)| draft.signed_by(issuer)).collect()
+    drafts
+        .iter()
+        .zip(issuers)
+        .map(|(draft, issuer)| draft.signed_by(issuer))
+        .collect()
 }
 
 pub fn version(number: u8) -> Vec<u8> {
-    if number == 1 { Vec::new() } else { der(0xa0, &[&der(INTEGER, &[&[number - 1]])]) }
+    if number == 1 {
+        Vec::new()
+    } else {
+        der(0xa0, &[&der(INTEGER, &[&[number - 1]])])
+    }
 }
 
 pub fn common_name(tag: u8, text: &[u8]) -> Vec<u8> {

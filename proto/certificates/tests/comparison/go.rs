@@ -38,7 +38,10 @@ fn verify(Certificates { trusted, sent }: &Certificates, host: Option<&str>) -> 
     let verifier = TrustedServers(Arc::new(Roots::from_der(trusted).map_err(|error| error.to_string())?));
     let host = ServerName::try_from(host).unwrap();
     let now = UnixTime::since_unix_epoch(Duration::from_secs(NOW.unsigned_abs()));
-    verifier.verify_server_cert(&sent[0], &sent[1..], &host, &[], now).map(drop).map_err(|error| error.to_string())
+    verifier
+        .verify_server_cert(&sent[0], &sent[1..], &host, &[], now)
+        .map(drop)
+        .map_err(|error| error.to_string())
 }
 
 fn verify_with_go(cases: &[Case], chains: &[Certificates]) -> Vec<Verdict> {
@@ -52,7 +55,11 @@ fn verify_with_go(cases: &[Case], chains: &[Certificates]) -> Vec<Verdict> {
 
     let mut go = Command::new("go");
     go.args(["run", concat!(env!("CARGO_MANIFEST_DIR"), "/tests/comparison/verify.go")]);
-    let output = go.stdin(input).stderr(Stdio::inherit()).output().expect("go must be on the PATH");
+    let output = go
+        .stdin(input)
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("go must be on the PATH");
     assert!(output.status.success());
 
     let verdict = |line: &str| if line == "ok" { Ok(()) } else { Err(line.to_owned()) };

@@ -45,7 +45,9 @@ impl Report {
         };
         match outcome {
             Some(outcome) => *self.counts.entry(outcome).or_default() += 1,
-            None => self.unexplained.push(format!("{variations:?}: ours {ours:?}, theirs {theirs:?}\t{case}")),
+            None => self
+                .unexplained
+                .push(format!("{variations:?}: ours {ours:?}, theirs {theirs:?}\t{case}")),
         }
     }
 

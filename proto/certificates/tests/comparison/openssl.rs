@@ -36,8 +36,9 @@ fn certificates_are_revoked_as_by_openssl() {
     let mut report = Report::default();
     for number in 0..CASES {
         let length = rng.random_range(2..=4);
-        let drafts: Vec<_> =
-            (0..length).map(|level| Draft { serial: random_serial(rng), ..Draft::at_level(level) }).collect();
+        let drafts: Vec<_> = (0..length)
+            .map(|level| Draft { serial: random_serial(rng), ..Draft::at_level(level) })
+            .collect();
         let variation = *VARIATIONS.choose(rng).unwrap();
         let varied_level = rng.random_range(1..length);
 
@@ -96,9 +97,16 @@ fn random_list(rng: &mut StdRng, level: u8, variation: &str) -> Option<String> {
 }
 
 fn verify(Certificates { trusted, sent }: &Certificates, lists: &str) -> Verdict {
-    let path = Roots::from_der(trusted).unwrap().verify(&sent[0], &sent[1..], Purpose::Client, NOW).unwrap();
+    let path = Roots::from_der(trusted)
+        .unwrap()
+        .verify(&sent[0], &sent[1..], Purpose::Client, NOW)
+        .unwrap();
     let lists = RevocationList::parse(lists.as_bytes()).unwrap();
-    if path.is_revoked_by(&lists) { Err("revoked".to_owned()) } else { Ok(()) }
+    if path.is_revoked_by(&lists) {
+        Err("revoked".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 fn verify_with_openssl(chain: &Certificates, lists: &str) -> Verdict {
@@ -109,12 +117,19 @@ fn verify_with_openssl(chain: &Certificates, lists: &str) -> Verdict {
     fs::write(dir.path().join("lists"), lists).unwrap();
 
     let line = format!("verify -crl_check_all -attime {NOW} -trusted trusted -untrusted sent -CRLfile lists sent");
-    let output =
-        Command::new("openssl").current_dir(&dir).args(line.split(' ')).output().expect("openssl must be on the PATH");
+    let output = Command::new("openssl")
+        .current_dir(&dir)
+        .args(line.split(' '))
+        .output()
+        .expect("openssl must be on the PATH");
     if output.status.success() {
         return Ok(());
     }
     // OpenSSL goes on after some errors, and these must not excuse a revocation that we have missed.
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
-    Err(if errors.contains("certificate revoked") { "revoked".to_owned() } else { errors })
+    Err(if errors.contains("certificate revoked") {
+        "revoked".to_owned()
+    } else {
+        errors
+    })
 }

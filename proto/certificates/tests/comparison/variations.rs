@@ -78,7 +78,11 @@ fn validity() -> Vec<Variation> {
     let short =
         ["491231235959Z", "500101000000Z", "3001010000Z", "300230000000Z", "270115083000+0100", "270115073000-0100"];
     let long = ["99991231235959Z", "20300101000000.5Z", "20300101000000", "203001010000Z", "20270115083000+0100"];
-    for (tag, text) in short.map(|text| (UTC_TIME, text)).into_iter().chain(long.map(|text| (TIME, text))) {
+    for (tag, text) in short
+        .map(|text| (UTC_TIME, text))
+        .into_iter()
+        .chain(long.map(|text| (TIME, text)))
+    {
         all.push(vary(format!("ends at {text}"), move |draft| draft.not_after = der(tag, &[text.as_bytes()])));
     }
     all
@@ -96,7 +100,9 @@ fn subjects() -> Vec<Variation> {
         ("odd BMP", common_name(0x1e, b"\0a\0")),
         ("universal", common_name(0x1c, b"\0\0\0a")),
     ];
-    subjects.map(|(name, subject)| vary(format!("{name} subject"), move |draft| draft.subject = subject.clone())).into()
+    subjects
+        .map(|(name, subject)| vary(format!("{name} subject"), move |draft| draft.subject = subject.clone()))
+        .into()
 }
 
 fn with_key(name: &str, signer: Signer, algorithm: Vec<u8>) -> Variation {
@@ -182,7 +188,9 @@ fn basic_constraints() -> Vec<Variation> {
         ("path length 1", b"\x01\x01\xff\x02\x01\x01"),
         ("negative path length", b"\x01\x01\xff\x02\x01\xfe"),
     ];
-    contents.map(|(name, content)| with_extension(name, extension(19, true, &der(SEQUENCE, &[content])))).into()
+    contents
+        .map(|(name, content)| with_extension(name, extension(19, true, &der(SEQUENCE, &[content]))))
+        .into()
 }
 
 pub fn policies() -> Vec<Variation> {
@@ -210,9 +218,17 @@ fn general_names(texts: [(u8, &str); 3], addresses: &[&[u8]]) -> Vec<(String, Ve
             EMAIL => "email",
             _ => "URI",
         };
-        all.extend(texts.split(',').map(|text| (format!("{kind}:{text}"), der(tag, &[text.as_bytes()]))));
+        all.extend(
+            texts
+                .split(',')
+                .map(|text| (format!("{kind}:{text}"), der(tag, &[text.as_bytes()]))),
+        );
     }
-    all.extend(addresses.iter().map(|address| (format!("IP:{}", hex(address)), der(IP, &[address]))));
+    all.extend(
+        addresses
+            .iter()
+            .map(|address| (format!("IP:{}", hex(address)), der(IP, &[address]))),
+    );
     all
 }
 

@@ -7,7 +7,11 @@ use crate::{root, root_key, verify};
 pub const ANY: u8 = 0;
 
 fn oid(policy: u8) -> Vec<u8> {
-    if policy == ANY { der(OID, &[&[0x55, 0x1d, 0x20, 0x00]]) } else { der(OID, &[&[0x2a, policy]]) }
+    if policy == ANY {
+        der(OID, &[&[0x55, 0x1d, 0x20, 0x00]])
+    } else {
+        der(OID, &[&[0x2a, policy]])
+    }
 }
 
 pub fn policies(all: &[u8]) -> Vec<u8> {
@@ -42,12 +46,17 @@ fn is_valid(levels: &[&[Vec<u8>]]) -> bool {
         let key = Key::p256(10 + depth as u8, Hash::Sha256);
         chain.insert(
             0,
-            template(NAMES[depth + 1], NAMES[depth], &key).with(&[ca_constraints(None)]).with(extensions).sign(&signer),
+            template(NAMES[depth + 1], NAMES[depth], &key)
+                .with(&[ca_constraints(None)])
+                .with(extensions)
+                .sign(&signer),
         );
         signer = key;
     }
     let result = verify(&[root().sign(&root_key())], &chain);
-    result.inspect_err(|error| assert!(error.contains("policies are invalid"), "{error}")).is_ok()
+    result
+        .inspect_err(|error| assert!(error.contains("policies are invalid"), "{error}"))
+        .is_ok()
 }
 
 #[test]

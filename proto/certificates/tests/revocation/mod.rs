@@ -32,7 +32,13 @@ struct List {
 /// Returns a list with the serial number that all certificates of the builder have.
 fn list_of(issuer: &str) -> List {
     let common_name = der(UTF8, &[issuer.as_bytes()]);
-    List { common_name, serial: 1, next_update: AFTER_30_DAYS, number: 2, entry_extensions: Vec::new() }
+    List {
+        common_name,
+        serial: 1,
+        next_update: AFTER_30_DAYS,
+        number: 2,
+        entry_extensions: Vec::new(),
+    }
 }
 
 impl List {
@@ -69,7 +75,9 @@ pub fn block(label: &str, content: &[u8]) -> String {
 
 fn revokes_user_of(issuer: &'static str, file: &[u8]) -> bool {
     let key = Key::p256(1, Hash::Sha256);
-    RevocationList::parse(file).unwrap().revokes(&template("user", issuer, &key).sign(&key))
+    RevocationList::parse(file)
+        .unwrap()
+        .revokes(&template("user", issuer, &key).sign(&key))
 }
 
 #[test]

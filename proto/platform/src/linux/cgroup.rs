@@ -22,7 +22,9 @@ fn lowest_limit(mount: &Path, membership: &str) -> Option<u64> {
 
         let cgroups = Path::new(path.trim_start_matches('/')).ancestors();
         let paths = cgroups.flat_map(|cgroup| files.iter().map(move |file| cgroup.join(file)));
-        paths.filter_map(|path| fs::read_to_string(root.join(path)).ok()?.trim().parse::<u64>().ok()).min()
+        paths
+            .filter_map(|path| fs::read_to_string(root.join(path)).ok()?.trim().parse::<u64>().ok())
+            .min()
     };
     membership.lines().filter_map(of_line).min()
 }

@@ -30,14 +30,21 @@ fn count_listeners(address: SocketAddr) -> usize {
         IpAddr::V4(ip) => ("/proc/net/tcp", ip.octets().to_vec()),
         IpAddr::V6(ip) => ("/proc/net/tcp6", ip.octets().to_vec()),
     };
-    let words =
-        Vec::from_iter(octets.as_chunks::<4>().0.iter().map(|word| format!("{:08X}", u32::from_ne_bytes(*word))));
+    let words = Vec::from_iter(
+        octets
+            .as_chunks::<4>()
+            .0
+            .iter()
+            .map(|word| format!("{:08X}", u32::from_ne_bytes(*word))),
+    );
     let local = format!("{}:{:04X}", words.concat(), address.port());
     let Ok(table) = File::open(table) else { return 0 };
     let rows = BufReader::new(table).lines().skip(1).map_while(Result::ok);
     // Listeners come first, so the thousands of connections are not read.
     let listeners = rows.take_while(|row| row.split_whitespace().nth(3) == Some(LISTEN));
-    listeners.filter(|row| row.split_whitespace().nth(1) == Some(local.as_str())).count()
+    listeners
+        .filter(|row| row.split_whitespace().nth(1) == Some(local.as_str()))
+        .count()
 }
 
 /// Directs all new connections to the second listener of a port, for as long as there is one.
@@ -45,7 +52,12 @@ fn count_listeners(address: SocketAddr) -> usize {
 /// The kernel resets the connections that are queued on a listener when it closes, so the first must have none by then.
 #[expect(unsafe_code, reason = "socket2 does not have this option")]
 pub fn prefer_second_listener(socket: impl AsFd) -> io::Result<()> {
-    let mut return_one = libc::sock_filter { code: (libc::BPF_RET | libc::BPF_K) as u16, jt: 0, jf: 0, k: 1 };
+    let mut return_one = libc::sock_filter {
+        code: (libc::BPF_RET | libc::BPF_K) as u16,
+        jt: 0,
+        jf: 0,
+        k: 1,
+    };
     let program = libc::sock_fprog { len: 1, filter: &raw mut return_one };
     let value = (&raw const program).cast();
     let length = size_of_val(&program) as libc::socklen_t;

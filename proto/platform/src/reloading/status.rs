@@ -23,7 +23,11 @@ pub(super) struct Status {
 
 impl Status {
     pub fn new(subject: &'static str, path: &Path) -> Self {
-        let status = Status { subject, path: path.display().to_string(), logged_error: Mutex::default() };
+        let status = Status {
+            subject,
+            path: path.display().to_string(),
+            logged_error: Mutex::default(),
+        };
         status.set_failed(false);
         status
     }

@@ -60,7 +60,12 @@ impl WatchedFiles {
     }
 
     fn read(subject: &'static str, source: Source) -> Self {
-        WatchedFiles { subject, can_change: source.can_change(), handled: Mutex::new(source.read()), source }
+        WatchedFiles {
+            subject,
+            can_change: source.can_change(),
+            handled: Mutex::new(source.read()),
+            source,
+        }
     }
 
     /// Returns the contents to load at startup.

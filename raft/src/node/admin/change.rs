@@ -62,7 +62,13 @@ impl Node {
     pub(in crate::node) async fn complete_joint_configurations(self) {
         let mut changes = self.raft().server_metrics();
         loop {
-            let is_joint = changes.borrow_and_update().membership_config.membership().get_joint_config().len() > 1;
+            let is_joint = changes
+                .borrow_and_update()
+                .membership_config
+                .membership()
+                .get_joint_config()
+                .len()
+                > 1;
             if is_joint && self.is_leader() {
                 let completed = {
                     let _lock = self.membership_lock().lock().await;
@@ -87,9 +93,14 @@ impl Node {
     async fn uniform_base(&self) -> Result<Base, AdminError> {
         loop {
             let base = self.wait_for_metrics(committed_base).await??;
-            let [_, .., voters] = base.membership.voters.as_slice() else { return Ok(base) };
+            let [_, .., voters] = base.membership.voters.as_slice() else {
+                return Ok(base);
+            };
             tracing::info!("completing an interrupted membership change");
-            let target = Membership { voters: vec![voters.clone()], members: base.membership.members.clone() };
+            let target = Membership {
+                voters: vec![voters.clone()],
+                members: base.membership.members.clone(),
+            };
             self.propose_membership(&base, target).await?;
         }
     }
@@ -98,7 +109,9 @@ impl Node {
     async fn propose_membership(&self, base: &Base, target: Membership) -> Result<(), AdminError> {
         let unchanged = [Precondition::LastMembershipLogId { last_membership_log_id: base.membership_log_id }];
         let removes_self = !target.members.contains_key(&self.id());
-        let written = self.raft().change_membership_if(transition(&base.membership, target), false, unchanged);
+        let written = self
+            .raft()
+            .change_membership_if(transition(&base.membership, target), false, unchanged);
         let index = tokio::select! {
             biased;
             written = written => written.map_err(admin_error)?.log_id.index,
@@ -106,7 +119,10 @@ impl Node {
         };
         // Callers read the result from the status, which another task publishes. That task ends if this member was
         // removed.
-        let _ = self.status().wait_for(|status| status.membership.log_id.is_some_and(|id| id.index >= index)).await;
+        let _ = self
+            .status()
+            .wait_for(|status| status.membership.log_id.is_some_and(|id| id.index >= index))
+            .await;
         Ok(())
     }
 
@@ -118,7 +134,11 @@ impl Node {
             status.leader != Some(status.id) && !status.membership.membership.members.contains_key(&status.id)
         };
         let status = status.wait_for(is_gone).await.map_err(|_| AdminError::Stopped)?;
-        if status.committed >= status.membership.log_id { Ok(()) } else { Err(AdminError::NotLeader(None)) }
+        if status.committed >= status.membership.log_id {
+            Ok(())
+        } else {
+            Err(AdminError::NotLeader(None))
+        }
     }
 
     /// Waits until `check` returns a value.
@@ -154,7 +174,12 @@ fn committed_base(metrics: &RaftMetrics<TypeConfig>) -> Option<Result<Base, Admi
     let membership_log_id = *stored.log_id();
     // Several leaders can share a term, so the whole leader id must match.
     let is_ready = committed.leader_id == leader && membership_log_id <= Some(committed);
-    is_ready.then(|| Ok(Base { membership: stored.membership().clone().into(), membership_log_id }))
+    is_ready.then(|| {
+        Ok(Base {
+            membership: stored.membership().clone().into(),
+            membership_log_id,
+        })
+    })
 }
 
 fn transition(current: &Membership, mut target: Membership) -> ChangeMembers<NodeId, Member> {

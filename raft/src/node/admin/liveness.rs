@@ -43,7 +43,10 @@ impl Node {
         Box::pin(async move {
             let stored = self.status().borrow().membership.clone();
             let membership = &stored.membership;
-            let others = membership.members.iter().filter(|(id, _)| **id != self.id() && membership.is_voter(**id));
+            let others = membership
+                .members
+                .iter()
+                .filter(|(id, _)| **id != self.id() && membership.is_voter(**id));
             let probes = others.map(|(id, member)| self.probe(*id, member, self.transport().control(*id, member)));
             join_all(probes).await.into_iter().filter_map(Result::err).collect()
         })
@@ -83,7 +86,9 @@ impl Node {
 
     /// Checks that a voter responds at the address that it will have, and stores the log.
     async fn check_voter(&self, id: NodeId, current: &Membership, target: &Membership) -> Result<(), Unavailable> {
-        let Some(member) = target.members.get(&id).or(current.members.get(&id)) else { return Ok(()) };
+        let Some(member) = target.members.get(&id).or(current.members.get(&id)) else {
+            return Ok(());
+        };
         let moves = current.members.get(&id).is_some_and(|old| old.peer_urls != member.peer_urls);
         let is_alone = target.voters.iter().flatten().all(|voter| *voter == id);
         if id == self.id() && (!moves || is_alone) {
@@ -111,7 +116,9 @@ impl Node {
         };
         let mut client = client.map_err(|error| unavailable(error.to_string()))?;
         let vote = Some(v1::VoteState { term: 0, node_id: self.id(), committed: false });
-        let request = self.transport().request(id, member, v1::VoteRequest { vote, pre: true, ..Default::default() });
+        let request = self
+            .transport()
+            .request(id, member, v1::VoteRequest { vote, pre: true, ..Default::default() });
         let response = with_timeout(self.probe_timeout(), client.vote(request)).await;
         response.map(drop).map_err(|status| unavailable(failure_reason(&status)))
     }
@@ -125,7 +132,10 @@ impl Node {
         });
         match tokio::time::timeout(self.probe_timeout(), caught_up).await {
             Ok(Ok(())) => Ok(()),
-            _ => Err(Unavailable { name: member.name.clone(), problem: "has not caught up with the log".into() }),
+            _ => Err(Unavailable {
+                name: member.name.clone(),
+                problem: "has not caught up with the log".into(),
+            }),
         }
     }
 
@@ -143,7 +153,9 @@ fn objection(current: &Membership, target: &Membership, live: &BTreeSet<NodeId>)
         return Some("the cluster would have no quorum after this change");
     }
     let mut promoted = target.voters.iter().flatten().filter(|id| !current.is_voter(**id));
-    promoted.any(|id| !live.contains(id)).then_some("a learner must be available to become a voter")
+    promoted
+        .any(|id| !live.contains(id))
+        .then_some("a learner must be available to become a voter")
 }
 
 #[cfg(test)]
@@ -152,7 +164,10 @@ mod tests {
 
     #[test]
     fn old_and_new_voters_each_need_a_live_majority() {
-        let voters = |ids: &[NodeId]| Membership { voters: vec![ids.iter().copied().collect()], ..Default::default() };
+        let voters = |ids: &[NodeId]| Membership {
+            voters: vec![ids.iter().copied().collect()],
+            ..Default::default()
+        };
         let allowed = |current: &[NodeId], target: &[NodeId], live: &[NodeId]| {
             objection(&voters(current), &voters(target), &live.iter().copied().collect()).is_none()
         };

@@ -38,7 +38,13 @@ impl Bucket {
     pub fn new(clients: Clients, prefix: &str, url: &str) -> Self {
         let prefix = prefix.trim_matches('/').into();
         let url = url.into();
-        Self { clients, prefix, url, rejects_checksums: false.into(), rejects_bulk_deletes: false.into() }
+        Self {
+            clients,
+            prefix,
+            url,
+            rejects_checksums: false.into(),
+            rejects_bulk_deletes: false.into(),
+        }
     }
 
     fn path(&self, name: &str) -> Path {
@@ -91,7 +97,12 @@ impl Files for Bucket {
     }
 
     async fn list(&self) -> Result<Vec<(String, u64)>> {
-        let listing = self.clients.full.list_with_delimiter(Some(&self.path(""))).await.map_err(self.error("list"))?;
+        let listing = self
+            .clients
+            .full
+            .list_with_delimiter(Some(&self.path("")))
+            .await
+            .map_err(self.error("list"))?;
         let file = |object: ObjectMeta| Some((object.location.filename()?.to_owned(), object.size));
         Ok(listing.objects.into_iter().filter_map(file).collect())
     }
@@ -105,14 +116,18 @@ impl Files for Bucket {
         let path = self.path(&name);
         let full = async { self.clients.full.put(&path, content.clone().into()).await.map(drop) };
         let basic = async { self.clients.basic.put(&path, content.clone().into()).await.map(drop) };
-        with_fallback(&self.rejects_checksums, full, basic).await.map_err(self.error("write to"))
+        with_fallback(&self.rejects_checksums, full, basic)
+            .await
+            .map_err(self.error("write to"))
     }
 
     async fn delete(&self, names: Vec<String>) -> Result<()> {
         let paths: Vec<Path> = names.iter().map(|name| self.path(name)).collect();
         let full = delete_all(&self.clients.full, paths.clone(), true);
         let basic = delete_all(&self.clients.basic, paths, false);
-        with_fallback(&self.rejects_bulk_deletes, full, basic).await.map_err(self.error("delete from"))
+        with_fallback(&self.rejects_bulk_deletes, full, basic)
+            .await
+            .map_err(self.error("delete from"))
     }
 }
 

@@ -24,7 +24,9 @@ impl Directory {
         work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
     ) -> Result<T> {
         let path = self.0.clone();
-        blocking(move || work(&path)).await.map_err(Error::io(operation, self.0.display()))
+        blocking(move || work(&path))
+            .await
+            .map_err(Error::io(operation, self.0.display()))
     }
 }
 
@@ -47,7 +49,8 @@ impl Files for Directory {
         })
         .await?;
         let names = self.list().await?.into_iter().map(|(name, _)| name);
-        self.delete(names.filter(|name| name.starts_with(TEMPORARY_PREFIX)).collect()).await
+        self.delete(names.filter(|name| name.starts_with(TEMPORARY_PREFIX)).collect())
+            .await
     }
 
     async fn list(&self) -> Result<Vec<(String, u64)>> {
@@ -67,13 +70,19 @@ impl Files for Directory {
     async fn get(&self, name: String) -> Result<Option<Bytes>> {
         let path = self.0.join(name);
         let error = Error::io("read", path.display().to_string());
-        Ok(blocking(move || if_exists(fs::read(path))).await.map_err(error)?.map(Bytes::from))
+        Ok(blocking(move || if_exists(fs::read(path)))
+            .await
+            .map_err(error)?
+            .map(Bytes::from))
     }
 
     async fn put(&self, name: String, content: Bytes) -> Result<()> {
         self.run("write to", move |path| {
             // Only its owner can read the file, and it is deleted after a failure.
-            let mut file = tempfile::Builder::new().prefix(TEMPORARY_PREFIX).tempfile_in(path).map_err(|e| e.kind())?;
+            let mut file = tempfile::Builder::new()
+                .prefix(TEMPORARY_PREFIX)
+                .tempfile_in(path)
+                .map_err(|e| e.kind())?;
             file.as_file_mut().write_all(&content)?;
             file.as_file().sync_all()?;
             file.persist(path.join(name))?;
@@ -84,7 +93,9 @@ impl Files for Directory {
 
     async fn delete(&self, names: Vec<String>) -> Result<()> {
         self.run("delete from", move |path| {
-            names.iter().try_for_each(|name| if_exists(fs::remove_file(path.join(name))).map(drop))?;
+            names
+                .iter()
+                .try_for_each(|name| if_exists(fs::remove_file(path.join(name))).map(drop))?;
             File::open(path)?.sync_all()
         })
         .await

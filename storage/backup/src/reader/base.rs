@@ -24,7 +24,14 @@ impl<'a> BaseReader<'a> {
     pub async fn open(backup: &'a Backup, range: &Range, base: Moment) -> Result<Self> {
         let expected = BaseManifest::default();
         let read = BaseManifest::default();
-        let reader = Self { backup, chain: range.chain, base, expected, read, last_key: Bytes::new() };
+        let reader = Self {
+            backup,
+            chain: range.chain,
+            base,
+            expected,
+            read,
+            last_key: Bytes::new(),
+        };
         match manifest::read(&backup.location, reader.name(Content::Base(base))).await {
             Ok(expected) => Ok(Self { expected, ..reader }),
             Err(Error::Damaged { problem, .. }) => Err(reader.damaged(Content::Base(base), &problem)),
@@ -33,7 +40,10 @@ impl<'a> BaseReader<'a> {
     }
 
     pub fn progress(&self) -> Progress {
-        Progress { done: self.read.parts.into(), total: self.expected.parts.into() }
+        Progress {
+            done: self.read.parts.into(),
+            total: self.expected.parts.into(),
+        }
     }
 
     /// Returns the keys of the next part, in order.
@@ -65,8 +75,14 @@ impl<'a> BaseReader<'a> {
     /// The good moments around a damaged base are the other bases, and the ends of other ranges.
     fn damaged(&self, content: Content, problem: &str) -> Error {
         let ranges = self.backup.ranges().iter();
-        let ends = ranges.clone().filter(|range| !range.bases.contains(&self.base)).map(|range| &range.last);
-        let good = ranges.flat_map(|range| &range.bases).chain(ends).filter(|moment| **moment != self.base);
+        let ends = ranges
+            .clone()
+            .filter(|range| !range.bases.contains(&self.base))
+            .map(|range| &range.last);
+        let good = ranges
+            .flat_map(|range| &range.bases)
+            .chain(ends)
+            .filter(|moment| **moment != self.base);
         let nearest = good.min_by_key(|moment| moment.time_ms.abs_diff(self.base.time_ms));
         Error::damaged(self.name(content), problem, nearest.copied())
     }

@@ -23,8 +23,19 @@ pub(crate) struct Frames<'a> {
 
 impl<'a> Frames<'a> {
     pub fn new(backup: &'a Backup, range: &Range, Segment { start, end }: Segment) -> Self {
-        let total = range.segments.iter().filter(|segment| segment.end > start && segment.start < end).count() as u64;
-        Self { backup, range: range.clone(), reached: start, end, open: None, progress: Progress { done: 0, total } }
+        let total = range
+            .segments
+            .iter()
+            .filter(|segment| segment.end > start && segment.start < end)
+            .count() as u64;
+        Self {
+            backup,
+            range: range.clone(),
+            reached: start,
+            end,
+            open: None,
+            progress: Progress { done: 0, total },
+        }
     }
 
     /// Returns the end of the last frame.
@@ -52,7 +63,9 @@ impl<'a> Frames<'a> {
             self.open = Some((segment, rest));
             if Moment::end_of(&batch) > self.reached {
                 let after = std::mem::replace(&mut self.reached, Moment::end_of(&batch)).revision;
-                batch.changes.retain(|change| after < change.revision && change.revision <= self.end.revision);
+                batch
+                    .changes
+                    .retain(|change| after < change.revision && change.revision <= self.end.revision);
                 return Ok(Some(batch.changes));
             }
         }
@@ -87,7 +100,12 @@ impl<'a> Frames<'a> {
 
     /// The good moments around damage that ends at `damage_end` are the last frame and the next base.
     fn damaged(&self, file: impl ToString, problem: &str, damage_end: Moment) -> Error {
-        let next_base = self.range.bases.iter().copied().find(|base| base.revision >= damage_end.revision);
+        let next_base = self
+            .range
+            .bases
+            .iter()
+            .copied()
+            .find(|base| base.revision >= damage_end.revision);
         let good = [self.reached].into_iter().chain(next_base);
         Error::damaged(file, problem, good.min_by_key(|moment| moment.revision.abs_diff(self.end.revision)))
     }
@@ -110,7 +128,9 @@ impl<'a, F: Fn(&[u8]) -> bool> Changes<'a, F> {
     /// # Errors
     /// If a segment is damaged or cannot be read.
     pub async fn next(&mut self) -> Result<Option<Vec<Change>>> {
-        let Some(mut changes) = self.frames.next().await? else { return Ok(None) };
+        let Some(mut changes) = self.frames.next().await? else {
+            return Ok(None);
+        };
         changes.retain(|change| change.revision > self.after && (self.filter)(&change.key));
         Ok(Some(changes))
     }

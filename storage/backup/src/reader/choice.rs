@@ -25,11 +25,17 @@ impl Backup {
     /// If it has none.
     pub fn choose(mut self, chain: u32) -> Result<Self> {
         self.ranges.retain(|range| range.chain == chain);
-        if self.ranges.is_empty() { Err(Error::NoChain(chain)) } else { Ok(self) }
+        if self.ranges.is_empty() {
+            Err(Error::NoChain(chain))
+        } else {
+            Ok(self)
+        }
     }
 
     pub fn has_several_clusters(&self) -> bool {
-        self.ranges.windows(2).any(|pair| pair[0].identity.cluster != pair[1].identity.cluster)
+        self.ranges
+            .windows(2)
+            .any(|pair| pair[0].identity.cluster != pair[1].identity.cluster)
     }
 
     /// Returns the ranges that form one past with `chosen`, in order. Revisions repeat after a rollback, and in a copy.
@@ -49,13 +55,21 @@ impl Backup {
         let last = &self.ranges[self.ranges.len() - 1];
         let is_rival = |range: &&Range| range.identity.cluster != last.identity.cluster || range.overlaps(last);
         let candidates: Vec<&Range> = self.ranges.iter().filter(is_rival).chain([last]).collect();
-        if candidates.len() == 1 { Ok(last) } else { Err(ambiguous(When::Latest, &candidates)) }
+        if candidates.len() == 1 {
+            Ok(last)
+        } else {
+            Err(ambiguous(When::Latest, &candidates))
+        }
     }
 }
 
 /// Fails unless the ranges that have `when` are parts of one history.
 pub(super) fn require_one_history(when: When, found: &[&Range]) -> Result<()> {
-    if found.windows(2).all(|pair| pair[0].is_continued_by(pair[1])) { Ok(()) } else { Err(ambiguous(when, found)) }
+    if found.windows(2).all(|pair| pair[0].is_continued_by(pair[1])) {
+        Ok(())
+    } else {
+        Err(ambiguous(when, found))
+    }
 }
 
 fn ambiguous(when: When, candidates: &[&Range]) -> Error {

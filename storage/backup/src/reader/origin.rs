@@ -52,7 +52,10 @@ fn unless_damaged<T: Default>(result: Result<T>) -> Result<T> {
 impl Backup {
     /// Returns the cluster of the chains that have this history.
     pub(crate) fn cluster_with_history(&self, identity: &Identity) -> Option<Id> {
-        let same = self.identities.values().find(|other| identity.is_known() && other.history == identity.history);
+        let same = self
+            .identities
+            .values()
+            .find(|other| identity.is_known() && other.history == identity.history);
         same.map(|other| other.cluster)
     }
 
@@ -101,7 +104,9 @@ impl Backup {
 
     /// Identifies a chain whose manifest does not, as one that release 0.2.0 has written. Every frame has the history.
     pub(crate) async fn derive_identity(&self, chain: &Chain) -> Result<Option<Identity>> {
-        let Some(own) = self.read_history(chain).await? else { return Ok(None) };
+        let Some(own) = self.read_history(chain).await? else {
+            return Ok(None);
+        };
         let mut cluster = self.cluster_with_history(&own);
         let may_be_related = |range: &&Range| match self.identities.get(&range.chain) {
             Some(earlier) if range.chain < chain.number => own.may_continue(earlier),
@@ -111,13 +116,20 @@ impl Backup {
         let candidates: Vec<&Range> = self.ranges().iter().filter(may_be_related).collect();
         let first = self.ranges().iter().find(|range| range.chain == chain.number);
         if let Some(first) = first.filter(|_| cluster.is_none() && !candidates.is_empty()) {
-            cluster = self.cluster_with_any(&unless_damaged(self.first_versions(first).await)?, &candidates).await?;
+            cluster = self
+                .cluster_with_any(&unless_damaged(self.first_versions(first).await)?, &candidates)
+                .await?;
         }
         Ok(Some(Identity { cluster: cluster.unwrap_or(own.cluster), ..own }))
     }
 
     async fn read_history(&self, chain: &Chain) -> Result<Option<Identity>> {
-        let segments = chain.segments.iter().rev().take(ATTEMPTS_MAX).map(|segment| Content::Segment(*segment));
+        let segments = chain
+            .segments
+            .iter()
+            .rev()
+            .take(ATTEMPTS_MAX)
+            .map(|segment| Content::Segment(*segment));
         let parts = chain.bases.iter().rev().take(ATTEMPTS_MAX).map(|base| Content::Part(*base, 0));
         for content in segments.chain(parts) {
             let file = self.location.get(chain.name(content)).await?;

@@ -35,13 +35,21 @@ pub struct State<'a, F> {
 impl Point {
     /// Returns the last base at or before the point.
     pub(crate) fn base(&self) -> Moment {
-        *self.range.bases.iter().rfind(|base| base.revision <= self.moment.revision).unwrap_or(&self.range.first)
+        *self
+            .range
+            .bases
+            .iter()
+            .rfind(|base| base.revision <= self.moment.revision)
+            .unwrap_or(&self.range.first)
     }
 }
 
 impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
     pub(super) async fn open(backup: &'a Backup, point: &Point, filter: F, directory: PathBuf) -> Result<Self> {
-        let span = Segment { start: point.base(), end: Moment { time_ms: 0, ..point.moment } };
+        let span = Segment {
+            start: point.base(),
+            end: Moment { time_ms: 0, ..point.moment },
+        };
         let file = tempfile::tempfile_in(&directory).map_err(Error::io("create a file in", directory.display()))?;
         Ok(Self {
             frames: Frames::new(backup, &point.range, span),
@@ -57,7 +65,10 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
     pub fn progress(&self) -> Progress {
         let frames = self.frames.progress();
         let base = self.base.progress();
-        Progress { done: frames.done + base.done, total: frames.total + base.total }
+        Progress {
+            done: frames.done + base.done,
+            total: frames.total + base.total,
+        }
     }
 
     /// Returns the next keys. There are none while the segments are being read.
@@ -77,7 +88,9 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
         let mut records = Vec::new();
         let mut bytes = 0;
         while bytes < frame::FULL_BYTES {
-            let Some(change) = self.next_key().await? else { return Ok(Some(records).filter(|_| bytes > 0)) };
+            let Some(change) = self.next_key().await? else {
+                return Ok(Some(records).filter(|_| bytes > 0));
+            };
             bytes += change.key.len() + change.value.len();
             if !change.is_delete() && (self.filter)(&change.key) {
                 records.push(change.into_record(self.time_ms));
@@ -99,7 +112,9 @@ impl<'a, F: Fn(&[u8]) -> bool> State<'a, F> {
             (Some(replaced), Some(changed)) if replaced.key == *changed => drop(self.part.next()),
             _ => {}
         }
-        self.changed.pop_first().map_err(Error::io("read a temporary file in", self.directory.display()))
+        self.changed
+            .pop_first()
+            .map_err(Error::io("read a temporary file in", self.directory.display()))
     }
 }
 

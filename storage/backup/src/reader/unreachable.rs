@@ -35,12 +35,17 @@ impl Backup {
             let identity = self.identities.get(&chain.number).copied().unwrap_or_default();
             chain.number > range.chain && (identity.cluster == range.identity.cluster || identity.restored)
         };
-        let ends = chains.iter().filter(is_successor).filter_map(|chain| Some(chain.segments.last()?.end));
+        let ends = chains
+            .iter()
+            .filter(is_successor)
+            .filter_map(|chain| Some(chain.segments.last()?.end));
         ends.max().filter(|end| end.revision > range.last.revision)
     }
 }
 
 fn is_continued(range: &Range, chains: &[Chain]) -> bool {
     let continues = |segment: &Segment| (segment.start.revision..segment.end.revision).contains(&range.last.revision);
-    chains.iter().any(|chain| chain.number == range.chain && chain.segments.iter().any(continues))
+    chains
+        .iter()
+        .any(|chain| chain.number == range.chain && chain.segments.iter().any(continues))
 }

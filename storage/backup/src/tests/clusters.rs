@@ -13,7 +13,11 @@ fn taking_over() -> Options {
 /// Returns a store with an object that no other store has.
 async fn cluster(uid: &str) -> Fixture {
     let fixture = Fixture::in_memory().await;
-    fixture.client.commit(vec![], vec![put("/registry/core/namespaces/kube-system", uid.to_owned())]).await.unwrap();
+    fixture
+        .client
+        .commit(vec![], vec![put("/registry/core/namespaces/kube-system", uid.to_owned())])
+        .await
+        .unwrap();
     fixture
 }
 
@@ -27,8 +31,12 @@ async fn backed_up(uid: &str) -> Fixture {
 async fn copy_of(original: &Fixture) -> Fixture {
     original.restore(When::Latest, "copy").await.unwrap();
     let path = original.path("copy");
-    let copy = Fixture { location: original.location.clone(), ..Fixture::start().await };
-    copy.switch_to("copy", |root| std::fs::rename(path, root.join("copy")).unwrap()).await
+    let copy = Fixture {
+        location: original.location.clone(),
+        ..Fixture::start().await
+    };
+    copy.switch_to("copy", |root| std::fs::rename(path, root.join("copy")).unwrap())
+        .await
 }
 
 fn chains_in(resolved: Result<Point>) -> Vec<u32> {
@@ -62,7 +70,9 @@ async fn a_cluster_that_takes_over_deletes_nothing_and_must_be_named() {
     let second = Fixture { location: first.location.clone(), ..cluster("second").await };
     let period = Duration::from_secs(1);
     let expires = second.event(|event| matches!(event, Event::Expired { .. }));
-    second.with_writer(Options { retention: period, base_interval: period, ..taking_over() }, expires).await;
+    second
+        .with_writer(Options { retention: period, base_interval: period, ..taking_over() }, expires)
+        .await;
     assert!(second.files().await.starts_with(&before));
 
     let backup = first.open().await;
@@ -81,7 +91,9 @@ async fn a_restored_cluster_succeeds_its_original_unless_that_returns() {
     let copy = copy_of(&original).await;
     copy.with_writer(options(), copy.base()).await;
     let backup = copy.open().await;
-    let [old, new] = backup.ranges() else { panic!("{:?}", backup.ranges()) };
+    let [old, new] = backup.ranges() else {
+        panic!("{:?}", backup.ranges())
+    };
     assert!(old.identity.cluster == new.identity.cluster && old.identity.history != new.identity.history);
     assert_eq!(chains_in(backup.resolve(When::Latest).await), [2]);
     assert_eq!(backup.lineage(new).len(), 2);
@@ -93,7 +105,9 @@ async fn a_restored_cluster_succeeds_its_original_unless_that_returns() {
         let Range { last, .. } = backup.ranges()[0];
         last.revision == revision && last.time_ms > during_the_drill
     };
-    let backup = original.with_writer(options(), until(async || Some(original.open().await).filter(is_current))).await;
+    let backup = original
+        .with_writer(options(), until(async || Some(original.open().await).filter(is_current)))
+        .await;
     assert_eq!(backup.ranges().len(), 2);
     for when in [When::Latest, When::Time(during_the_drill)] {
         assert_eq!(chains_in(backup.resolve(when).await), [1, 2], "{when}");
@@ -108,7 +122,9 @@ async fn a_copy_does_not_get_the_location_when_the_writer_of_its_original_pauses
     let copy = copy_of(&original).await;
     let begun = until(async || copy.status().await.history.filter(|history| history.id != 0)).await;
     let has_outlived = |backup: &Backup| backup.ranges()[0].last.time_ms > begun.first_revision / 1000 + 6000;
-    original.with_writer(options(), until(async || Some(original.open().await).filter(has_outlived))).await;
+    original
+        .with_writer(options(), until(async || Some(original.open().await).filter(has_outlived)))
+        .await;
     let before = original.files().await;
     let error = copy.refusal(options()).await;
     assert!(matches!(error, Error::Copy { .. }), "{error}");
@@ -137,7 +153,9 @@ async fn a_second_writer_is_refused_unless_it_takes_over() {
         copy.with_writer(taking_over(), were_refused).await.unwrap();
     };
     let first = async {
-        let error = original.refusal(Options { retention: Duration::from_secs(2), ..options() }).await;
+        let error = original
+            .refusal(Options { retention: Duration::from_secs(2), ..options() })
+            .await;
         assert!(matches!(error, Error::OtherWriter { .. }), "{error}");
         refused.send(()).unwrap();
     };
@@ -147,17 +165,30 @@ async fn a_second_writer_is_refused_unless_it_takes_over() {
 /// Unpacks what `tests/fixtures/generate-backup` has made with commit 3cfb3ef3, and starts its store.
 async fn written_by_0_2_0(location: &str) -> Fixture {
     let archive = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/fixtures/0.2-backup.tar.gz");
-    let unpack =
-        |root: &Path| assert!(Command::new("tar").args(["-xf", archive]).current_dir(root).status().unwrap().success());
+    let unpack = |root: &Path| {
+        assert!(
+            Command::new("tar")
+                .args(["-xf", archive])
+                .current_dir(root)
+                .status()
+                .unwrap()
+                .success()
+        )
+    };
     let fixture = Fixture::start().await.switch_to("restored", unpack).await;
-    Fixture { location: Location::directory(fixture.path(location)), ..fixture }
+    Fixture {
+        location: Location::directory(fixture.path(location)),
+        ..fixture
+    }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_backup_of_release_0_2_0_is_restored_and_continued() {
     let fixture = written_by_0_2_0("one-cluster").await;
     let backup = fixture.open().await;
-    let [original, restored] = backup.ranges() else { panic!("{:?}", backup.ranges()) };
+    let [original, restored] = backup.ranges() else {
+        panic!("{:?}", backup.ranges())
+    };
     assert_eq!(restored.identity.history.0, fixture.status().await.history.unwrap().id);
     assert_eq!([original.identity.cluster, restored.identity.cluster], [original.identity.history; 2]);
     assert_eq!(problems(&backup).await, [""; 0]);
@@ -165,7 +196,9 @@ async fn a_backup_of_release_0_2_0_is_restored_and_continued() {
 
     // The fixture ages, and must not expire.
     let revision = fixture.put("/new").await;
-    let backup = fixture.with_writer(Options { retention: 36_500 * DAY, ..options() }, fixture.caught_up()).await;
+    let backup = fixture
+        .with_writer(Options { retention: 36_500 * DAY, ..options() }, fixture.caught_up())
+        .await;
     assert_eq!(Vec::from_iter(backup.ranges().iter().map(|range| range.first)), [original.first, restored.first]);
     assert_eq!(problems(&backup).await, [""; 0]);
     fixture.assert_state(&backup, revision).await;
@@ -191,7 +224,9 @@ async fn clusters_that_release_0_2_0_has_mixed_are_told_apart() {
             fixture.base().await;
         }
     };
-    fixture.with_writer(Options { retention: period, base_interval: period, ..options() }, bases).await;
+    fixture
+        .with_writer(Options { retention: period, base_interval: period, ..options() }, bases)
+        .await;
     fixture.assert_state(&fixture.open().await.choose(2).unwrap(), revision).await;
     assert_eq!(foreign().await, before);
 }

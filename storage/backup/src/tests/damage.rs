@@ -83,7 +83,11 @@ async fn verify_finds_a_lost_change_and_a_lost_segment() {
     assert!(problems(&fixture.open().await).await[0].contains("differs from the previous base"));
 
     let all = fixture.files().await.into_iter();
-    fixture.location.delete(&Vec::from_iter(all.filter(|name| has_it(name.content)))).await.unwrap();
+    fixture
+        .location
+        .delete(&Vec::from_iter(all.filter(|name| has_it(name.content))))
+        .await
+        .unwrap();
     let backup = fixture.open().await;
     assert!(problems(&backup).await[0].contains("is missing"));
     assert_eq!(backup.ranges()[1].gap.as_deref(), Some("segments are missing"));
@@ -116,7 +120,11 @@ async fn the_last_range_names_the_changes_that_it_does_not_reach() {
     fixture.location.put(heartbeat, "".into()).await.unwrap();
     let has_it =
         |name: &Name| matches!(name.content, Content::Segment(s) if s.start.revision < lost && lost <= s.end.revision);
-    fixture.location.delete(&Vec::from_iter(fixture.files().await.into_iter().filter(has_it))).await.unwrap();
+    fixture
+        .location
+        .delete(&Vec::from_iter(fixture.files().await.into_iter().filter(has_it)))
+        .await
+        .unwrap();
     let error = fixture.open().await.ranges()[0].check_complete().unwrap_err();
     assert!(matches!(error, Error::CutShort { last, unreachable } if last.revision == lost - 1 && unreachable == end));
 
@@ -124,9 +132,16 @@ async fn the_last_range_names_the_changes_that_it_does_not_reach() {
     let (fixture, _) = two_bases().await;
     let _ = fixture.put("/missed").await;
     let revision = fixture.put("/d").await;
-    ClusterClient::new(fixture.store.channel()).compact(CompactRequest { revision }).await.unwrap();
+    ClusterClient::new(fixture.store.channel())
+        .compact(CompactRequest { revision })
+        .await
+        .unwrap();
     let base = fixture.with_writer(options(), fixture.caught_up()).await.ranges()[1].first;
-    fixture.location.delete(&[Name { chain: 2, content: Content::Base(base) }]).await.unwrap();
+    fixture
+        .location
+        .delete(&[Name { chain: 2, content: Content::Base(base) }])
+        .await
+        .unwrap();
     assert_eq!(fixture.open().await.ranges()[0].unreachable.unwrap().revision, revision);
 }
 
@@ -145,7 +160,9 @@ async fn a_running_writer_notices_missing_files_and_becomes_restorable_again() {
             |backup: &Backup| backup.ranges()[0].segments.iter().filter(|s| s.start.revision >= lost).count() > 3;
         until(async || Some(fixture.open().await).filter(is_merged)).await;
         delete(&|content| matches!(content, Content::Segment(s) if s.start.revision < lost)).await;
-        fixture.event(|event| *event == Event::SegmentMissing { after_revision: lost - 1 }).await;
+        fixture
+            .event(|event| *event == Event::SegmentMissing { after_revision: lost - 1 })
+            .await;
         fixture.base().await;
         fixture.assert_state(&fixture.caught_up().await, lost).await;
 
@@ -155,7 +172,9 @@ async fn a_running_writer_notices_missing_files_and_becomes_restorable_again() {
 
         let everything = fixture.location.0.list().await.unwrap().into_iter().map(|(name, _)| name);
         fixture.location.0.delete(everything.collect()).await.unwrap();
-        fixture.event(|event| matches!(event, Event::Retrying { error } if error.contains("deleted"))).await;
+        fixture
+            .event(|event| matches!(event, Event::Retrying { error } if error.contains("deleted")))
+            .await;
         fixture.base().await;
         let revision = fixture.put_durably("/b").await;
         let backup = fixture.open().await;
@@ -164,5 +183,7 @@ async fn a_running_writer_notices_missing_files_and_becomes_restorable_again() {
         assert_eq!(problems(&backup).await, [""; 0]);
     };
     // The files are listed at least once per retention.
-    fixture.with_writer(Options { retention: Duration::from_secs(3), ..options() }, body).await;
+    fixture
+        .with_writer(Options { retention: Duration::from_secs(3), ..options() }, body)
+        .await;
 }

@@ -63,7 +63,11 @@ impl Files for Faulty {
 }
 
 fn fail_if(condition: bool) -> Result<()> {
-    if condition { Err(Error::io("use", "the location")("injected")) } else { Ok(()) }
+    if condition {
+        Err(Error::io("use", "the location")("injected"))
+    } else {
+        Ok(())
+    }
 }
 
 async fn lag_ms(fixture: &Fixture) -> u64 {
@@ -78,7 +82,9 @@ async fn a_full_disk_shows_as_lag_and_leaves_no_gap() {
         let before = fixture.put_durably("/before").await;
         location.inject(|operation, _| fail_if(operation == "put"));
         let during = fixture.put("/during").await;
-        fixture.event(|event| matches!(event, Event::Retrying { error } if error.contains("injected"))).await;
+        fixture
+            .event(|event| matches!(event, Event::Retrying { error } if error.contains("injected")))
+            .await;
         until(async || (lag_ms(&fixture).await > 3000).then_some(())).await;
         assert_eq!(fixture.restore(When::Latest, "restored").await.unwrap().info.revision, before);
 
@@ -102,7 +108,11 @@ async fn the_lag_grows_while_segments_are_written_without_a_base_or_a_listing() 
         location.inject(|_, name| fail_if(name.contains("-base-")));
         until(async || (lag_ms(&fixture).await < 3000).then_some(())).await;
 
-        let bases = fixture.files().await.into_iter().filter(|name| name.to_string().contains("-base-"));
+        let bases = fixture
+            .files()
+            .await
+            .into_iter()
+            .filter(|name| name.to_string().contains("-base-"));
         fixture.location.delete(&Vec::from_iter(bases)).await.unwrap();
         fixture.event(|event| *event == Event::Unrestorable).await;
         until(async || (lag_ms(&fixture).await > 4000).then_some(())).await;
@@ -130,8 +140,9 @@ async fn a_backup_that_cannot_delete_says_so_once_and_goes_on() {
             until(async || (count(|event| matches!(event, Event::Base { .. })) >= 5).then_some(())).await;
             fixture.put_durably("/a").await
         };
-        let revision =
-            fixture.with_writer(Options { retention: period, base_interval: period, ..options() }, body).await;
+        let revision = fixture
+            .with_writer(Options { retention: period, base_interval: period, ..options() }, body)
+            .await;
         fixture.assert_state(&fixture.open().await, revision).await;
         assert_eq!(count(|event| matches!(event, Event::NotDeleted { .. })), 1);
         fixture.events.take();
@@ -144,7 +155,13 @@ async fn a_backup_whose_credentials_expire_gives_up() {
     let (fixture, location) = Faulty::fixture().await;
     let expire = async {
         fixture.base().await;
-        location.inject(|_, name| Err(Error::Denied { operation: "use", path: name.into(), reason: "expired".into() }));
+        location.inject(|_, name| {
+            Err(Error::Denied {
+                operation: "use",
+                path: name.into(),
+                reason: "expired".into(),
+            })
+        });
     };
     let (error, ()) = tokio::join!(fixture.refusal(options()), expire);
     assert!(matches!(error, Error::Denied { .. }), "{error}");

@@ -31,16 +31,29 @@ async fn changes_keep_the_time_at_which_they_were_made_and_keys_their_expiry() {
     for (event, (revision, span)) in fixture.client.history(0, request).await.unwrap().iter().zip(made) {
         assert!(event.revision == revision && span.contains(&event.time_ms), "{event:?} {span:?}");
         let request = RevisionAtRequest { time_ms: event.time_ms };
-        let found = BackupClient::new(fixture.store.channel()).revision_at(request).await.unwrap().into_inner();
+        let found = BackupClient::new(fixture.store.channel())
+            .revision_at(request)
+            .await
+            .unwrap()
+            .into_inner();
         assert_eq!((found.revision, found.time_ms), (revision, event.time_ms));
         let point = backup.resolve(When::Time(event.time_ms + 1)).await.unwrap();
         assert_eq!(point.moment, Moment { revision, time_ms: event.time_ms });
     }
-    let oldest = BackupClient::new(fixture.store.channel()).revision_at(RevisionAtRequest { time_ms: 1 }).await;
+    let oldest = BackupClient::new(fixture.store.channel())
+        .revision_at(RevisionAtRequest { time_ms: 1 })
+        .await;
     assert_eq!(oldest.unwrap().into_inner().revision, after_revision);
     let records = records(&backup, &backup.ranges()[0].end(), |key| key.len() != 2 || key == b"/b").await;
-    let [changed, in_base, permanent] = &records[..] else { panic!("{records:?}") };
-    assert!([changed, in_base].iter().all(|record| (3000..4200).contains(&record.ttl_seconds)), "{records:?}");
+    let [changed, in_base, permanent] = &records[..] else {
+        panic!("{records:?}")
+    };
+    assert!(
+        [changed, in_base]
+            .iter()
+            .all(|record| (3000..4200).contains(&record.ttl_seconds)),
+        "{records:?}"
+    );
     assert_eq!(permanent.ttl_seconds, 0);
 }
 
@@ -62,7 +75,10 @@ async fn backup_with_times(location: Location, seconds: &[u64], frames_per_segme
             frames.extend_from_slice(&frame::encode(&batch));
             end = Moment { revision, time_ms };
         }
-        location.put(name(Content::Segment(Segment { start, end })), frames.into()).await.unwrap();
+        location
+            .put(name(Content::Segment(Segment { start, end })), frames.into())
+            .await
+            .unwrap();
     }
     Backup::open(location).await.unwrap()
 }
@@ -87,7 +103,12 @@ async fn an_ambiguous_time_names_its_candidates_before_and_after_a_merge() {
 
         let error = backup.resolve(When::Time(900_000)).await.unwrap_err();
         assert!(matches!(error, Error::Outside { .. }), "{error}");
-        assert!(error.to_string().ends_with("revision 7 at 1970-01-01T00:02:50.000Z: use --revision 7"), "{error}");
+        assert!(
+            error
+                .to_string()
+                .ends_with("revision 7 at 1970-01-01T00:02:50.000Z: use --revision 7"),
+            "{error}"
+        );
     }
 }
 
@@ -96,7 +117,12 @@ async fn a_leader_that_is_behind_does_not_extend_the_backup_into_the_past() {
     let root = tempfile::tempdir().unwrap();
     let backup = backup_with_times(Location::directory(root.path()), &[110, 20, 130], 1).await;
     let error = backup.resolve(When::Time(50_000)).await.unwrap_err();
-    assert!(error.to_string().contains("none: the history begins at 1970-01-01T00:01:40.000Z"), "{error}");
+    assert!(
+        error
+            .to_string()
+            .contains("none: the history begins at 1970-01-01T00:01:40.000Z"),
+        "{error}"
+    );
 }
 
 #[tokio::test]
@@ -104,7 +130,10 @@ async fn the_base_of_an_empty_store_has_a_time() {
     let root = tempfile::tempdir().unwrap();
     let location = Location::directory(root.path());
     let base = Moment { revision: 0, time_ms: 100_000 };
-    location.put(Name { chain: 1, content: Content::Base(base) }, "".into()).await.unwrap();
+    location
+        .put(Name { chain: 1, content: Content::Base(base) }, "".into())
+        .await
+        .unwrap();
 
     let backup = Backup::open(location).await.unwrap();
     assert_eq!(backup.resolve(When::Time(100_000)).await.unwrap().moment, base);

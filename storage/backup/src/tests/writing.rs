@@ -45,7 +45,9 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
     }
     let backup = fixture.with_writer(options(), fixture.caught_up()).await;
 
-    let [range] = backup.ranges() else { panic!("{:?}", backup.ranges()) };
+    let [range] = backup.ranges() else {
+        panic!("{:?}", backup.ranges())
+    };
     assert_eq!((range.bases.len(), &range.gap), (3, &None));
     assert_eq!(problems(&backup).await, [""; 0]);
     let after_revision = range.first.revision + 1;
@@ -53,7 +55,12 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
     for revision in range.first.revision..=range.last.revision {
         fixture.assert_state(&backup, revision).await;
     }
-    let request = HistoryRequest { prefix: "/key/1".into(), after_revision, up_to_revision, ..Default::default() };
+    let request = HistoryRequest {
+        prefix: "/key/1".into(),
+        after_revision,
+        up_to_revision,
+        ..Default::default()
+    };
     let events = fixture.client.history(0, request).await.unwrap();
     let mut changes = backup.changes(range, after_revision, up_to_revision, |key| key.starts_with(b"/key/1"));
     let mut found = Vec::new();
@@ -67,7 +74,12 @@ async fn every_revision_survives_crashes(fixture: &Fixture) {
 #[tokio::test(start_paused = true)]
 async fn a_revision_inside_a_transaction_restores_the_state_before_it() {
     let fixture = Fixture::start().await;
-    let write_three = async || fixture.client.commit(vec![], ["/a", "/b", "/c"].map(|key| put(key, "")).into()).await;
+    let write_three = async || {
+        fixture
+            .client
+            .commit(vec![], ["/a", "/b", "/c"].map(|key| put(key, "")).into())
+            .await
+    };
     let first = write_three().await.unwrap();
     let body = async {
         fixture.base().await;
@@ -79,7 +91,15 @@ async fn a_revision_inside_a_transaction_restores_the_state_before_it() {
     for (asked, reached) in [(0, 0), (1, 0), (2, 0), (3, 3), (4, 3), (5, 3), (6, 6)] {
         assert_eq!(backup.resolve(When::Revision(first + asked)).await.unwrap().moment.revision, first + reached);
     }
-    assert_eq!(fixture.restore(When::Revision(first + 5), "restored").await.unwrap().info.revision, first + 3);
+    assert_eq!(
+        fixture
+            .restore(When::Revision(first + 5), "restored")
+            .await
+            .unwrap()
+            .info
+            .revision,
+        first + 3
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -101,14 +121,21 @@ async fn a_bucket_has_every_revision() {
 async fn large_bases_have_parts_and_a_reader_follows_merged_segments() {
     let fixture = Fixture::in_memory().await;
     for number in 0..6_u8 {
-        fixture.client.commit(vec![], vec![put(&format!("/large/{number}"), vec![number; 1 << 20])]).await.unwrap();
+        fixture
+            .client
+            .commit(vec![], vec![put(&format!("/large/{number}"), vec![number; 1 << 20])])
+            .await
+            .unwrap();
     }
     let body = async {
         fixture.base().await;
         let in_unmerged_segment = async || {
             let revision = fixture.put("/small").await;
             let backup = fixture.caught_up().await;
-            let segment = *backup.ranges()[0].segments.iter().find(|segment| segment.end.revision == revision)?;
+            let segment = *backup.ranges()[0]
+                .segments
+                .iter()
+                .find(|segment| segment.end.revision == revision)?;
             let name = backup.ranges()[0].name(Content::Segment(segment));
             let mut rest = fixture.location.get(name).await.unwrap()?;
             frame::decode(&mut rest).unwrap();
@@ -117,7 +144,15 @@ async fn large_bases_have_parts_and_a_reader_follows_merged_segments() {
         let (revision, backup, name) = until(in_unmerged_segment).await;
         until(async || fixture.location.get(name).await.unwrap().is_none().then_some(())).await;
         fixture.assert_state(&backup, revision).await;
-        assert!(backup.state(&backup.ranges()[0].start(), |_| true).await.unwrap().progress().total > 1);
+        assert!(
+            backup
+                .state(&backup.ranges()[0].start(), |_| true)
+                .await
+                .unwrap()
+                .progress()
+                .total
+                > 1
+        );
     };
     fixture.with_writer(options(), body).await;
 }
@@ -147,7 +182,10 @@ async fn compaction_and_a_restore_start_new_ranges() {
         .await;
     let missed = fixture.put("/b").await;
     let revision = fixture.put("/c").await;
-    ClusterClient::new(fixture.store.channel()).compact(CompactRequest { revision }).await.unwrap();
+    ClusterClient::new(fixture.store.channel())
+        .compact(CompactRequest { revision })
+        .await
+        .unwrap();
     assert_eq!(gap(&fixture).await, "the backup fell behind compaction");
     let backup = fixture.open().await;
     let outside = backup.resolve(When::Revision(missed)).await;
@@ -211,7 +249,9 @@ async fn retention_keeps_one_intact_range_and_foreign_files() {
         fixture.event(|event| matches!(event, Event::Expired { .. })).await;
         revision
     };
-    let revision = fixture.with_writer(Options { base_interval: second, retention: second, ..options() }, body).await;
+    let revision = fixture
+        .with_writer(Options { base_interval: second, retention: second, ..options() }, body)
+        .await;
     fixture.assert_state(&fixture.open().await, revision).await;
     assert_eq!(catalog::load(&fixture.location).await.unwrap().len(), 1);
     assert!(fixture.path("backup/notes.txt").exists());
@@ -231,7 +271,9 @@ async fn a_second_writer_waits_for_the_first() {
     let second = async {
         is_started.await.unwrap();
         let has_key = |backup: &Backup| backup.ranges()[0].last.revision > backup.ranges()[0].first.revision;
-        fixture.with_writer(options(), until(async || Some(fixture.open().await).filter(has_key))).await
+        fixture
+            .with_writer(options(), until(async || Some(fixture.open().await).filter(has_key)))
+            .await
     };
     let (revision, backup) = tokio::join!(first, second);
     assert_eq!(backup.ranges().len(), 1);

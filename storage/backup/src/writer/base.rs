@@ -45,7 +45,11 @@ impl Session<'_> {
         }
         self.write_part(part, &mut written).await?;
         // The next session checks only the last segment against the store, so a base must not be ahead of it.
-        let _ = self.durable.subscribe().wait_for(|durable| durable.revision >= moment.revision).await;
+        let _ = self
+            .durable
+            .subscribe()
+            .wait_for(|durable| durable.revision >= moment.revision)
+            .await;
         manifest::write(&self.writer.location, self.name(Content::Base(moment)), &written).await?;
         self.is_restorable.set(true);
         self.report_restorable(self.durable());
@@ -60,6 +64,9 @@ impl Session<'_> {
         let name = self.name(Content::Part(Moment::end_of(&part), written.parts));
         written.parts += 1;
         written.keys += part.changes.len() as u64;
-        self.writer.location.put(name, blocking(move || frame::encode(&part)).await).await
+        self.writer
+            .location
+            .put(name, blocking(move || frame::encode(&part)).await)
+            .await
     }
 }

@@ -41,7 +41,9 @@ impl Writer<'_> {
 
     /// Returns whether this process has claimed the location, and nobody has since.
     pub(super) fn is_last_claimant(&self, listing: &Listing) -> bool {
-        self.held.get().is_some_and(|(own, _)| listing.claims.iter().all(|claim| claim.number <= own.number))
+        self.held
+            .get()
+            .is_some_and(|(own, _)| listing.claims.iter().all(|claim| claim.number <= own.number))
     }
 
     pub(super) fn holds_claim(&self, listing: &Listing, chain: u32) -> bool {
@@ -99,7 +101,10 @@ impl Writer<'_> {
             return Ok(());
         }
         let highest = listing.claims.last().copied().max(self.held.get().map(|(claim, _)| claim));
-        let own = Claim { number: highest.map_or(1, |claim| claim.number.saturating_add(1)), nonce: rand::random() };
+        let own = Claim {
+            number: highest.map_or(1, |claim| claim.number.saturating_add(1)),
+            nonce: rand::random(),
+        };
         let segment_interval = self.options.segment_interval.as_secs().try_into().unwrap_or(u16::MAX);
         let manifest = ClaimManifest { name: self.options.name.clone(), chain, segment_interval };
         manifest::write(&self.location, own, &manifest).await?;

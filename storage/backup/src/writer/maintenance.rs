@@ -72,7 +72,9 @@ impl Session<'_> {
     pub(super) async fn usable_base(&self, listing: &Listing, durable: Moment) -> Result<Option<Moment>> {
         let Some(chain) = listing.chain(self.chain) else { return Ok(None) };
         let range = chain.ranges().pop().filter(|range| range.last.revision >= durable.revision);
-        let Some(base) = range.map(|range| range.end().base()) else { return Ok(None) };
+        let Some(base) = range.map(|range| range.end().base()) else {
+            return Ok(None);
+        };
         match manifest::read(&self.writer.location, self.name(Content::Base(base))).await {
             Ok(BaseManifest { parts, .. }) => {
                 Ok((0..parts).all(|part| chain.has(Content::Part(base, part))).then_some(base))
@@ -108,7 +110,10 @@ impl Session<'_> {
         };
         // After the clock was set back, the next base must not wait until it has caught up.
         let age = Duration::from_millis(base.time_ms.abs_diff(time_ms));
-        let due = writer.base_due.get().unwrap_or(Instant::now() + writer.options.base_interval.saturating_sub(age));
+        let due = writer
+            .base_due
+            .get()
+            .unwrap_or(Instant::now() + writer.options.base_interval.saturating_sub(age));
         writer.base_due.set(Some(due));
         due.max(writer.base_not_before.get())
     }
@@ -116,8 +121,12 @@ impl Session<'_> {
     /// Deletes the files that are no longer needed when the leader's clock shows `time_ms`. Without a time nothing
     /// expires, because the newest base may be of no use. A failure is only reported: many credentials cannot delete.
     pub(super) async fn clean(&self, listing: &Listing, time_ms: Option<u64>) {
-        let mut chains: Vec<Chain> =
-            listing.chains.iter().filter(|chain| self.own_chains.contains(&chain.number)).cloned().collect();
+        let mut chains: Vec<Chain> = listing
+            .chains
+            .iter()
+            .filter(|chain| self.own_chains.contains(&chain.number))
+            .cloned()
+            .collect();
         chains.sort_by_key(|chain| chain.number == self.chain);
         // A manifest that an earlier session has left in flight may have arrived after its parts were deleted.
         for Chain { bases, files, .. } in &mut chains {
@@ -146,7 +155,10 @@ impl Session<'_> {
     fn cutoff_ms(&self, leader_ms: u64) -> u64 {
         let writer = self.writer;
         let wall_ms = leader_ms.min(crate::now_ms());
-        let (cutoff_ms, leap) = writer.clock.borrow_mut().cutoff_ms(wall_ms, Instant::now(), writer.options.retention);
+        let (cutoff_ms, leap) = writer
+            .clock
+            .borrow_mut()
+            .cutoff_ms(wall_ms, Instant::now(), writer.options.retention);
         if let Some(leap) = leap {
             (writer.report)(Event::ClockLeap { seconds: leap.as_secs() });
         }

@@ -46,7 +46,10 @@ impl Session<'_> {
             }
             let segment = Segment { start, end: Moment::end_of(&batch) };
             let frame = blocking(move || frame::encode(&batch)).await;
-            self.writer.location.put(self.name(Content::Segment(segment)), frame.clone()).await?;
+            self.writer
+                .location
+                .put(self.name(Content::Segment(segment)), frame.clone())
+                .await?;
             self.advance(segment.end);
             unmerged.push((segment, frame));
             let bytes: usize = unmerged.iter().map(|(_, frame)| frame.len()).sum();
@@ -71,7 +74,10 @@ impl Session<'_> {
             }
             match location.put(merged, content.into()).await {
                 Ok(()) => {
-                    replaced = segments.iter().map(|(segment, _)| self.name(Content::Segment(*segment))).collect()
+                    replaced = segments
+                        .iter()
+                        .map(|(segment, _)| self.name(Content::Segment(*segment)))
+                        .collect()
                 }
                 Err(error) => self.writer.report_rarely(Event::Retrying { error: error.to_string() }),
             }

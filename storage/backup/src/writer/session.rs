@@ -50,7 +50,9 @@ pub(super) struct Session<'a> {
 
 /// Waits for the leader's response for at most `limit`.
 pub(super) async fn within<T>(limit: Duration, call: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    timeout(limit, call).await.unwrap_or_else(|_| Err(Status::deadline_exceeded("the leader does not respond")))
+    timeout(limit, call)
+        .await
+        .unwrap_or_else(|_| Err(Status::deadline_exceeded("the leader does not respond")))
 }
 
 impl<'a> Session<'a> {
@@ -77,9 +79,18 @@ impl<'a> Session<'a> {
         self.identity = self.identify(&backup, &start).await?;
         let previous = writer.previous_claim(&listing).await?;
         let held = writer.held.get().map(|(_, chain)| chain);
-        let highest = listing.chains.last().map(|last| last.number).max(previous.as_ref().map(|claim| claim.chain));
-        self.chain = start.chain.unwrap_or(highest.max(held).map_or(1, |number| number.saturating_add(1)));
-        let related = backup.identities.iter().filter(|(_, other)| other.cluster == self.identity.cluster);
+        let highest = listing
+            .chains
+            .last()
+            .map(|last| last.number)
+            .max(previous.as_ref().map(|claim| claim.chain));
+        self.chain = start
+            .chain
+            .unwrap_or(highest.max(held).map_or(1, |number| number.saturating_add(1)));
+        let related = backup
+            .identities
+            .iter()
+            .filter(|(_, other)| other.cluster == self.identity.cluster);
         self.own_chains = related.map(|(chain, _)| *chain).chain([self.chain]).collect();
         writer.exclude_others(&listing, previous.as_ref(), self.chain).await?;
         self.refuse_copy(&listing, &backup, &start.last)?;
@@ -89,7 +100,8 @@ impl<'a> Session<'a> {
         let _ = self.record_identities(&backup).await;
         if start.chain.is_none() {
             let is_emptied = held.is_some() && listing.chains.is_empty() && listing.claims.is_empty();
-            self.start_chain(&start.last, start.gap.or_else(|| is_emptied.then(|| FILES_DELETED.into()))).await?;
+            self.start_chain(&start.last, start.gap.or_else(|| is_emptied.then(|| FILES_DELETED.into())))
+                .await?;
         }
         Ok((self, start.stream))
     }
@@ -97,7 +109,9 @@ impl<'a> Session<'a> {
     pub async fn follow(&mut self, position: Option<Position>) -> Result<Streaming<ChangeBatch>, Status> {
         let open = Step::Open(Open { name: self.writer.options.name.clone(), position });
         let reports = WatchStream::from_changes(self.reported_ms.subscribe()).map(Step::DurableTimeMs);
-        let requests = tokio_stream::once(open).chain(reports).map(|step| FollowRequest { request: Some(step) });
+        let requests = tokio_stream::once(open)
+            .chain(reports)
+            .map(|step| FollowRequest { request: Some(step) });
         match within(SILENCE_MAX, self.client.follow(requests)).await {
             Err(status) if status.code() == Code::Unimplemented => {
                 Err(Status::unimplemented("the leader's release has no continuous backups: upgrade the members"))
@@ -112,7 +126,8 @@ impl<'a> Session<'a> {
         let base = self.usable_base(listing, start).await?;
         // A full disk may have cut the first base of a chain short, and the earlier chains must make room for it.
         let has_no_base = listing.chain(self.chain).is_none_or(|chain| chain.bases.is_empty());
-        self.clean(listing, (base.is_some() || has_no_base).then_some(start.time_ms)).await;
+        self.clean(listing, (base.is_some() || has_no_base).then_some(start.time_ms))
+            .await;
         self.writer.claim(listing, self.chain).await?;
         self.start = start;
         self.durable.send_replace(start);
@@ -127,7 +142,10 @@ impl<'a> Session<'a> {
     async fn start_chain(&self, first: &ChangeBatch, gap: Option<String>) -> Result<()> {
         self.write_chain_manifest(gap.clone()).await?;
         let segment = Segment { start: self.start, end: self.start };
-        self.writer.location.put(self.name(Content::Segment(segment)), frame::encode(first)).await?;
+        self.writer
+            .location
+            .put(self.name(Content::Segment(segment)), frame::encode(first))
+            .await?;
         if let Some(reason) = gap {
             (self.writer.report)(Event::Gap { reason });
         }
@@ -135,7 +153,10 @@ impl<'a> Session<'a> {
     }
 
     pub async fn write_chain_manifest(&self, gap: Option<String>) -> Result<()> {
-        let manifest = ChainManifest { gap, identity: Some(self.identity).filter(Identity::is_known) };
+        let manifest = ChainManifest {
+            gap,
+            identity: Some(self.identity).filter(Identity::is_known),
+        };
         manifest::write(&self.writer.location, self.name(Content::Chain), &manifest).await
     }
 

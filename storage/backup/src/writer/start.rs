@@ -32,7 +32,11 @@ impl Session<'_> {
     /// Tries the last chain of the store's history, which is not the last of all if a copy has written meanwhile.
     pub(super) async fn find_start(&mut self, chains: &[Chain]) -> Result<Start> {
         let mut gap = None;
-        for chain in chains.iter().rev().filter(|chain| !chain.segments.is_empty() || !chain.bases.is_empty()) {
+        for chain in chains
+            .iter()
+            .rev()
+            .filter(|chain| !chain.segments.is_empty() || !chain.bases.is_empty())
+        {
             let reason = match self.last_batch(chain).await? {
                 Ok(last) => match self.follow(last.position.clone()).await {
                     Ok(stream) => return Ok(Start { chain: Some(chain.number), gap: None, last, stream }),
@@ -53,7 +57,9 @@ impl Session<'_> {
 
     /// Returns the chain's last frame, or why it has none.
     async fn last_batch(&self, chain: &Chain) -> Result<Result<ChangeBatch, String>> {
-        let Some(&segment) = chain.segments.last() else { return Ok(Err("the segments are missing".into())) };
+        let Some(&segment) = chain.segments.last() else {
+            return Ok(Err("the segments are missing".into()));
+        };
         let name = chain.name(Content::Segment(segment));
         let content = self.writer.location.get(name).await?;
         let mut rest = content.ok_or("it was deleted").map_err(Error::io("read", name))?;
@@ -72,10 +78,16 @@ impl Session<'_> {
     /// [`Error::OtherCluster`] if the location has a backup, and the store has not come from it.
     pub(super) async fn identify(&self, backup: &Backup, start: &Start) -> Result<Identity> {
         let own = Identity::of(&start.last);
-        let continued = start.chain.and_then(|chain| backup.identities.get(&chain)).map(|chain| chain.cluster);
+        let continued = start
+            .chain
+            .and_then(|chain| backup.identities.get(&chain))
+            .map(|chain| chain.cluster);
         let mut cluster = continued.or_else(|| backup.cluster_with_history(&own));
-        let candidates: Vec<&Range> =
-            backup.ranges().iter().filter(|range| own.may_continue(&range.identity)).collect();
+        let candidates: Vec<&Range> = backup
+            .ranges()
+            .iter()
+            .filter(|range| own.may_continue(&range.identity))
+            .collect();
         if cluster.is_none() && !candidates.is_empty() {
             cluster = backup.cluster_with_any(&self.current_versions().await?, &candidates).await?;
         }
@@ -97,18 +109,28 @@ impl Session<'_> {
         if !own.restored || writer.may_take_over.get() || writer.is_last_claimant(listing) {
             return Ok(());
         }
-        let history = start.position.as_ref().and_then(|position| position.history).unwrap_or_default();
+        let history = start
+            .position
+            .as_ref()
+            .and_then(|position| position.history)
+            .unwrap_or_default();
         let related = listing.chains.iter().filter(|chain| self.own_chains.contains(&chain.number));
         let ends = related.filter_map(|chain| Some((chain.number, chain.segments.last()?.end)));
         let is_own = |chain: &u32| backup.identities.get(chain).is_some_and(|other| other.history == own.history);
         let (own_ends, other_ends): (Vec<_>, Vec<_>) = ends.partition(|(chain, _)| is_own(chain));
         // The first revision of a restored history is the time in microseconds.
-        let since_ms = own_ends.iter().map(|(_, end)| end.time_ms).fold(history.first_revision / 1000, u64::max);
+        let since_ms = own_ends
+            .iter()
+            .map(|(_, end)| end.time_ms)
+            .fold(history.first_revision / 1000, u64::max);
         // A time in the future is from a wrong clock.
         let later = since_ms.saturating_add(SKEW_MAX_MS)..crate::now_ms().saturating_add(SKEW_MAX_MS);
         let first_own = own_ends.first().map_or(u32::MAX, |(chain, _)| *chain);
         let is_older = |chain: u32, end: Moment| chain < first_own || end.revision < history.first_revision;
-        match other_ends.into_iter().find(|&(chain, end)| is_older(chain, end) && later.contains(&end.time_ms)) {
+        match other_ends
+            .into_iter()
+            .find(|&(chain, end)| is_older(chain, end) && later.contains(&end.time_ms))
+        {
             Some((_, until)) => Err(Error::Copy { location: writer.location.to_string(), until }),
             None => Ok(()),
         }
@@ -118,7 +140,12 @@ impl Session<'_> {
     pub(super) async fn record_identities(&self, backup: &Backup) -> Result<()> {
         let location = &self.writer.location;
         let is_derived = |range: &&Range| backup.derived.contains(&range.chain) && range.identity.is_known();
-        for range in backup.ranges().iter().filter(is_derived).filter(|range| self.own_chains.contains(&range.chain)) {
+        for range in backup
+            .ranges()
+            .iter()
+            .filter(is_derived)
+            .filter(|range| self.own_chains.contains(&range.chain))
+        {
             let name = range.name(Content::Chain);
             if let Ok(ChainManifest { gap, .. }) = manifest::read(location, name).await {
                 manifest::write(location, name, &ChainManifest { gap, identity: Some(range.identity) }).await?;
@@ -128,7 +155,9 @@ impl Session<'_> {
     }
 
     async fn current_versions(&self) -> Result<Versions> {
-        let mut stream = within(READ_TIMEOUT, self.client.clone().base(BaseRequest {})).await?.into_inner();
+        let mut stream = within(READ_TIMEOUT, self.client.clone().base(BaseRequest {}))
+            .await?
+            .into_inner();
         let mut versions = Versions::default();
         loop {
             match within(READ_TIMEOUT, stream.message()).await?.ok_or_else(ended)?.changes {

@@ -32,7 +32,11 @@ fn take_u64(row: &mut &[u8]) -> Option<u64> {
 }
 
 fn take_log_id(row: &mut &[u8]) -> Option<LogId> {
-    Some(LogId { term: take_u64(row)?, node_id: take_u64(row)?, index: take_u64(row)? })
+    Some(LogId {
+        term: take_u64(row)?,
+        node_id: take_u64(row)?,
+        index: take_u64(row)?,
+    })
 }
 
 pub(super) fn put_vote(vote: &Vote, out: &mut Vec<u8>) {
@@ -42,7 +46,11 @@ pub(super) fn put_vote(vote: &Vote, out: &mut Vec<u8>) {
 }
 
 pub(super) fn take_vote(row: &mut &[u8]) -> Option<Vote> {
-    Some(Vote { term: take_u64(row)?, node_id: take_u64(row)?, committed: row.try_get_u8().ok()? == 1 })
+    Some(Vote {
+        term: take_u64(row)?,
+        node_id: take_u64(row)?,
+        committed: row.try_get_u8().ok()? == 1,
+    })
 }
 
 pub(super) fn put_entry(entry: &LogEntry, out: &mut Vec<u8>) {
@@ -88,7 +96,12 @@ pub(super) fn take_state(mut row: &[u8]) -> Option<LogDiskState> {
         0 => None,
         _ => Some(take_vote(row)?),
     };
-    Some(LogDiskState { vote, committed: take_optional(row)?, purged: take_optional(row)?, last: take_optional(row)? })
+    Some(LogDiskState {
+        vote,
+        committed: take_optional(row)?,
+        purged: take_optional(row)?,
+        last: take_optional(row)?,
+    })
 }
 
 /// Encodes the state machine's applied log id, its membership, and the members that have left.
@@ -106,8 +119,15 @@ pub fn encode_applied(applied: &Applied) -> Vec<u8> {
 pub fn decode_applied(row: &[u8]) -> Option<Applied> {
     let mut row = verify_checksum(row)?;
     let log_id = take_optional(&mut row)?;
-    let membership = StoredMembership { log_id: take_optional(&mut row)?, membership: take_membership(&mut row)? };
-    Some(Applied { log_id, membership, removed: std::iter::from_fn(|| take_u64(&mut row)).collect() })
+    let membership = StoredMembership {
+        log_id: take_optional(&mut row)?,
+        membership: take_membership(&mut row)?,
+    };
+    Some(Applied {
+        log_id,
+        membership,
+        removed: std::iter::from_fn(|| take_u64(&mut row)).collect(),
+    })
 }
 
 pub(super) fn put_optional(id: Option<&LogId>, out: &mut Vec<u8>) {

@@ -33,7 +33,8 @@ impl SegmentName {
     }
 
     pub fn tag(self) -> u64 {
-        self.random_tag.unwrap_or_else(|| xxhash_rust::xxh3::xxh3_64(&self.number.to_le_bytes()))
+        self.random_tag
+            .unwrap_or_else(|| xxhash_rust::xxh3::xxh3_64(&self.number.to_le_bytes()))
     }
 }
 

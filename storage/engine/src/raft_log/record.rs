@@ -104,7 +104,13 @@ pub fn read(bytes: &Bytes, file: u64) -> Option<Record> {
     let ends = (kind & LAST != 0).then(|| read_uint::<8>(bytes, 16));
     let mut row = &content[..];
     let op = match kind & !LAST {
-        BEGIN => return Some(Record { length, ends, content: RecordContent::Begin(take_state(row)?) }),
+        BEGIN => {
+            return Some(Record {
+                length,
+                ends,
+                content: RecordContent::Begin(take_state(row)?),
+            });
+        }
         ENTRY => LogOp::Append(vec![take_entry(&content)?]),
         TRUNCATE => LogOp::TruncateAfter(take_optional(&mut row)?),
         PURGE => LogOp::Purge(take_optional(&mut row)??),
@@ -128,7 +134,10 @@ fn verify(bytes: &[u8], file: u64) -> Option<usize> {
 pub fn durable_before(bytes: &[u8], file: u64) -> Option<u64> {
     let file_bytes = file.to_le_bytes();
     let starts = memchr::memmem::find_iter(bytes, &file_bytes).filter_map(|offset| offset.checked_sub(8));
-    starts.filter(|start| verify(&bytes[*start..], file).is_some()).map(|start| read_uint::<8>(bytes, start + 24)).max()
+    starts
+        .filter(|start| verify(&bytes[*start..], file).is_some())
+        .map(|start| read_uint::<8>(bytes, start + 24))
+        .max()
 }
 
 /// Reads an `N`-byte little-endian integer. The caller has checked the bounds.
@@ -147,7 +156,10 @@ mod tests {
     #[test]
     fn every_bit_of_a_record_is_checked() {
         let id = LogId { term: 3, node_id: 9, index: 77 };
-        let entry = LogEntry { id, payload: Payload::Command(Bytes::from_static(b"command")) };
+        let entry = LogEntry {
+            id,
+            payload: Payload::Command(Bytes::from_static(b"command")),
+        };
         let mut record = Vec::new();
         put_op(&LogOp::Append(vec![entry.clone()]), &mut record);
         finalize(&mut record, WriteStamp { file: 5, write: 8, durable: 7 }, true);

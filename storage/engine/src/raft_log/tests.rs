@@ -31,7 +31,10 @@ pub(super) mod fake_disk {
         FAKE_DISK.with_borrow_mut(|fake_disk| {
             let Some(fake_disk) = fake_disk else { return };
             // A file's content before its first write was synced at creation.
-            fake_disk.files.entry(path.to_owned()).or_insert_with(|| std::fs::read(path).unwrap());
+            fake_disk
+                .files
+                .entry(path.to_owned())
+                .or_insert_with(|| std::fs::read(path).unwrap());
             fake_disk.cached.push((path.to_owned(), offset, bytes.to_vec()));
         });
     }
@@ -44,7 +47,11 @@ pub(super) mod fake_disk {
                     file[offset as usize..][..bytes.len()].copy_from_slice(&bytes);
                 }
             }
-            if fake_disk.failing { Err(io::Error::other("injected fsync failure")) } else { Ok(()) }
+            if fake_disk.failing {
+                Err(io::Error::other("injected fsync failure"))
+            } else {
+                Ok(())
+            }
         })
     }
 
@@ -69,7 +76,10 @@ fn log_id(term: u64, index: u64) -> LogId {
 }
 
 fn entries(range: std::ops::Range<u64>) -> LogOp {
-    let entry = |index| LogEntry { id: log_id(1, index), payload: Payload::Command(Bytes::from(vec![7; 100])) };
+    let entry = |index| LogEntry {
+        id: log_id(1, index),
+        payload: Payload::Command(Bytes::from(vec![7; 100])),
+    };
     LogOp::Append(range.map(entry).collect())
 }
 
@@ -88,7 +98,10 @@ fn segments_get_random_tags_from_feature_level_3_on() {
     let root = tempfile::tempdir().unwrap();
     let directory = crate::data_dir::DataDir::open(root.path()).unwrap();
     let tuning = LogTuning { file_bytes: 1024, ..LogTuning::default() };
-    let mut log = open_with(&directory.raft_log(), tuning).unwrap().0.with_format(directory.format_file());
+    let mut log = open_with(&directory.raft_log(), tuning)
+        .unwrap()
+        .0
+        .with_format(directory.format_file());
     log.write_ops(&[entries(0..5)], true).unwrap();
     directory.format_file().require(3).unwrap();
     log.write_ops(&[entries(5..10)], true).unwrap();
@@ -110,13 +123,18 @@ fn copy_of(directory: &Path) -> tempfile::TempDir {
 
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let paths = std::fs::read_dir(directory).unwrap().map(|file| file.unwrap().path());
-    paths.map(|path| (path.file_name().unwrap().into(), std::fs::read(&path).unwrap())).collect()
+    paths
+        .map(|path| (path.file_name().unwrap().into(), std::fs::read(&path).unwrap()))
+        .collect()
 }
 
 /// The last file, and where its records end.
 fn tail(directory: &Path) -> (PathBuf, u64) {
     let files = std::fs::read_dir(directory).unwrap().map(|f| f.unwrap().path());
-    let last = files.filter(|p| p.extension().is_some_and(|e| e == IN_USE)).max().expect("a file");
+    let last = files
+        .filter(|p| p.extension().is_some_and(|e| e == IN_USE))
+        .max()
+        .expect("a file");
     let used = std::fs::read(&last).unwrap().iter().rposition(|byte| *byte != 0).unwrap() + 1;
     (last, used as u64)
 }
@@ -138,7 +156,13 @@ fn writes_survive_process_crash() {
     assert_eq!(state.committed, Some(log_id(1, 7)));
     assert_eq!(state.purged, Some(log_id(1, 2)));
     assert_eq!(state.last, Some(log_id(1, 8)));
-    let read: Vec<u64> = log.reader().read(0, 100, usize::MAX).unwrap().iter().map(|e| e.id.index).collect();
+    let read: Vec<u64> = log
+        .reader()
+        .read(0, 100, usize::MAX)
+        .unwrap()
+        .iter()
+        .map(|e| e.id.index)
+        .collect();
     assert_eq!(read, (3..=8).collect::<Vec<_>>());
     assert_eq!(log.reader().read(4, 8, 1).unwrap().len(), 1, "at least one entry, whatever its size");
 }
@@ -295,14 +319,20 @@ fn cut_power(random: &mut StdRng, before: &BTreeMap<PathBuf, Vec<u8>>, directory
     let after = files(directory);
     let gone = |kind| {
         let of_kind = move |name: &Path| name.extension().is_some_and(|e| e == kind);
-        before.iter().filter(move |(name, _)| of_kind(name)).filter(|(name, _)| !after.contains_key(*name))
+        before
+            .iter()
+            .filter(move |(name, _)| of_kind(name))
+            .filter(|(name, _)| !after.contains_key(*name))
     };
     // Segments are recycled only after a durable write, so restore their names.
     for (name, _) in gone(IN_USE) {
         std::fs::rename(directory.join(name.with_extension(SPARE)), directory.join(name)).unwrap();
     }
     // Only the last segment has unsynced data. If it did not exist before, it was a spare or a new zero-filled file.
-    let (name, bytes) = after.iter().rfind(|(name, _)| name.extension().is_some_and(|e| e == IN_USE)).unwrap();
+    let (name, bytes) = after
+        .iter()
+        .rfind(|(name, _)| name.extension().is_some_and(|e| e == IN_USE))
+        .unwrap();
     let old = before.get(name).or_else(|| gone(SPARE).next().map(|(_, bytes)| bytes));
     let (mut bytes, old) = (bytes.clone(), old.cloned().unwrap_or_else(|| vec![0; bytes.len()]));
     for (sector, old) in bytes.chunks_mut(SECTOR).zip(old.chunks(SECTOR)) {
@@ -395,7 +425,10 @@ fn large_writes_get_allocated_segments_and_leave_the_spare() {
     let (mut log, _) = open(directory.path()).unwrap();
     log.write(&[entries(0..1)], true).unwrap();
     prepare_spare(directory.path()).unwrap();
-    let large = |index| LogEntry { id: log_id(1, index), payload: Payload::Command(vec![7; FILE_BYTES / 3].into()) };
+    let large = |index| LogEntry {
+        id: log_id(1, index),
+        payload: Payload::Command(vec![7; FILE_BYTES / 3].into()),
+    };
     (1..9).for_each(|index| log.write(&[LogOp::Append(vec![large(index)])], true).unwrap());
     assert_eq!(log.contents.read().files.len(), 4);
     assert_eq!(directory.path().join(PREPARED).exists(), cfg!(target_os = "linux"));

@@ -60,7 +60,10 @@ impl<'a> Reader<'a> {
     pub fn open(file: &'a File, length: u64) -> Result<Self> {
         let meta = current_meta(file)?;
         let page_size = u64::from(meta.page_size);
-        let expected = meta.page_count.saturating_mul(page_size).max(length.next_multiple_of(page_size));
+        let expected = meta
+            .page_count
+            .saturating_mul(page_size)
+            .max(length.next_multiple_of(page_size));
         if length < expected {
             return Err(Error::Truncated { length, expected });
         }
@@ -154,7 +157,10 @@ fn decode_bucket(entry: &Entry) -> Option<Bucket> {
     let root = fields.u64()?;
     let _sequence = fields.u64()?;
     entry.is_bucket.then(|| match root {
-        0 => Bucket::Inline { page: fields.0.to_vec(), offset: entry.offset + BUCKET_HEADER_BYTES as u64 },
+        0 => Bucket::Inline {
+            page: fields.0.to_vec(),
+            offset: entry.offset + BUCKET_HEADER_BYTES as u64,
+        },
         _ => Bucket::Root(root),
     })
 }
@@ -173,7 +179,12 @@ struct Header {
 impl Header {
     fn decode(page: &[u8]) -> Option<Self> {
         let mut fields = Fields(page);
-        Some(Self { id: fields.u64()?, flags: fields.u16()?, count: fields.u16()?, overflow: fields.u32()? })
+        Some(Self {
+            id: fields.u64()?,
+            flags: fields.u16()?,
+            count: fields.u16()?,
+            overflow: fields.u32()?,
+        })
     }
 }
 
@@ -192,13 +203,21 @@ impl<'a> Node<'a> {
             Self::Branch(children) => bounds.contain_in_order(children.iter().map(|&(key, _)| key)),
             Self::Leaf(entries) => bounds.contain_in_order(entries.iter().map(|entry| entry.key)),
         };
-        if is_ordered { Ok(node) } else { Err(damaged(offset, "has keys out of order")) }
+        if is_ordered {
+            Ok(node)
+        } else {
+            Err(damaged(offset, "has keys out of order"))
+        }
     }
 
     fn parse(page: &'a [u8], offset: u64) -> Option<Self> {
         let Header { flags, count, .. } = Header::decode(page)?;
         let mut data = Fields(page.get(PAGE_HEADER_BYTES..)?);
-        let mut body = Body { elements: Fields(data.bytes(usize::from(count) * ELEMENT_BYTES)?), data, consumed: 0 };
+        let mut body = Body {
+            elements: Fields(data.bytes(usize::from(count) * ELEMENT_BYTES)?),
+            data,
+            consumed: 0,
+        };
         let page_end = offset + page.len() as u64;
         match flags {
             BRANCH_PAGE if count > 0 => (0..count).map(|_| body.child()).collect::<Option<_>>().map(Self::Branch),
@@ -233,7 +252,12 @@ impl<'a> Body<'a> {
         let value_length = self.elements.u32()?;
         let key = self.take(key_length).filter(|_| offset as usize == expected_offset)?;
         let offset = page_end - self.data.0.len() as u64;
-        Some(Entry { key, value: self.take(value_length)?, offset, is_bucket: flags & BUCKET_ELEMENT != 0 })
+        Some(Entry {
+            key,
+            value: self.take(value_length)?,
+            offset,
+            is_bucket: flags & BUCKET_ELEMENT != 0,
+        })
     }
 
     /// Returns the offset that the next element must have. bbolt leaves no gaps, so a wrong count or length shows here.

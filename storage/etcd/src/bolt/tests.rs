@@ -19,7 +19,9 @@ fn write(buckets: &Buckets, page_size: usize) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut writer = Writer::new(Cursor::new(&mut bytes), page_size).unwrap();
     for (name, entries) in buckets.iter().rev() {
-        entries.iter().for_each(|(key, value)| writer.put(key.clone(), value.clone()).unwrap());
+        entries
+            .iter()
+            .for_each(|(key, value)| writer.put(key.clone(), value.clone()).unwrap());
         writer.end_bucket(name).unwrap();
     }
     writer.finish().unwrap();
@@ -76,7 +78,10 @@ fn no_branch_has_a_single_child() {
     // A branch has room for 56 of these keys.
     for leaves in [2, 56, 57, 113, 56 * 56 + 1] {
         let bytes = write(&sample(leaves), PAGE);
-        let children = bytes.chunks(PAGE).filter(|page| page[8] == BRANCH_PAGE as u8).map(|page| page[10]);
+        let children = bytes
+            .chunks(PAGE)
+            .filter(|page| page[8] == BRANCH_PAGE as u8)
+            .map(|page| page[10]);
         assert!(children.min() >= Some(2), "{leaves} leaves");
         assert_eq!(read(&bytes).unwrap(), sample(leaves));
     }
@@ -108,7 +113,12 @@ fn the_newer_valid_meta_page_counts() {
         let old = meta(&bytes);
         bytes.extend(page_header(old.page_count, LEAF_PAGE, 0, 0));
         bytes.resize(bytes.len().next_multiple_of(PAGE), 0);
-        let new = Meta { root: old.page_count, page_count: old.page_count + 1, transaction: 2, ..old };
+        let new = Meta {
+            root: old.page_count,
+            page_count: old.page_count + 1,
+            transaction: 2,
+            ..old
+        };
         overwrite(&mut bytes, newer * PAGE, &new.encode(newer as u64));
         assert_eq!(read(&bytes).unwrap(), Buckets::new());
 

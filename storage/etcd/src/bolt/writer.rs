@@ -27,7 +27,15 @@ impl<W: Write + Seek> Writer<W> {
         // The meta pages are written last.
         output.write_all(&vec![0; 2 * page_size])?;
         let (leaf, leaves, buckets) = Default::default();
-        Ok(Self { output, page_size, page_count: 2, leaf, leaf_bytes: PAGE_HEADER_BYTES, leaves, buckets })
+        Ok(Self {
+            output,
+            page_size,
+            page_count: 2,
+            leaf,
+            leaf_bytes: PAGE_HEADER_BYTES,
+            leaves,
+            buckets,
+        })
     }
 
     /// Adds an entry to the current bucket. Keys must ascend.
@@ -59,7 +67,12 @@ impl<W: Write + Seek> Writer<W> {
         let root = self.write_tree(BUCKET_ELEMENT)?;
         // bbolt writes transaction n to meta page n % 2.
         for id in 0..2 {
-            let meta = Meta { page_size: narrow(self.page_size)?, root, page_count: self.page_count, transaction: id };
+            let meta = Meta {
+                page_size: narrow(self.page_size)?,
+                root,
+                page_count: self.page_count,
+                transaction: id,
+            };
             self.output.seek(SeekFrom::Start(id * self.page_size as u64))?;
             self.output.write_all(&meta.encode(id))?;
         }
@@ -126,7 +139,11 @@ struct Body {
 
 impl Body {
     fn new(count: usize) -> Self {
-        Self { count, elements: Vec::with_capacity(count * ELEMENT_BYTES), data: Vec::new() }
+        Self {
+            count,
+            elements: Vec::with_capacity(count * ELEMENT_BYTES),
+            data: Vec::new(),
+        }
     }
 
     /// Returns the distance from the next element to its key.

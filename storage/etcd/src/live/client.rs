@@ -28,7 +28,12 @@ pub struct KeyRange {
 
 impl KeyRange {
     fn request(&self, revision: i64) -> RangeRequest {
-        RangeRequest { key: self.start.clone(), range_end: self.end.clone(), revision, ..RangeRequest::default() }
+        RangeRequest {
+            key: self.start.clone(),
+            range_end: self.end.clone(),
+            revision,
+            ..RangeRequest::default()
+        }
     }
 }
 
@@ -81,14 +86,16 @@ impl Client {
 
     async fn range(&self, request: RangeRequest) -> Result<RangeResponse> {
         let client = KvClient::new(self.channel.clone()).max_decoding_message_size(RESPONSE_BYTES_MAX);
-        with_retries(|| async { client.clone().range(request.clone()).await }).await.map_err(|status| {
-            // etcd's own clients also recognize this error by its text.
-            if status.message().ends_with("required revision has been compacted") {
-                Error::Compacted(unsigned(request.revision))
-            } else {
-                status.into()
-            }
-        })
+        with_retries(|| async { client.clone().range(request.clone()).await })
+            .await
+            .map_err(|status| {
+                // etcd's own clients also recognize this error by its text.
+                if status.message().ends_with("required revision has been compacted") {
+                    Error::Compacted(unsigned(request.revision))
+                } else {
+                    status.into()
+                }
+            })
     }
 }
 

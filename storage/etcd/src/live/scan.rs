@@ -37,7 +37,15 @@ pub struct Scan<'a> {
 impl<'a> Scan<'a> {
     pub fn new(reader: &'a Reader, range: KeyRange, expected: RangeInclusive<u64>) -> Self {
         let (page, received, ttl_by_lease) = Default::default();
-        Self { reader, remaining: Some(range), page, page_keys: FIRST_PAGE_KEYS, received, expected, ttl_by_lease }
+        Self {
+            reader,
+            remaining: Some(range),
+            page,
+            page_keys: FIRST_PAGE_KEYS,
+            received,
+            expected,
+            ttl_by_lease,
+        }
     }
 
     fn next_record(&mut self) -> Result<Option<Record>> {
@@ -56,9 +64,14 @@ impl<'a> Scan<'a> {
         let RangeResponse { kvs, more, .. } = self.fetch(&range)?;
         self.received += kvs.len() as u64;
         if more {
-            let last = kvs.last().ok_or_else(|| Error::Inconsistent("a page is empty, but not the last".into()))?;
+            let last = kvs
+                .last()
+                .ok_or_else(|| Error::Inconsistent("a page is empty, but not the last".into()))?;
             // Every version of kine understands this continuation, because kube-apiserver uses it.
-            self.remaining = Some(KeyRange { start: [&last.key[..], b"\0"].concat().into(), end: range.end });
+            self.remaining = Some(KeyRange {
+                start: [&last.key[..], b"\0"].concat().into(),
+                end: range.end,
+            });
         }
         let received = self.received;
         let counted = *self.expected.end();

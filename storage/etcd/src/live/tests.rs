@@ -118,7 +118,12 @@ struct Fixture {
 impl Fixture {
     fn new(dialect: Dialect, mut keys: Vec<KeyValue>) -> Self {
         keys.sort_by(|a, b| a.key.cmp(&b.key));
-        let mock = Arc::new(Mock { dialect, keys, fault: Mutex::new(Box::new(Ok)), lease_requests: 0.into() });
+        let mock = Arc::new(Mock {
+            dialect,
+            keys,
+            fault: Mutex::new(Box::new(Ok)),
+            lease_requests: 0.into(),
+        });
         let runtime = Runtime::new().unwrap();
         let reader = runtime.block_on(async {
             let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -148,12 +153,21 @@ impl Fixture {
 
 fn stored(key: &str, mod_revision: i64, lease: i64) -> KeyValue {
     let (key, value) = (key.to_owned().into(), key.to_owned().into());
-    KeyValue { key, value, create_revision: 2, mod_revision, version: 0, lease }
+    KeyValue {
+        key,
+        value,
+        create_revision: 2,
+        mod_revision,
+        version: 0,
+        lease,
+    }
 }
 
 /// Enough keys for several pages. Later keys have earlier revisions.
 fn pods() -> Vec<KeyValue> {
-    (0..300).map(|index| stored(&format!("/registry/pods/{index:03}"), 1000 - index, 0)).collect()
+    (0..300)
+        .map(|index| stored(&format!("/registry/pods/{index:03}"), 1000 - index, 0))
+        .collect()
 }
 
 #[test]
@@ -166,7 +180,10 @@ fn every_dialect_yields_the_keys_of_any_prefix() {
         assert_eq!((fixture.reader.revision(), fixture.reader.key_count()), (REVISION as u64, 302));
         assert_eq!(fixture.reader.is_kine(), dialect != Dialect::Etcd);
         for prefix in ["", "/", "/registry/pod", "/registry/pods/", "/registry/pods/007", "/none/", "none"] {
-            let expected = keys.iter().map(|stored| &stored.key).filter(|key| key.starts_with(prefix.as_bytes()));
+            let expected = keys
+                .iter()
+                .map(|stored| &stored.key)
+                .filter(|key| key.starts_with(prefix.as_bytes()));
             assert_eq!(fixture.sorted_keys(prefix), expected.cloned().collect::<Vec<_>>(), "{dialect:?} {prefix}");
         }
     }
@@ -188,7 +205,14 @@ fn a_lease_of_kine_is_its_ttl() {
         let value = "/a".into();
         assert_eq!(
             records,
-            [Record { key, value, create_revision: 2, mod_revision: 7, version: 1, ttl_seconds: 3660 }]
+            [Record {
+                key,
+                value,
+                create_revision: 2,
+                mod_revision: 7,
+                version: 1,
+                ttl_seconds: 3660
+            }]
         );
     }
 }
@@ -206,7 +230,13 @@ fn a_lease_of_etcd_is_looked_up_once() {
 #[test]
 fn pages_shrink_to_the_limit_of_the_server() {
     let fixture = Fixture::new(Dialect::Etcd, pods());
-    fixture.inject(|page| if page.kvs.len() > 20 { Err(Status::resource_exhausted("too large")) } else { Ok(page) });
+    fixture.inject(|page| {
+        if page.kvs.len() > 20 {
+            Err(Status::resource_exhausted("too large"))
+        } else {
+            Ok(page)
+        }
+    });
     assert_eq!(fixture.records("").unwrap().len(), 300);
     fixture.inject(|_| Err(Status::resource_exhausted("too large")));
     assert_eq!(fixture.records("").unwrap_err().to_string(), "the request failed (ResourceExhausted): too large");

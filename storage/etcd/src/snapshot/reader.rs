@@ -67,7 +67,14 @@ impl Reader {
         // An etcd without any writes is at revision 1.
         let rows = rows.into_values().collect();
         let revision = revision.max(1);
-        Ok(Self { file, rows, ttl_by_lease, revision, is_hash_verified: has_hash, has_auth })
+        Ok(Self {
+            file,
+            rows,
+            ttl_by_lease,
+            revision,
+            is_hash_verified: has_hash,
+            has_auth,
+        })
     }
 
     /// Returns whether the file is a snapshot with the right SHA-256. A copied database has no hash: damage within one
@@ -199,7 +206,14 @@ impl Replay {
         }
         (stored.mod_revision == row_key.revision).then_some(())?;
         let length = entry.value.len().try_into().ok()?;
-        self.rows.insert((*stored.key).into(), Row { offset: entry.offset, length, crc: crc32fast::hash(entry.value) });
+        self.rows.insert(
+            (*stored.key).into(),
+            Row {
+                offset: entry.offset,
+                length,
+                crc: crc32fast::hash(entry.value),
+            },
+        );
         Some(())
     }
 }

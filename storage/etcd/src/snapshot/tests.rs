@@ -18,7 +18,14 @@ type Entries = Vec<(Vec<u8>, Vec<u8>)>;
 
 fn record(key: &str, mod_revision: u64) -> Record {
     let (key, value) = (key.to_owned().into(), key.repeat(100).into());
-    Record { key, value, create_revision: 2, mod_revision, version: 1, ttl_seconds: 0 }
+    Record {
+        key,
+        value,
+        create_revision: 2,
+        mod_revision,
+        version: 1,
+        ttl_seconds: 0,
+    }
 }
 
 fn snapshot(records: &[Record], revision: u64) -> Result<Vec<u8>> {
@@ -49,7 +56,12 @@ fn database(buckets: &[(&[u8], Entries)]) -> Vec<u8> {
 }
 
 fn put(revision: i64, key: &'static str, lease: i64) -> (Vec<u8>, Vec<u8>) {
-    let stored = KeyValue { key: key.into(), mod_revision: revision, lease, ..KeyValue::default() };
+    let stored = KeyValue {
+        key: key.into(),
+        mod_revision: revision,
+        lease,
+        ..KeyValue::default()
+    };
     (RowKey { revision, ..RowKey::default() }.encode(), stored.encode_to_vec())
 }
 
@@ -112,7 +124,10 @@ fn the_last_row_of_a_key_wins() {
         (RowKey { revision: 1000, ..RowKey::default() }.encode(), Vec::new()),
     ];
     let reader = open(&database(&[(KEY_BUCKET, history)])).unwrap();
-    let found: Vec<_> = records(&reader, b"").into_iter().map(|record| (record.key, record.mod_revision)).collect();
+    let found: Vec<_> = records(&reader, b"")
+        .into_iter()
+        .map(|record| (record.key, record.mod_revision))
+        .collect();
     assert_eq!(found, [("overwritten".into(), 7), ("recreated".into(), 6)]);
     assert_eq!(reader.revision(), 1000);
     assert!(!reader.is_hash_verified());
@@ -133,14 +148,20 @@ fn the_revision_is_the_greatest_of_the_last_row_and_the_compactions() {
 fn a_key_has_the_granted_ttl_unless_its_lease_is_missing() {
     let lease = (7i64.to_be_bytes().to_vec(), StoredLease { id: 7, ttl: 3660, remaining_ttl: 9 }.encode_to_vec());
     let bytes = database(&[(KEY_BUCKET, vec![put(2, "a", 7), put(3, "b", 8)]), (LEASE_BUCKET, vec![lease])]);
-    let ttls: Vec<_> = records(&open(&bytes).unwrap(), b"").iter().map(|record| record.ttl_seconds).collect();
+    let ttls: Vec<_> = records(&open(&bytes).unwrap(), b"")
+        .iter()
+        .map(|record| record.ttl_seconds)
+        .collect();
     assert_eq!(ttls, [3660, 0]);
 }
 
 #[test]
 fn authentication_is_reported() {
-    let has_auth =
-        |bucket, key: &str, value| open(&database(&[(bucket, vec![(key.into(), vec![value])])])).unwrap().has_auth();
+    let has_auth = |bucket, key: &str, value| {
+        open(&database(&[(bucket, vec![(key.into(), vec![value])])]))
+            .unwrap()
+            .has_auth()
+    };
     assert!(has_auth(AUTH_BUCKET, "authEnabled", 1) && has_auth(USERS_BUCKET, "root", 0));
     assert!(!has_auth(AUTH_BUCKET, "authEnabled", 0) && !has_auth(AUTH_BUCKET, "authRevision", 1));
 }
@@ -169,7 +190,10 @@ fn other_files_are_told_apart() {
 fn a_truncated_snapshot_is_refused_unless_it_lost_exactly_its_hash() {
     let mut bytes = sample();
     let database_length = bytes.len() - HASH_BYTES;
-    for length in (0..database_length).step_by(1024).flat_map(|start| [start, start + 32, start + 100]) {
+    for length in (0..database_length)
+        .step_by(1024)
+        .flat_map(|start| [start, start + 32, start + 100])
+    {
         assert!(open(&bytes[..length]).is_err(), "{length} bytes");
     }
     assert!(matches!(open(&bytes[..bytes.len() - 1]), Err(Error::Truncated { .. })));
@@ -225,7 +249,10 @@ fn keys_with_similar_ttls_share_leases() {
     let ttls = [1, 15, 60, 61, 119, u64::MAX].into_iter().chain([3601; 1001]);
     let with_ttl = |(index, ttl_seconds)| Record { ttl_seconds, ..record(&format!("{index:04}"), 2) };
     let bytes = snapshot(&ttls.enumerate().map(with_ttl).collect::<Vec<_>>(), 2).unwrap();
-    let read: Vec<_> = records(&open(&bytes).unwrap(), b"").iter().map(|record| record.ttl_seconds).collect();
+    let read: Vec<_> = records(&open(&bytes).unwrap(), b"")
+        .iter()
+        .map(|record| record.ttl_seconds)
+        .collect();
     assert_eq!(read[..7], [1, 15, 60, 120, 120, 9_000_000_000, 3660]);
 
     let file = file(&bytes);

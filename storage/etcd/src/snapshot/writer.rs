@@ -55,7 +55,13 @@ impl Writer {
             return Err(Error::Exists);
         }
         let scratch = BufWriter::with_capacity(1 << 20, tempfile::tempfile_in(parent_of(path))?);
-        Ok(Self { path: path.to_owned(), scratch, scratch_length: 0, rows: Vec::new(), leases: Leases::default() })
+        Ok(Self {
+            path: path.to_owned(),
+            scratch,
+            scratch_length: 0,
+            rows: Vec::new(),
+            leases: Leases::default(),
+        })
     }
 
     /// Adds a record, in any order. A TTL above a minute is rounded up to whole minutes, and starts when etcd does.
@@ -74,7 +80,11 @@ impl Writer {
         };
         let bytes = stored.encode_to_vec();
         self.scratch.write_all(&bytes)?;
-        self.rows.push(Row { revision: stored.mod_revision, offset: self.scratch_length, length: bytes.len() });
+        self.rows.push(Row {
+            revision: stored.mod_revision,
+            offset: self.scratch_length,
+            length: bytes.len(),
+        });
         self.scratch_length += bytes.len() as u64;
         Ok(())
     }

@@ -72,6 +72,10 @@ impl Account {
     }
 
     pub fn report(&self, limit_bytes: u64) -> PrefixQuota {
-        PrefixQuota { limit_bytes, object_bytes: self.object_bytes, history_bytes: self.change_log_bytes }
+        PrefixQuota {
+            limit_bytes,
+            object_bytes: self.object_bytes,
+            history_bytes: self.change_log_bytes,
+        }
     }
 }

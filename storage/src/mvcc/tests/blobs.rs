@@ -36,7 +36,9 @@ fn a_failed_compare_returns_the_current_value_also_within_a_batch() {
     let conflict = |seq| txn(seq, &[("a", 0)], vec![]);
     let update = |seq, value: &str| txn(seq, &[], vec![put("a", value, 0)]);
     let txns = vec![conflict(4), update(5, &large(4)), conflict(6), update(7, "small"), conflict(8)];
-    let CommandResult::Txns(results) = upgraded().apply(0, vec![batch(txns)]).remove(0) else { panic!() };
+    let CommandResult::Txns(results) = upgraded().apply(0, vec![batch(txns)]).remove(0) else {
+        panic!()
+    };
     let values = results.into_iter().filter_map(|result| match result.outcome? {
         txn_result::Outcome::Failed(failed) => Some(failed.current?.value),
         _ => None,

@@ -112,7 +112,10 @@ fn a_page_scans_only_the_undo_rows_of_its_window() {
     let mut reader = RangeReader::new(&view, &Bounds::everything(), revision, revision + 1, 0).unwrap();
     assert_eq!(reader.next_key().unwrap().unwrap().value, "updated");
 
-    let scanned: usize = names.iter().map(|name| view.reads_of(key::undo(name.as_bytes(), revision))).sum();
+    let scanned: usize = names
+        .iter()
+        .map(|name| view.reads_of(key::undo(name.as_bytes(), revision)))
+        .sum();
     assert_eq!(scanned, WINDOW_KEYS_MAX);
 }
 

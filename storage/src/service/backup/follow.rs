@@ -39,7 +39,9 @@ pub(super) async fn serve(
     let history = service.history.admit_reader(open.position.as_ref()).await?;
     let progress = service.store.hub().current_progress();
     let is_new = open.position.is_none();
-    let mut position = open.position.unwrap_or(Position { revision: progress.revision, ..Position::default() });
+    let mut position = open
+        .position
+        .unwrap_or(Position { revision: progress.revision, ..Position::default() });
     position.history = Some(history);
     if position.revision < progress.compact_revision {
         let wanted = position.revision;
@@ -49,12 +51,18 @@ pub(super) async fn serve(
     if position.fingerprints.is_empty() {
         let store = service.store.clone();
         let revision = position.revision;
-        position.fingerprints =
-            spawn_blocking(move || super::fingerprint_at(&store, revision)).await.map_err(from_join)?;
+        position.fingerprints = spawn_blocking(move || super::fingerprint_at(&store, revision))
+            .await
+            .map_err(from_join)?;
     }
     let (sender, receiver) = mpsc::channel(MESSAGES_AHEAD);
     let subscriber = Subscriber::new(service.store.clone(), Default::default(), position.revision);
-    let mut feed = Feed { service: service.clone(), subscriber, position, sender: sender.clone() };
+    let mut feed = Feed {
+        service: service.clone(),
+        subscriber,
+        position,
+        sender: sender.clone(),
+    };
     if is_new {
         feed.send(progress.revision, wall_clock_ms(), Vec::new()).await?;
     }
@@ -74,7 +82,11 @@ pub(super) async fn serve(
 
 /// The times in the stream must all be the leader's.
 fn require_leader(service: &StoreService) -> Result<(), Status> {
-    if service.node.is_leader() { Ok(()) } else { Err(Status::unavailable("this member is not the leader")) }
+    if service.node.is_leader() {
+        Ok(())
+    } else {
+        Err(Status::unavailable("this member is not the leader"))
+    }
 }
 
 async fn receive_progress(mut requests: Streaming<FollowRequest>, registration: Registration) -> Result<(), Status> {
@@ -126,7 +138,8 @@ impl Feed {
             is_partial: txn_ends.binary_search(&event.revision).is_err(),
         });
         let changes: Vec<Change> = changes.collect();
-        self.send(up_to, changes.last().map_or(now.wall_ms, |last| last.time_ms), changes).await
+        self.send(up_to, changes.last().map_or(now.wall_ms, |last| last.time_ms), changes)
+            .await
     }
 
     /// The fence keeps a leader that is cut off from claiming that nothing has changed.
@@ -142,10 +155,23 @@ impl Feed {
         let after_revision = std::mem::replace(&mut self.position.revision, revision);
         // A history that began without an id gets one later.
         let history = self.service.history.identity();
-        if self.position.history.replace(history).is_some_and(|earlier| earlier.conflicts_with(&history)) {
+        if self
+            .position
+            .history
+            .replace(history)
+            .is_some_and(|earlier| earlier.conflicts_with(&history))
+        {
             return Err(Status::unavailable("a new history has begun"));
         }
-        let batch = ChangeBatch { after_revision, position: Some(self.position.clone()), time_ms, changes };
-        self.sender.send(Ok(batch)).await.map_err(|_| Status::cancelled("the backup has disconnected"))
+        let batch = ChangeBatch {
+            after_revision,
+            position: Some(self.position.clone()),
+            time_ms,
+            changes,
+        };
+        self.sender
+            .send(Ok(batch))
+            .await
+            .map_err(|_| Status::cancelled("the backup has disconnected"))
     }
 }

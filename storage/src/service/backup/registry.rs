@@ -46,7 +46,11 @@ impl Backups {
                 format!("this member has seen {BACKUPS_MAX} backups: reuse a --backup-name, or restart the member");
             return Err(Status::resource_exhausted(message));
         }
-        let new = Report { lag: Duration::ZERO, received: Instant::now(), connected: false };
+        let new = Report {
+            lag: Duration::ZERO,
+            received: Instant::now(),
+            connected: false,
+        };
         if std::mem::replace(&mut backups.entry(name.clone()).or_insert(new).connected, true) {
             let message =
                 format!("a backup named {name} is running: stop it, or choose another --backup-name and location");
@@ -67,7 +71,10 @@ impl Backups {
 
 impl Registration {
     pub(super) fn report(&self, lag: Duration) {
-        self.backups.0.lock().insert(self.name.clone(), Report { lag, received: Instant::now(), connected: true });
+        self.backups
+            .0
+            .lock()
+            .insert(self.name.clone(), Report { lag, received: Instant::now(), connected: true });
     }
 }
 

@@ -28,7 +28,10 @@ impl Maintenance for EtcdService {
             NO_LEADER => errors::no_leader().message().to_owned(),
             _ => error,
         });
-        let alarms = status.alarms.iter().map(|alarm| format!("memberID:{}", alarm.replacen(':', " alarm:", 1)));
+        let alarms = status
+            .alarms
+            .iter()
+            .map(|alarm| format!("memberID:{}", alarm.replacen(':', " alarm:", 1)));
         Ok(Response::new(StatusResponse {
             header: self.header(),
             version: ETCD_VERSION.into(),
@@ -73,8 +76,13 @@ impl Maintenance for EtcdService {
             return Err(errors::future_revision());
         }
         let hashed = self.cluster.hash_kv(caller.request(v1::HashKvRequest { revision })).await;
-        let hashed =
-            hashed.map_err(|status| if status.code() == Code::OutOfRange { errors::compacted() } else { status })?;
+        let hashed = hashed.map_err(|status| {
+            if status.code() == Code::OutOfRange {
+                errors::compacted()
+            } else {
+                status
+            }
+        })?;
         Ok(hashed.map(|hashed| HashKvResponse {
             header: self.header(),
             // The last eight digits of what `kuorum ctl hashkv` prints.
@@ -120,7 +128,9 @@ impl EtcdService {
             member_id: alarm.member_id,
             alarm: AlarmType::from_str_name(&alarm.kind).unwrap_or_default().into(),
         });
-        Ok(alarms.filter(|alarm| kind == AlarmType::None || alarm.alarm() == kind).collect())
+        Ok(alarms
+            .filter(|alarm| kind == AlarmType::None || alarm.alarm() == kind)
+            .collect())
     }
 
     /// Returns the disarmed alarm, if it was active. Clients disarm all alarms by listing them first.

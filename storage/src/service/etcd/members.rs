@@ -68,7 +68,11 @@ impl api::cluster_server::Cluster for EtcdService {
         let (mut matching, others): (Vec<_>, Vec<_>) = self.applied_members()?.into_iter().partition(|m| m.id == id);
         let member = matching.pop().ok_or_else(errors::member_not_found)?;
         // kuorum's own call permits this, because members that swap their addresses publish them one after the other.
-        if others.iter().flat_map(|other| &other.peer_urls).any(|url| peer_urls.contains(url)) {
+        if others
+            .iter()
+            .flat_map(|other| &other.peer_urls)
+            .any(|url| peer_urls.contains(url))
+        {
             return Err(errors::peer_url_exists());
         }
         let member = v1::Member { peer_urls, ..member };
@@ -97,7 +101,11 @@ impl EtcdService {
 /// etcd's tools recognize a member that has not started by its empty name.
 fn member_to_etcd(member: v1::Member) -> api::Member {
     let v1::Member { id, name, peer_urls, client_urls, learner, directory_id } = member;
-    let (name, client_urls) = if directory_id == NO_DIRECTORY { Default::default() } else { (name, client_urls) };
+    let (name, client_urls) = if directory_id == NO_DIRECTORY {
+        Default::default()
+    } else {
+        (name, client_urls)
+    };
     api::Member { id, name, peer_urls, client_urls, is_learner: learner }
 }
 

@@ -19,7 +19,10 @@ impl EtcdService {
         &self,
         caller: &Caller,
     ) -> Result<BoxStream<'static, Result<SnapshotResponse, Status>>, Status> {
-        let chunks = self.cluster.snapshot(caller.request(v1::SnapshotRequest { local: false })).await;
+        let chunks = self
+            .cluster
+            .snapshot(caller.request(v1::SnapshotRequest { local: false }))
+            .await;
         // Clients would repeat the call a hundred times after UNAVAILABLE.
         let chunks = chunks.map_err(|status| match status.code() {
             Code::Unavailable => Status::failed_precondition(format!(
@@ -32,7 +35,12 @@ impl EtcdService {
         let mut hash = Context::new(&SHA256);
         let responses = chunks.into_inner().map_ok(move |chunk| {
             let (blob, remaining_bytes) = frame(chunk, &mut hash);
-            SnapshotResponse { header, remaining_bytes, blob, version: ETCD_API_VERSION.into() }
+            SnapshotResponse {
+                header,
+                remaining_bytes,
+                blob,
+                version: ETCD_API_VERSION.into(),
+            }
         });
         Ok(responses.boxed())
     }

@@ -41,7 +41,10 @@ impl UsageAggregator {
             None => key.split_once('/').unwrap_or((key, "")),
         };
         // The front-ends' own keys are in no namespace.
-        let (namespace, name) = rest.split_once('/').filter(|_| !key.starts_with("kuorum/")).unwrap_or(("", rest));
+        let (namespace, name) = rest
+            .split_once('/')
+            .filter(|_| !key.starts_with("kuorum/"))
+            .unwrap_or(("", rest));
         let mut row = UsageRow::default();
         accumulate(&mut row, footprint);
         accumulate(&mut self.total, footprint);
@@ -151,7 +154,8 @@ mod tests {
         let report = usage.finish();
         let lines = |rows: &[UsageRow]| {
             Vec::from_iter(
-                rows.iter().map(|r| format!("{}/{}/{} {} {}", r.resource, r.namespace, r.name, r.objects, r.bytes)),
+                rows.iter()
+                    .map(|r| format!("{}/{}/{} {} {}", r.resource, r.namespace, r.name, r.objects, r.bytes)),
             )
         };
         assert_eq!(lines(report.total.as_slice()), ["// 5 122"]);

@@ -45,7 +45,11 @@ impl RecentRevisions {
 
     /// Returns the oldest sampled revision that is at least `revision`, and its age.
     pub fn oldest_from(&self, revision: u64) -> Option<(u64, Duration)> {
-        self.0.lock().iter().find(|sample| sample.0 >= revision).map(|(revision, at)| (*revision, at.elapsed()))
+        self.0
+            .lock()
+            .iter()
+            .find(|sample| sample.0 >= revision)
+            .map(|(revision, at)| (*revision, at.elapsed()))
     }
 }
 

@@ -55,19 +55,30 @@ impl Rewrite {
     pub async fn clear(&mut self) -> Result<(), Status> {
         // Unlike a drop, a restore must not begin in a store that would reject its puts.
         let marked = self.mark(Limits::Store).await;
-        marked.map_err(|error| if error.code() == Code::ResourceExhausted { store_is_full() } else { error })?;
+        marked.map_err(|error| {
+            if error.code() == Code::ResourceExhausted {
+                store_is_full()
+            } else {
+                error
+            }
+        })?;
         let (_, last) = self.delete_most(drop).await?;
         self.commit(last.into_iter().map(delete).collect()).await.map(drop)
     }
 
     /// Writes the records in one transaction.
     pub async fn put(&mut self, records: Vec<Record>) -> Result<(), Status> {
-        if let Some(stray) = records.iter().find(|record| !self.info.owns(&record.key) || record.key == self.mark_key) {
+        if let Some(stray) = records
+            .iter()
+            .find(|record| !self.info.owns(&record.key) || record.key == self.mark_key)
+        {
             let key = stray.key.escape_ascii();
             let prefix = &self.info.prefix;
             return Err(Status::invalid_argument(format!("the key {key} does not belong to the cluster {prefix}")));
         }
-        let ops = records.into_iter().map(|record| put(record.key, record.value, record.ttl_seconds));
+        let ops = records
+            .into_iter()
+            .map(|record| put(record.key, record.value, record.ttl_seconds));
         self.commit(ops.collect()).await.map(drop)
     }
 
@@ -80,7 +91,10 @@ impl Rewrite {
     }
 
     async fn mark(&mut self, limits: Limits) -> Result<(), Status> {
-        self.marked_at = Some(self.commit_within(limits, vec![put(self.mark_key.clone(), Bytes::new(), 0)]).await?);
+        self.marked_at = Some(
+            self.commit_within(limits, vec![put(self.mark_key.clone(), Bytes::new(), 0)])
+                .await?,
+        );
         Ok(())
     }
 
@@ -109,11 +123,19 @@ impl Rewrite {
 
     async fn commit_within(&mut self, limits: Limits, ops: Vec<Op>) -> Result<u64, Status> {
         self.seq += 1;
-        let is_own_mark = self.marked_at.map(|mod_revision| Compare { key: self.mark_key.clone(), mod_revision });
-        let txn = Txn { seq: self.seq, compares: is_own_mark.into_iter().collect(), ops };
+        let is_own_mark = self
+            .marked_at
+            .map(|mod_revision| Compare { key: self.mark_key.clone(), mod_revision });
+        let txn = Txn {
+            seq: self.seq,
+            compares: is_own_mark.into_iter().collect(),
+            ops,
+        };
         let (reply, mut replies) = mpsc::unbounded_channel();
         let reply = Reply::new(reply, None);
-        self.service.proposer.submit(Submission::new(self.client_id.clone(), self.seq, txn, limits, reply));
+        self.service
+            .proposer
+            .submit(Submission::new(self.client_id.clone(), self.seq, txn, limits, reply));
         let Some((TxnReply::Result(result), _)) = replies.recv().await else {
             return Err(Status::unavailable("this member is not the leader"));
         };

@@ -48,7 +48,13 @@ impl PrefixInfo {
         let own = nested.remove(&prefix);
         let nested = nested.into_keys().collect();
         let owns_nested = own.as_ref().is_some_and(|own| own.owns_nested);
-        let mut info = Self { prefix, content: Content::Nothing, nested, owns_nested, is_recursive: false };
+        let mut info = Self {
+            prefix,
+            content: Content::Nothing,
+            nested,
+            owns_nested,
+            is_recursive: false,
+        };
         match own {
             Some(usage) => info.content = if usage.incomplete { Content::Incomplete } else { Content::Cluster },
             None => drop(store.scan_keys(&bounds, |key, _| {
@@ -101,8 +107,10 @@ pub(super) fn usage(store: &Store) -> mvcc::Result<Vec<PrefixUsage>> {
         }
         true
     })?;
-    let with_quota =
-        |(prefix, usage)| PrefixUsage { quota: store.prefix_quotas().and_then(|all| all.get(&prefix)), ..usage };
+    let with_quota = |(prefix, usage)| PrefixUsage {
+        quota: store.prefix_quotas().and_then(|all| all.get(&prefix)),
+        ..usage
+    };
     Ok(clusters.into_iter().map(with_quota).collect())
 }
 
@@ -127,5 +135,8 @@ pub(super) async fn read<T: Send + 'static>(
     read: impl FnOnce(&Store) -> mvcc::Result<T> + Send + 'static,
 ) -> Result<T, Status> {
     let store = service.store.clone();
-    spawn_blocking(move || read(&store)).await.map_err(from_join)?.map_err(from_mvcc)
+    spawn_blocking(move || read(&store))
+        .await
+        .map_err(from_join)?
+        .map_err(from_mvcc)
 }

@@ -52,8 +52,15 @@ impl Forwarder {
         let is_allowed = request.metadata().contains_key(FORWARD_KEY);
         let status = service.node.status().borrow().clone();
         let id = status.leader.filter(|id| is_allowed && *id != service.member_id)?;
-        let leader = Leader { id, member: status.membership.membership.members.get(&id)?.clone() };
-        Some(Self { service: service.clone(), restriction: PrefixRestriction::of(request), leader })
+        let leader = Leader {
+            id,
+            member: status.membership.membership.members.get(&id)?.clone(),
+        };
+        Some(Self {
+            service: service.clone(),
+            restriction: PrefixRestriction::of(request),
+            leader,
+        })
     }
 
     /// Responds once the leader has accepted the stream, so that a front-end knows that the whole path works.
@@ -105,9 +112,18 @@ impl Forwarder {
 
     /// Names the leader only if it is too old to accept the stream. Otherwise the front-end should try here again.
     fn refusal(&self, status: &Status) -> WriteResponse {
-        let leader = if status.code() == Code::Unimplemented { self.service.leader() } else { v1::Leader::default() };
+        let leader = if status.code() == Code::Unimplemented {
+            self.service.leader()
+        } else {
+            v1::Leader::default()
+        };
         let history = Some(self.service.history.identity());
-        WriteResponse { not_leader: Some(leader), history, reason: self.explain(status), ..WriteResponse::default() }
+        WriteResponse {
+            not_leader: Some(leader),
+            history,
+            reason: self.explain(status),
+            ..WriteResponse::default()
+        }
     }
 
     fn explain(&self, status: &Status) -> String {

@@ -79,7 +79,11 @@ pub(super) fn measure_some(
             let txn = checked.and_then(|()| detach(&txn, cost));
             let cost = cost + txn.as_ref().map_or(0, expiry_cost);
             spent += cost;
-            measured.push(Measured { seq, cost: if txn.is_ok() { cost } else { REJECTION_COST }, txn });
+            measured.push(Measured {
+                seq,
+                cost: if txn.is_ok() { cost } else { REJECTION_COST },
+                txn,
+            });
         }
         Ok(measured)
     })

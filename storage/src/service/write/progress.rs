@@ -87,7 +87,9 @@ mod tests {
         let deciding = Arc::new(AtomicBool::new(false));
         let (_sender, receiver) = mpsc::channel(1);
         let is_deciding = deciding.clone();
-        let mut responses = arrivals.clone().report_in(receiver, move || is_deciding.load(Ordering::Relaxed));
+        let mut responses = arrivals
+            .clone()
+            .report_in(receiver, move || is_deciding.load(Ordering::Relaxed));
         let mut seconds_until_report = async || {
             let start = Instant::now();
             let report = tokio::time::timeout(Duration::from_secs(60), responses.next()).await;

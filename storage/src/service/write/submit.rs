@@ -28,7 +28,11 @@ pub(super) struct Submitter<'a> {
 
 impl<'a> Submitter<'a> {
     pub fn new(stream: &'a WriteStream, replies: Replies) -> Self {
-        Self { stream, replies, outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)) }
+        Self {
+            stream,
+            replies,
+            outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
+        }
     }
 
     pub async fn run(self, mut requests: Requests) -> Result<(), Status> {
@@ -100,6 +104,10 @@ impl<'a> Submitter<'a> {
     }
 
     fn submit(&self, submission: Submission) -> Result<(), Status> {
-        if self.stream.service.proposer.submit(submission) { Ok(()) } else { Err(shutting_down()) }
+        if self.stream.service.proposer.submit(submission) {
+            Ok(())
+        } else {
+            Err(shutting_down())
+        }
     }
 }

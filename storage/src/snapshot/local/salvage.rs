@@ -116,12 +116,26 @@ impl PartialState {
             saved_keys: info.keys,
             missing_keys: has_counters.then(|| counters.live_keys.saturating_sub(info.keys)),
             ranges: gaps.into_iter().filter_map(user_range).collect(),
-            keys: unreadable.keys.iter().filter_map(|row_key| user_key(row_key)).chain(without_blob).collect(),
+            keys: unreadable
+                .keys
+                .iter()
+                .filter_map(|row_key| user_key(row_key))
+                .chain(without_blob)
+                .collect(),
             skipped_entries,
             may_be_outdated,
         };
         let last_entry = load_applied(self.rows.as_ref())?.log_id.unwrap_or_default();
-        Ok((LocalSnapshot { encoder, last_entry, replayed_entries, is_corrupt: false, _scratch: scratch }, loss))
+        Ok((
+            LocalSnapshot {
+                encoder,
+                last_entry,
+                replayed_entries,
+                is_corrupt: false,
+                _scratch: scratch,
+            },
+            loss,
+        ))
     }
 
     /// Applies the log up to the first entry that needs a lost object. Returns the entries before it, and the others.

@@ -67,7 +67,10 @@ impl Faults {
     fn separate_zones(&mut self, sim: &Sim, hosts: &[IpAddr]) {
         let latency = self.milliseconds(50, 150);
         for (index, one) in hosts.iter().enumerate() {
-            let others = hosts[..index].iter().enumerate().filter(|(other, _)| other % ZONES != index % ZONES);
+            let others = hosts[..index]
+                .iter()
+                .enumerate()
+                .filter(|(other, _)| other % ZONES != index % ZONES);
             others.for_each(|(_, other)| sim.set_link_latency(*one, *other, latency));
         }
     }

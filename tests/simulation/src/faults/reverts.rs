@@ -68,7 +68,10 @@ impl Faults {
         self.run_for(sim, 100, 2000)?;
 
         report::event("fault, removed members return", "");
-        self.members[1..].iter_mut().zip(copies).for_each(|(member, copy)| member.revert(sim, copy));
+        self.members[1..]
+            .iter_mut()
+            .zip(copies)
+            .for_each(|(member, copy)| member.revert(sim, copy));
         self.world.exits.lock().clear();
         let removed = 2..=self.members.len();
         let have_exited = |faults: &Self| removed.clone().all(|member| faults.has_exited(member, Exit::Removed));

@@ -81,7 +81,11 @@ impl Client {
         };
 
         let value = self.learn(key, object.as_deref());
-        self.front_end.world.history.lock().end(request, value.map_or(Outcome::Missing, Outcome::Read));
+        self.front_end
+            .world
+            .history
+            .lock()
+            .end(request, value.map_or(Outcome::Missing, Outcome::Read));
         true
     }
 
@@ -119,7 +123,9 @@ impl Client {
         let to = self.front_end.world.history.lock().new_value();
         let path = self.front_end.registers.key("", key);
         let object = encode(key, to);
-        let Some(&(from, revision)) = self.known.get(key) else { return (Call::Create(to), Txn::create(path, object)) };
+        let Some(&(from, revision)) = self.known.get(key) else {
+            return (Call::Create(to), Txn::create(path, object));
+        };
         match rand::random_range(0..8) {
             0 => (Call::Delete(Some(from)), Txn::remove(path, revision)),
             1..4 => (Call::Replace { from, to }, Txn::update(path, revision, object)),

@@ -66,7 +66,9 @@ impl FrontEnd {
     async fn write_probe(&self) -> bool {
         let txn = Txn::new().put([LEASES, &self.name].concat(), encode(&self.name, 0));
         let outcome = self.store.commit(txn, Instant::now() + WRITE_TIMEOUT).await;
-        let Ok(CommitOutcome::Committed(revision)) = outcome else { return false };
+        let Ok(CommitOutcome::Committed(revision)) = outcome else {
+            return false;
+        };
         report::event("operation, probe", revision);
         self.world.probes.lock().push((report::now(), revision));
         true
@@ -74,7 +76,13 @@ impl FrontEnd {
 
     fn check_lag(&self) {
         let revision = self.store.revision();
-        let missed = self.world.probes.lock().iter().copied().find(|(_, acknowledged)| *acknowledged > revision);
+        let missed = self
+            .world
+            .probes
+            .lock()
+            .iter()
+            .copied()
+            .find(|(_, acknowledged)| *acknowledged > revision);
         if let Some((at, missed)) = missed.filter(|(at, _)| report::now() - *at > LAG_MAX && !self.store.is_stale()) {
             let message = format!("{} serves watches, but lacks revision {missed} from {at:?}", self.name);
             report::violation(Check::WatchLag, message);

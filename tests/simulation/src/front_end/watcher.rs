@@ -61,7 +61,10 @@ impl Watcher {
         let history = &self.front_end.world.history;
         let source = format!("a watch on {} at {:?}", self.front_end.name, report::now());
         let index = history.lock().watches.len();
-        history.lock().watches.push(WatchLog { source, revisions: Vec::new(), spans: vec![(after, after)] });
+        history
+            .lock()
+            .watches
+            .push(WatchLog { source, revisions: Vec::new(), spans: vec![(after, after)] });
         let cover = |revision: u64| {
             history.lock().watches[index].spans[0].1 = revision;
             self.position.store(revision, Ordering::Relaxed);

@@ -115,7 +115,9 @@ impl Backup<'_> {
             && backup::lose_first_change(&directory, range)?
         {
             let restored = former.restore(&directory.join("restored"), &[&format!("--chain={}", range["chain"])]);
-            let is_refused = restored.as_ref().is_err_and(|error| error.to_string().contains("cannot be restored"));
+            let is_refused = restored
+                .as_ref()
+                .is_err_and(|error| error.to_string().contains("cannot be restored"));
             ensure!(is_refused, "a restore has ignored a missing segment: {restored:?}");
         }
         wait::until("a restorable backup", || Ok(self.backup.verify().ok())).map(drop)

@@ -20,7 +20,10 @@ impl Cluster {
         let address = |name: &String| format!("https://{}:{CLIENT_PORT}", self.network.address(host_of(name)));
         let mut ctl = Command::new(paths::kuorum());
         ctl.arg("ctl").arg("--cacert").arg(store.join("ca.crt"));
-        ctl.arg("--cert").arg(store.join("operator.crt")).arg("--key").arg(store.join("operator.key"));
+        ctl.arg("--cert")
+            .arg(store.join("operator.crt"))
+            .arg("--key")
+            .arg(store.join("operator.key"));
         ctl.args(["--endpoints", &members.iter().map(address).collect::<Vec<_>>().join(",")]);
         ctl.args(["--command-timeout=2s", "--write-out=json"]).args(arguments);
         let output = ctl.stdin(Stdio::null()).output().context("start kuorum ctl")?;
@@ -45,8 +48,12 @@ impl Cluster {
         let before = lock(&self.terms).clone();
         // The command fails if any member is down, but still prints the responses of the others.
         let statuses = self.ctl(&["status"]).unwrap_or_default();
-        let statuses: Vec<Value> =
-            statuses.as_array().into_iter().flatten().map(|entry| entry["Status"].clone()).collect();
+        let statuses: Vec<Value> = statuses
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|entry| entry["Status"].clone())
+            .collect();
         for status in &statuses {
             let id = status["member"]["ID"].as_u64().unwrap_or(0);
             let term = status["raftTerm"].as_u64().unwrap_or(0);
@@ -83,8 +90,9 @@ impl Cluster {
     /// Returns the name of the leader.
     pub fn leader(&self) -> Option<String> {
         let statuses = self.status();
-        let leaders =
-            statuses.iter().filter(|status| status["leader"] != 0 && status["leader"] == status["member"]["ID"]);
+        let leaders = statuses
+            .iter()
+            .filter(|status| status["leader"] != 0 && status["leader"] == status["member"]["ID"]);
         // A partitioned leader may not have noticed the new term yet.
         let leader = leaders.max_by_key(|status| status["raftTerm"].as_u64())?;
         leader["member"]["name"].as_str().map(str::to_owned)

@@ -116,7 +116,9 @@ impl FaultyProxy {
         })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX);
-        let server = Server::builder().tls_config(ServerTlsConfig::new().identity(identity))?.add_service(service);
+        let server = Server::builder()
+            .tls_config(ServerTlsConfig::new().identity(identity))?
+            .add_service(service);
         let serve = server.serve_with_incoming(TcpListenerStream::new(listener));
         let task = tokio::spawn(async move {
             if let Err(error) = serve.await {
@@ -246,7 +248,9 @@ impl Store for ProxyService {
         let stream = self.clients.fetch_add(1, Ordering::SeqCst);
         let mut written = 0;
         let requests = request.into_inner().filter_map(move |message| {
-            let Ok(mut message) = message else { return std::future::ready(None) };
+            let Ok(mut message) = message else {
+                return std::future::ready(None);
+            };
             let tampering = mode.current();
             if tampering == Tampering::SwallowedWrites {
                 return std::future::ready(None);
@@ -349,7 +353,9 @@ fn tamper_with_session(tampering: Tampering, message: &mut v1::SessionResponse, 
 
 /// Repeats the revision of the first fence in all later ones, and returns whether to drop the message.
 fn silence(message: &mut v1::SessionResponse, frozen: &mut Option<u64>) -> bool {
-    let Some(SessionReply::FenceAck(ack)) = &mut message.response else { return frozen.is_some() };
+    let Some(SessionReply::FenceAck(ack)) = &mut message.response else {
+        return frozen.is_some();
+    };
     ack.revision = *frozen.get_or_insert(ack.revision);
     false
 }

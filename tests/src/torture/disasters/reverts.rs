@@ -27,7 +27,9 @@ impl IdleCluster<'_> {
     pub fn repeat_election(&self, before_return: impl FnOnce(&str) -> Result<()>) -> Result<()> {
         let cluster = self.cluster;
         let voters = self.cluster.voters();
-        let [shorter @ .., winner, newer] = &voters[..] else { bail!("too few members") };
+        let [shorter @ .., winner, newer] = &voters[..] else {
+            bail!("too few members")
+        };
         membership::move_leader(cluster, newer)?;
         disks::save_copies(cluster, shorter)?;
         self.write(5)?;
@@ -50,7 +52,9 @@ impl IdleCluster<'_> {
         cluster.forget_terms();
         cluster.front_ends().iter().try_for_each(|name| cluster.start_node(name))?;
         cluster.front_ends().iter().try_for_each(|name| cluster.wait_ready(name))?;
-        later.iter().try_for_each(|name| disks::roll_back(cluster, name).and_then(|()| cluster.start_node(name)))?;
+        later
+            .iter()
+            .try_for_each(|name| disks::roll_back(cluster, name).and_then(|()| cluster.start_node(name)))?;
         self.write((2 * length).saturating_sub(self.applied_entries(winner)?))?;
         membership::move_leader(cluster, &majority[0])?;
 
@@ -66,7 +70,11 @@ impl IdleCluster<'_> {
         match exit() {
             Some(exit) => ensure!(exit.to_string().contains("a majority was rolled back"), exit),
             // A snapshot has replaced its data.
-            None => drop(self.cluster.converge(COMPARISON_TIME).context(format!("{name} runs with a diverged log"))?),
+            None => drop(
+                self.cluster
+                    .converge(COMPARISON_TIME)
+                    .context(format!("{name} runs with a diverged log"))?,
+            ),
         }
         Ok(())
     }

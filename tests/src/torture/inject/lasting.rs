@@ -17,7 +17,10 @@ use crate::torture::relay::Shape;
 /// The front-end whose links are cut, and its number.
 const FRONT_END: (&str, usize) = ("apiserver-1", 1);
 /// 1 Mbit/s, with a round trip of 10 ms.
-const NARROW: Shape = Shape { delay: Duration::from_millis(5), time_per_byte: Duration::from_micros(8) };
+const NARROW: Shape = Shape {
+    delay: Duration::from_millis(5),
+    time_per_byte: Duration::from_micros(8),
+};
 /// In base64 this takes 7 s on a narrow link, which is longer than any timeout between members.
 const LARGE_VALUE_BYTES: usize = 650_000;
 const SLOW_FSYNC: Duration = Duration::from_millis(500);
@@ -36,7 +39,11 @@ impl Injector {
             }
             Degradation::FollowersOnly => self.with_rules(&cut_between(&member, &[host_of(FRONT_END.0)]), observe),
             Degradation::PartialPartition => {
-                let other = cluster.voters().into_iter().find(|other| other != name).context("no other member")?;
+                let other = cluster
+                    .voters()
+                    .into_iter()
+                    .find(|other| other != name)
+                    .context("no other member")?;
                 self.with_rules(&cut_between(&member, &[host_of(&other)]), observe)
             }
             Degradation::OneWay { is_inbound: true } => self.with_rules(&self.drop_inbound(name), observe),
@@ -53,12 +60,15 @@ impl Injector {
                 // Compression would shrink a regular value to nothing.
                 let large = progress::probe(&Alphanumeric.sample_string(&mut rand::rng(), LARGE_VALUE_BYTES));
                 let api = self.api.clone();
-                self.runtime.spawn(async move { api.send(0, Method::POST, PROBES, large).await });
+                self.runtime
+                    .spawn(async move { api.send(0, Method::POST, PROBES, large).await });
                 observe()
             }),
             Degradation::SlowDisk => cluster.with_sync_fault(&[name.to_owned()], SyncFault::Slow(SLOW_FSYNC), observe),
         }?;
-        self.runtime.block_on(self.api.retry(Method::DELETE, PROBES, String::new())).map(drop)
+        self.runtime
+            .block_on(self.api.retry(Method::DELETE, PROBES, String::new()))
+            .map(drop)
     }
 
     fn observe(&self, degradation: Degradation, hold: Duration) -> Result<()> {

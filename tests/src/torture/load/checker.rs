@@ -57,15 +57,26 @@ mod tests {
 
     #[test]
     fn detects_values_that_were_never_written() {
-        let begin =
-            ListResult { source: "the first list".to_owned(), revision: 10, items: vec![("old".to_owned(), 4, 1)] };
+        let begin = ListResult {
+            source: "the first list".to_owned(),
+            revision: 10,
+            items: vec![("old".to_owned(), 4, 1)],
+        };
         let mut timeline = Timeline::new(begin);
         timeline.observe(11, "a", 1, None).unwrap();
         let mut written = Written::from([("a".to_owned(), HashSet::from([1, 2]))]);
         assert_eq!(find_unwritten_value(&timeline, &written), None);
         timeline.observe(12, "a", 3, None).unwrap();
-        assert!(find_unwritten_value(&timeline, &written).unwrap().contains("got 3 at revision 12"));
+        assert!(
+            find_unwritten_value(&timeline, &written)
+                .unwrap()
+                .contains("got 3 at revision 12")
+        );
         written.clear();
-        assert!(find_unwritten_value(&timeline, &written).unwrap().contains("got 1 at revision 11"));
+        assert!(
+            find_unwritten_value(&timeline, &written)
+                .unwrap()
+                .contains("got 1 at revision 11")
+        );
     }
 }

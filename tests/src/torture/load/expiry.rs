@@ -56,8 +56,9 @@ pub async fn run(
             "reason": "Tortured", "message": "An event that is not to last.", "type": "Normal",
         });
         let sent = Instant::now();
-        if let SendOutcome::Response(response) =
-            api.send(number % api.server_count(), Method::POST, EVENTS, event.to_string()).await
+        if let SendOutcome::Response(response) = api
+            .send(number % api.server_count(), Method::POST, EVENTS, event.to_string())
+            .await
             && response.code == 201
         {
             let entry = (name, sent, Instant::now());
@@ -71,7 +72,9 @@ pub async fn run(
         });
         // A clock jump would expire the oldest Events first.
         for (name, sent) in unexpired.into_iter().take(READS_PER_ROUND) {
-            let outcome = api.send(number % api.server_count(), Method::GET, &format!("{EVENTS}/{name}"), "").await;
+            let outcome = api
+                .send(number % api.server_count(), Method::GET, &format!("{EVENTS}/{name}"), "")
+                .await;
             let SendOutcome::Response(response) = outcome else { continue };
             match response.code {
                 200 => recorder.increment(Counter::Checked),

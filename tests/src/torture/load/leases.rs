@@ -98,7 +98,11 @@ pub async fn run(
                 "leaseTransitions": transitions,
             },
         });
-        let (method, path) = if lease.is_null() { (Method::POST, LEASES) } else { (Method::PUT, LEASE) };
+        let (method, path) = if lease.is_null() {
+            (Method::POST, LEASES)
+        } else {
+            (Method::PUT, LEASE)
+        };
         let sent = Instant::now();
         let outcome = api.send(server, method, path, new.to_string()).await;
         match outcome {

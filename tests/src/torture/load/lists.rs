@@ -35,7 +35,13 @@ pub async fn run<K: Kind>(api: Api, history: Arc<History<K>>, seed: u64, stop: w
         let mode = match rng.random_range(0..10) {
             0..2 => ListMode::Consistent,
             2..7 => ListMode::Pages(rng.random_range(1..5)),
-            7..9 => ListMode::Exact(history.recorder.newest_revision().saturating_sub(rng.random_range(0..200)).max(1)),
+            7..9 => ListMode::Exact(
+                history
+                    .recorder
+                    .newest_revision()
+                    .saturating_sub(rng.random_range(0..200))
+                    .max(1),
+            ),
             _ => ListMode::Any,
         };
         list(&api, &history, mode, &mut rng).await;
@@ -68,7 +74,11 @@ async fn list<K: Kind>(api: &Api, history: &History<K>, mode: ListMode, rng: &mu
         let path = format!(
             "{}?{query}{}",
             K::PATH,
-            if continue_token.is_empty() { String::new() } else { format!("&continue={continue_token}") }
+            if continue_token.is_empty() {
+                String::new()
+            } else {
+                format!("&continue={continue_token}")
+            }
         );
         let outcome = api.send(rng.random_range(0..api.server_count()), Method::GET, &path, "").await;
         let SendOutcome::Response(response) = outcome else { return };

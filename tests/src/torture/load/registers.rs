@@ -56,7 +56,9 @@ impl Drop for ActiveRegister {
     fn drop(&mut self) {
         let history = std::mem::take(&mut *lock(&self.history));
         // The checker has already exited if the run has failed.
-        let _ = self.checker.send(CompletedHistory { name: std::mem::take(&mut self.name), history });
+        let _ = self
+            .checker
+            .send(CompletedHistory { name: std::mem::take(&mut self.name), history });
     }
 }
 

@@ -50,7 +50,8 @@ pub async fn run(api: Api, history: Arc<History<ServiceObject>>, seed: u64, stop
             let service = json!({"metadata": {"name": name}, "spec": {"type": "NodePort", "ports": [{"port": 80}]}});
             api.send(server, Method::POST, ServiceObject::PATH, service.to_string()).await
         } else {
-            api.send(server, Method::DELETE, &format!("{}/{name}", ServiceObject::PATH), "").await
+            api.send(server, Method::DELETE, &format!("{}/{name}", ServiceObject::PATH), "")
+                .await
         };
         match outcome {
             SendOutcome::Response(response) => match response.code {
@@ -92,7 +93,10 @@ pub fn check_allocations(history: &History<ServiceObject>) {
             }
         }
     });
-    violations.into_iter().take(5).for_each(|violation| history.recorder.report_violation(violation));
+    violations
+        .into_iter()
+        .take(5)
+        .for_each(|violation| history.recorder.report_violation(violation));
 }
 
 /// Checks at the end of the run that quota usage and IPAddress objects match the existing Services.
@@ -117,7 +121,9 @@ pub async fn check_no_leaks(api: &Api, history: &History<ServiceObject>) -> Resu
         }
         if started.elapsed() > SETTLE_TIMEOUT {
             let counts = format!("{services} Services, {allocated} addresses taken, {used} counted by the quota");
-            history.recorder.report_violation(format!("{counts}, {SETTLE_TIMEOUT:?} after the last change"));
+            history
+                .recorder
+                .report_violation(format!("{counts}, {SETTLE_TIMEOUT:?} after the last change"));
             return Ok(());
         }
         tokio::time::sleep(Duration::from_millis(200)).await;

@@ -46,8 +46,18 @@ enum StreamEnd {
 impl<K: Kind> Watcher<K> {
     /// Creates a watcher that starts after revision `from`.
     pub fn new(api: Api, history: Arc<History<K>>, name: String, from: u64, seed: u64) -> Self {
-        let log = WatchLog { source: name, revisions: Vec::new(), spans: vec![(from, from)] };
-        Self { api, history, log, last: from, rng: StdRng::seed_from_u64(seed) }
+        let log = WatchLog {
+            source: name,
+            revisions: Vec::new(),
+            spans: vec![(from, from)],
+        };
+        Self {
+            api,
+            history,
+            log,
+            last: from,
+            rng: StdRng::seed_from_u64(seed),
+        }
     }
 
     /// Runs the watcher and returns its observations.
@@ -80,8 +90,11 @@ impl<K: Kind> Watcher<K> {
 
     /// Reads one watch stream, starting at the last revision.
     async fn stream(&mut self, server: usize, until: &watch::Receiver<Option<u64>>) -> StreamEnd {
-        let seconds =
-            if until.borrow().is_some() { TIMEOUT_SECONDS.start } else { self.rng.random_range(TIMEOUT_SECONDS) };
+        let seconds = if until.borrow().is_some() {
+            TIMEOUT_SECONDS.start
+        } else {
+            self.rng.random_range(TIMEOUT_SECONDS)
+        };
         let path = K::PATH;
         let last = self.last;
         let path =
@@ -137,7 +150,11 @@ impl<K: Kind> Watcher<K> {
             }
             _ => {
                 let status: Status = serde_json::from_str(event.object.get()).unwrap_or_default();
-                return Some(if status.code == 410 { StreamEnd::Expired } else { StreamEnd::Closed });
+                return Some(if status.code == 410 {
+                    StreamEnd::Expired
+                } else {
+                    StreamEnd::Closed
+                });
             }
         };
         let object: K = match serde_json::from_str(event.object.get()) {
@@ -171,7 +188,9 @@ impl<K: Kind> Watcher<K> {
     /// Relists after 410 Gone and continues from the list's revision.
     async fn relist(&mut self, server: usize) {
         self.history.recorder.increment(Counter::Expired);
-        let SendOutcome::Response(response) = self.api.send(server, Method::GET, K::PATH, "").await else { return };
+        let SendOutcome::Response(response) = self.api.send(server, Method::GET, K::PATH, "").await else {
+            return;
+        };
         if response.code != 200 {
             return;
         }

@@ -56,9 +56,14 @@ fn front_ends_reach_the_store_through_grpc_only() {
 fn openraft_and_rocksdb_stay_in_their_directories() {
     let workspace = Workspace::load();
     for (library, directory) in ENCAPSULATED {
-        let users = workspace.packages.iter().filter(|package| package.dependencies().any(|name| name == library));
-        let users: Vec<&Path> =
-            users.map(|package| workspace.directory(package)).filter(|user| !is_test_code(user)).collect();
+        let users = workspace
+            .packages
+            .iter()
+            .filter(|package| package.dependencies().any(|name| name == library));
+        let users: Vec<&Path> = users
+            .map(|package| workspace.directory(package))
+            .filter(|user| !is_test_code(user))
+            .collect();
         assert!(!users.is_empty() && users.iter().all(|user| user.starts_with(directory)), "{library}: {users:?}");
     }
 }

@@ -20,7 +20,10 @@ static IMPORT: LazyLock<Regex> = LazyLock::new(|| Regex::new(r"use (?:crate::|se
 pub fn production_code(file: &Path) -> String {
     let text = fs::read_to_string(file).unwrap_or_default();
     let lines = text.lines().take_while(|line| *line != "mod tests {");
-    lines.filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+    lines
+        .filter(|line| !line.trim_start().starts_with("//"))
+        .collect::<Vec<_>>()
+        .join("\n")
 }
 
 /// Returns the first segment of each path at the start of `text`: `a` for `a::b`, or `a` and `d` for `{a::{b, c}, d}`.
@@ -52,15 +55,22 @@ fn root_names(code: &str, depth: usize) -> impl Iterator<Item = &str> {
 
 /// Returns the names of the modules in a directory, without tests and crate roots.
 pub fn modules_in(directory: &Path) -> Vec<String> {
-    let files = fs::read_dir(directory).into_iter().flatten().map(|entry| entry.unwrap().file_name());
+    let files = fs::read_dir(directory)
+        .into_iter()
+        .flatten()
+        .map(|entry| entry.unwrap().file_name());
     let names = files.filter_map(|file| Some(file.to_str()?.strip_suffix(".rs")?.to_owned()));
-    names.filter(|name| !name.ends_with("tests") && !["lib", "main"].contains(&name.as_str())).collect()
+    names
+        .filter(|name| !name.ends_with("tests") && !["lib", "main"].contains(&name.as_str()))
+        .collect()
 }
 
 /// Returns the names in the crate's root that a module and its submodules refer to.
 fn names_used_by(module: &Path, depth: usize) -> Vec<String> {
     let code = production_code(&module.with_extension("rs"));
-    let submodules = modules_in(module).into_iter().flat_map(|name| names_used_by(&module.join(name), depth + 1));
+    let submodules = modules_in(module)
+        .into_iter()
+        .flat_map(|name| names_used_by(&module.join(name), depth + 1));
     root_names(&code, depth).map(str::to_owned).chain(submodules).collect()
 }
 
@@ -100,10 +110,14 @@ fn cycles(mut graph: Graph) -> Graph {
 #[test]
 fn modules_depend_one_way_in_every_crate() {
     let workspace = Workspace::load();
-    let graphs =
-        workspace.packages.iter().map(|package| (&package.name, module_graph(&package.directory().join("src"))));
-    let cyclic: Vec<_> =
-        graphs.map(|(name, graph)| (name, cycles(graph))).filter(|(_, left)| !left.is_empty()).collect();
+    let graphs = workspace
+        .packages
+        .iter()
+        .map(|package| (&package.name, module_graph(&package.directory().join("src"))));
+    let cyclic: Vec<_> = graphs
+        .map(|(name, graph)| (name, cycles(graph)))
+        .filter(|(_, left)| !left.is_empty())
+        .collect();
     assert!(cyclic.is_empty(), "these modules use each other: {cyclic:#?}");
 }
 

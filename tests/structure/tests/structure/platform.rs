@@ -24,16 +24,25 @@ static NOT_PORTABLE: LazyLock<Regex> = LazyLock::new(|| {
 /// Returns the files of the modules in a directory, and those of their submodules.
 fn module_files(directory: &Path) -> Vec<PathBuf> {
     let modules = modules_in(directory).into_iter().map(|name| directory.join(name));
-    modules.flat_map(|module| module_files(&module).into_iter().chain([module.with_extension("rs")])).collect()
+    modules
+        .flat_map(|module| module_files(&module).into_iter().chain([module.with_extension("rs")]))
+        .collect()
 }
 
 /// Returns each match of [`NOT_PORTABLE`] in a crate, as `file: text`.
 fn findings(package: &Package) -> Vec<String> {
     let source = package.directory().join("src");
     let mut findings = Vec::new();
-    for file in module_files(&source).into_iter().chain(["lib.rs", "main.rs"].map(|root| source.join(root))) {
+    for file in module_files(&source)
+        .into_iter()
+        .chain(["lib.rs", "main.rs"].map(|root| source.join(root)))
+    {
         let code = production_code(&file);
-        findings.extend(NOT_PORTABLE.find_iter(&code).map(|found| format!("{}: {}", file.display(), found.as_str())));
+        findings.extend(
+            NOT_PORTABLE
+                .find_iter(&code)
+                .map(|found| format!("{}: {}", file.display(), found.as_str())),
+        );
     }
     findings
 }
@@ -41,7 +50,10 @@ fn findings(package: &Package) -> Vec<String> {
 #[test]
 fn linux_only_calls_stay_in_the_platform_crate() {
     let workspace = Workspace::load();
-    let product = workspace.packages.iter().filter(|package| !is_test_code(workspace.directory(package)));
+    let product = workspace
+        .packages
+        .iter()
+        .filter(|package| !is_test_code(workspace.directory(package)));
     let found: Vec<_> = product.filter(|package| package.name != PLATFORM).flat_map(findings).collect();
     assert!(found.is_empty(), "move these to {PLATFORM}: {found:#?}");
 }

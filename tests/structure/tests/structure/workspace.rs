@@ -50,7 +50,10 @@ impl Package {
 
     /// Returns the names of the direct dependencies, without those of tests.
     pub fn dependencies(&self) -> impl Iterator<Item = &str> {
-        let compiled_in = self.dependencies.iter().filter(|dependency| dependency.kind.as_deref() != Some("dev"));
+        let compiled_in = self
+            .dependencies
+            .iter()
+            .filter(|dependency| dependency.kind.as_deref() != Some("dev"));
         compiled_in.map(|dependency| dependency.name.as_str())
     }
 }

@@ -60,7 +60,9 @@ fn undo_a_mistake(configure: impl FnOnce(&mut Backup)) -> Result<()> {
         let members = Vec::from_iter(members.map(|(name, url)| format!("--initial-cluster={name}={url}")));
         for name in cluster.store_names() {
             fs::remove_dir_all(dir.join(&name))?;
-            let flags = [at.as_str(), "--name", &name].into_iter().chain(members.iter().map(String::as_str));
+            let flags = [at.as_str(), "--name", &name]
+                .into_iter()
+                .chain(members.iter().map(String::as_str));
             backup.restore(&dir.join(&name), &Vec::from_iter(flags))?;
             ensure!(files_with_marker(&dir.join(&name))?.is_empty(), "a Secret was decrypted");
         }
@@ -102,7 +104,9 @@ fn a_backup_serves_for_a_drill_a_prefix_restore_and_an_export() -> Result<()> {
     operator.set("BACKUP", &backup.location);
     operator.run(&verify, "")?;
     let mut command = Command::new("bash");
-    command.args(["-c", &format!("exec {} --secure-port=0", serve[0])]).current_dir(cluster.dir());
+    command
+        .args(["-c", &format!("exec {} --secure-port=0", serve[0])])
+        .current_dir(cluster.dir());
     command.env("BACKUP", &backup.location);
     command.env("PATH", format!("{}:{}", cluster.dir().join("bin").display(), std::env::var("PATH")?));
     let mut copy = Process::start("the drill", command, &cluster.dir().join("drill.txt"))?;
@@ -162,7 +166,12 @@ fn a_recovery_from_a_backup_that_lacks_later_changes_is_partial() -> Result<()> 
 
     let recover = format!("kuorum ctl recover configmap/lost --yes --backup {}", backup.location);
     let result = operator.shell(&recover, "");
-    ensure!(result.as_ref().is_err_and(|error| error.to_string().contains("the recovery is partial")), "{result:?}");
+    ensure!(
+        result
+            .as_ref()
+            .is_err_and(|error| error.to_string().contains("the recovery is partial")),
+        "{result:?}"
+    );
     operator.shell("kubectl get configmap lost", "")?;
     operator.shell(&format!("{recover} --revision {created}"), "").map(drop)
 }

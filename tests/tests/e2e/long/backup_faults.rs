@@ -115,5 +115,7 @@ fn no_command_takes_another_cluster_or_a_shortened_range_in_silence() -> Result<
     ensure!(cut["unreachable"] == ranges[0]["last"], "{cut}");
     let reached = cut["last"]["revision"].as_u64().context("a revision")?;
     fails_with(backup.restore(&restored, &["--chain=1"]), &format!("use --revision {reached}"))?;
-    backup.restore(&restored, &["--chain=1", &format!("--revision={reached}")]).map(drop)
+    backup
+        .restore(&restored, &["--chain=1", &format!("--revision={reached}")])
+        .map(drop)
 }

@@ -32,7 +32,8 @@ fn reissue(store: &Path, name: &str, role: &str, not_after: OffsetDateTime) -> R
 /// Gets a path of the member as the operator, and returns the body. `flags` go to curl.
 fn curl_member(cluster: &Cluster, path: &str, flags: &[&str]) -> Result<String> {
     let mut curl = Command::new("curl");
-    curl.current_dir(cluster.dir().join("pki/store")).args(["-s", "-m", "10", "--cacert", "ca.crt"]);
+    curl.current_dir(cluster.dir().join("pki/store"))
+        .args(["-s", "-m", "10", "--cacert", "ca.crt"]);
     curl.args(["--cert", "operator.crt", "--key", "operator.key"]).args(flags);
     Ok(String::from_utf8(curl.arg(format!("{}{path}", cluster.endpoints()[0])).output()?.stdout)?)
 }
@@ -43,7 +44,10 @@ fn gauge(metrics: &str, certificate: &str) -> Option<i64> {
 }
 
 fn count_lines(cluster: &Cluster, name: &str, text: &str) -> Result<usize> {
-    Ok(fs::read_to_string(cluster.log(name))?.lines().filter(|line| line.contains(text)).count())
+    Ok(fs::read_to_string(cluster.log(name))?
+        .lines()
+        .filter(|line| line.contains(text))
+        .count())
 }
 
 #[test]
@@ -76,7 +80,9 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
 
     reissue(&store, "storage-1", "kuorum:peer", OffsetDateTime::now_utc() - Duration::minutes(1))?;
     wait::until("a failing /health", || {
-        Ok(curl_member(&cluster, "/health", &["-k"])?.contains("storage-1.crt expired at").then_some(()))
+        Ok(curl_member(&cluster, "/health", &["-k"])?
+            .contains("storage-1.crt expired at")
+            .then_some(()))
     })?;
     cluster.wait_for_log("storage-1", "storage-1.crt expired at")?;
     let started = std::time::Instant::now();
@@ -93,7 +99,9 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
     let mut rotate = Command::new(paths::kuorum());
     script::run(
         "pki rotate",
-        rotate.args(["pki", "rotate", "--expiring-within=30", "--dir"]).arg(cluster.dir().join("pki")),
+        rotate
+            .args(["pki", "rotate", "--expiring-within=30", "--dir"])
+            .arg(cluster.dir().join("pki")),
     )?;
     wait_for_gauges("the renewed certificates", &|not_after| not_after > soon.unix_timestamp())?;
     ensure!(curl_member(&cluster, "/health", &[])?.contains(r#""health":"true""#));
@@ -101,7 +109,12 @@ fn expiry_is_reported_until_the_certificates_are_rotated() -> Result<()> {
 
     // A client that does not trust the front-end's CA.
     let server = cluster.admin(1).url;
-    Command::new("curl").arg("-s").arg("--cacert").arg(store.join("ca.crt")).arg(server).output()?;
+    Command::new("curl")
+        .arg("-s")
+        .arg("--cacert")
+        .arg(store.join("ca.crt"))
+        .arg(server)
+        .output()?;
     cluster.wait_for_log("apiserver-1", "UnknownCA").map(drop)
 }
 
@@ -120,7 +133,11 @@ fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<
     let created = operator.shell(&format!("kuorum kubeconfig --server {server} --user jane --days 2 -o jane"), "")?;
     ensure!(created.contains(r#"the certificate of "jane" expires on"#), "{created}");
     operator.shell("kubectl --kubeconfig jane get --raw /api", "")?;
-    ensure!(cluster.wait_for_log("apiserver-1", "client certificate expires at")?.contains("jane"));
+    ensure!(
+        cluster
+            .wait_for_log("apiserver-1", "client certificate expires at")?
+            .contains("jane")
+    );
 
     let yesterday = OffsetDateTime::now_utc() - Duration::days(1);
     reissue(&pki.join("store"), "backup", "stranger", yesterday)?;
@@ -132,7 +149,11 @@ fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<
         }
         wait::until("the metric", || Ok(expired_count(&operator)?.filter(|count| count == expected_count)))?;
     }
-    ensure!(cluster.wait_for_log("apiserver-1", "client certificate expired at")?.contains("admin"));
+    ensure!(
+        cluster
+            .wait_for_log("apiserver-1", "client certificate expired at")?
+            .contains("admin")
+    );
     ensure!(count_lines(&cluster, "apiserver-1", "client certificate expired at")? == 1);
     let refused = operator.shell("kuorum kubeconfig -o new", "");
     ensure!(refused.is_err_and(|error| error.to_string().contains("admin.crt expired on")));
@@ -143,5 +164,7 @@ fn an_expired_kubeconfig_is_reported_and_renewed_as_the_manual_says() -> Result<
     let [renew] = runbook::steps("certificates.md", "Renewal")?;
     operator.run(&renew, "")?;
     ensure!(!operator.run(&renew, "")?.contains("renewed"), "nothing is due a second time");
-    operator.shell("kubectl get --raw /api && kuorum kubeconfig -o new", "").map(drop)
+    operator
+        .shell("kubectl get --raw /api && kuorum kubeconfig -o new", "")
+        .map(drop)
 }

@@ -41,7 +41,10 @@ fn crash_loop() -> Result<()> {
     };
     let cluster = Cluster::start(3, 2)?;
     let front_ends = [cluster.kubeconfig_of(1), cluster.kubeconfig_of(2)];
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     let load = runtime.block_on(Load::start(&front_ends, WRITERS))?;
 
     let end = Instant::now() + Duration::from_secs(seconds);
@@ -53,7 +56,11 @@ fn crash_loop() -> Result<()> {
             break;
         }
         // The first rounds cover every kind of crash deterministically.
-        let choice = if round < VICTIMS.len() { round } else { rand::rng().random_range(0..VICTIMS.len()) };
+        let choice = if round < VICTIMS.len() {
+            round
+        } else {
+            rand::rng().random_range(0..VICTIMS.len())
+        };
         crash(&cluster, VICTIMS[choice])?;
         kills[choice] += 1;
         let ledger = load.ledger();
@@ -93,7 +100,12 @@ fn crash(cluster: &Cluster, victim: Victim) -> Result<()> {
         Victim::Leader => vec![cluster.leader()?],
         Victim::Follower => {
             let leader = cluster.leader()?;
-            cluster.store_names().into_iter().filter(|name| *name != leader).take(1).collect()
+            cluster
+                .store_names()
+                .into_iter()
+                .filter(|name| *name != leader)
+                .take(1)
+                .collect()
         }
         Victim::AllMembers => cluster.store_names(),
         Victim::FrontEnd => vec!["apiserver-1".to_owned()],
@@ -129,7 +141,10 @@ enum Survivor {
 fn without_a_quorum_rejections_are_prompt_and_accurate() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start(3, 1)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     let http = runtime.block_on(load::client(&cluster.kubeconfig()))?;
     let send = |method: &str, path: &str, name: &str| runtime.block_on(send_raw(&http, method, path, name));
     const MAPS: &str = "/api/v1/namespaces/default/configmaps";
@@ -207,7 +222,11 @@ async fn send_raw(client: &kube::Client, method: &str, path: &str, name: &str) -
     let header = response.headers().get("Retry-After").and_then(|value| value.to_str().ok());
     let retry_after = header.map(str::to_owned);
     let bytes = response.into_body().collect_bytes().await?;
-    Ok(RawResponse { code, retry_after, body: serde_json::from_slice(&bytes).unwrap_or_default() })
+    Ok(RawResponse {
+        code,
+        retry_after,
+        body: serde_json::from_slice(&bytes).unwrap_or_default(),
+    })
 }
 
 /// Two front-ends concurrently allocate a whole Service CIDR: no address is duplicated or left over, and all are
@@ -219,7 +238,10 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
     const CONCURRENCY: usize = 32;
     let _machine = lock_machine();
     let cluster = Cluster::start_with(1, 2, &["--service-cluster-ip-range=10.9.0.0/24".to_owned()])?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     runtime.block_on(async {
         let mut services = Vec::new();
         for front_end in [1, 2] {
@@ -231,11 +253,17 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
             let service = serde_json::json!({
                 "metadata": {"name": format!("s{i}")}, "spec": {"type": "NodePort", "ports": [{"port": 80}]},
             });
-            async move { api.create(&PostParams::default(), &serde_json::from_value(service)?).await.context("create") }
+            async move {
+                api.create(&PostParams::default(), &serde_json::from_value(service)?)
+                    .await
+                    .context("create")
+            }
         };
         let start = Instant::now();
-        let created: Vec<Result<Service>> =
-            stream::iter((0..ADDRESSES).map(create)).buffer_unordered(CONCURRENCY).collect().await;
+        let created: Vec<Result<Service>> = stream::iter((0..ADDRESSES).map(create))
+            .buffer_unordered(CONCURRENCY)
+            .collect()
+            .await;
         println!("{ADDRESSES} addresses in {} ms", start.elapsed().as_millis());
         let mut addresses = HashSet::new();
         let mut ports = HashSet::new();
@@ -253,10 +281,19 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
             let api = services[(i + 1) % 2].clone();
             async move { api.delete(&format!("s{i}"), &Default::default()).await.map(drop) }
         };
-        let deleted: Vec<_> = stream::iter((0..ADDRESSES).map(delete)).buffer_unordered(CONCURRENCY).collect().await;
+        let deleted: Vec<_> = stream::iter((0..ADDRESSES).map(delete))
+            .buffer_unordered(CONCURRENCY)
+            .collect()
+            .await;
         deleted.into_iter().collect::<Result<(), _>>()?;
-        let remaining = Api::<IPAddress>::all(services[0].clone().into_client()).list(&Default::default()).await?;
-        let remaining: Vec<_> = remaining.items.into_iter().filter_map(|address| address.metadata.name).collect();
+        let remaining = Api::<IPAddress>::all(services[0].clone().into_client())
+            .list(&Default::default())
+            .await?;
+        let remaining: Vec<_> = remaining
+            .items
+            .into_iter()
+            .filter_map(|address| address.metadata.name)
+            .collect();
         ensure!(remaining == ["10.9.0.1"], "{remaining:?} are still taken");
         // The node ports have been released too, so each can be requested explicitly.
         for (i, port) in ports.into_iter().enumerate().take(CONCURRENCY) {
@@ -264,7 +301,9 @@ fn two_front_ends_allocate_a_whole_service_cidr() -> Result<()> {
                 "metadata": {"name": format!("again{i}")},
                 "spec": {"type": "NodePort", "ports": [{"port": 80, "nodePort": port}]},
             });
-            services[i % 2].create(&PostParams::default(), &serde_json::from_value(service)?).await?;
+            services[i % 2]
+                .create(&PostParams::default(), &serde_json::from_value(service)?)
+                .await?;
         }
         Ok(())
     })?;
@@ -296,7 +335,11 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
 
     // Transfer leadership.
     let leader = cluster.leader()?;
-    let other = cluster.store_names().into_iter().find(|name| *name != leader).context("another member")?;
+    let other = cluster
+        .store_names()
+        .into_iter()
+        .find(|name| *name != leader)
+        .context("another member")?;
     cluster.ctl(&["move-leader", &other])?;
     wait::until(format!("the leadership of {other}"), || Ok((cluster.leader()? == other).then_some(())))?;
     k.run(&["create", "cm", "after-the-move"])?;
@@ -312,7 +355,9 @@ fn operator_tasks_work_while_members_fail() -> Result<()> {
     })?;
 
     // After compaction, a restarted front-end with an empty watch cache rejects a watch from an older revision.
-    let revision = cluster.ctl(&["status"])?[0]["Status"]["revision"].as_u64().context("revision")?;
+    let revision = cluster.ctl(&["status"])?[0]["Status"]["revision"]
+        .as_u64()
+        .context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
     cluster.crash("apiserver-1")?.start()?;
     let (_, out, text) =

@@ -100,7 +100,12 @@ fn follow_the_readme(terminal: &mut Terminal) -> Result<()> {
 fn wait_for_equal_hashes(cluster: &Compose) -> Result<()> {
     wait::until("equal hashes on all members", || {
         let Ok(responses) = cluster.ctl(&["hashkv"]) else { return Ok(None) };
-        let hashes: Vec<_> = responses.as_array().into_iter().flatten().map(|entry| &entry["HashKV"]["hash"]).collect();
+        let hashes: Vec<_> = responses
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|entry| &entry["HashKV"]["hash"])
+            .collect();
         Ok((hashes.len() == 3 && hashes.windows(2).all(|pair| pair[0] == pair[1])).then_some(()))
     })
 }
@@ -118,7 +123,9 @@ fn replace_lost_volume(cluster: &Compose) -> Result<()> {
     let words: Vec<&str> = ["exec", "-T", "store-1"].into_iter().chain(command.split(' ')).collect();
     cluster.run(&words)?;
     wait::until("three voting members", || {
-        let Ok(members) = cluster.ctl(&["member", "list"]) else { return Ok(None) };
+        let Ok(members) = cluster.ctl(&["member", "list"]) else {
+            return Ok(None);
+        };
         let members = members["members"].as_array().cloned().unwrap_or_default();
         Ok((members.len() == 3 && members.iter().all(|member| member["isLearner"] == false)).then_some(()))
     })?;
@@ -129,7 +136,9 @@ fn replace_lost_volume(cluster: &Compose) -> Result<()> {
 fn back_up_and_restore(cluster: &Compose, k: &Kubectl) -> Result<()> {
     let [save, restore, _] = runbook::steps("backup-and-restore.md", "Docker Compose")?;
     let run = |command: &String| {
-        let arguments = command.strip_prefix("docker compose -f deploy/compose.yaml ").context("a Compose command")?;
+        let arguments = command
+            .strip_prefix("docker compose -f deploy/compose.yaml ")
+            .context("a Compose command")?;
         cluster.run(&arguments.split(' ').collect::<Vec<_>>()).map(drop)
     };
     save.iter().try_for_each(run)?;
@@ -163,7 +172,10 @@ fn restore_a_moment(cluster: &Compose, k: &Kubectl) -> Result<()> {
 /// Simulates a reboot: all containers are killed at once and restarted in the reverse of their dependency order.
 fn reboot(cluster: &Compose) -> Result<()> {
     const SERVICES: [&str; 6] = ["haproxy", "apiserver-2", "apiserver-1", "store-3", "store-2", "store-1"];
-    let containers = SERVICES.iter().map(|service| cluster.container(service)).collect::<Result<Vec<_>>>()?;
+    let containers = SERVICES
+        .iter()
+        .map(|service| cluster.container(service))
+        .collect::<Result<Vec<_>>>()?;
     let containers: Vec<&str> = containers.iter().map(String::as_str).collect();
     // The engine restarts containers with this policy after a reboot.
     let policies = docker(&[&["inspect", "--format", "{{.HostConfig.RestartPolicy.Name}}"], &containers[..]].concat())?;

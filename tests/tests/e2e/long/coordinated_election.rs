@@ -28,7 +28,13 @@ fn the_scheduler_with_the_lower_version_takes_over() -> Result<()> {
         Process::start("kube-scheduler", command, &server.data_dir().join(format!("scheduler-{version}.log")))
     };
     let wait_for_leader = |scheduler: &Process| {
-        let has_lease = || Ok(scheduler.output().to_lowercase().contains("successfully acquired lease").then_some(()));
+        let has_lease = || {
+            Ok(scheduler
+                .output()
+                .to_lowercase()
+                .contains("successfully acquired lease")
+                .then_some(()))
+        };
         wait::within(Duration::from_secs(120), "the scheduler to lead", has_lease)
     };
     let mut newer = start("1.34")?;

@@ -51,7 +51,13 @@ fn a_flipped_bit_stops_the_member_and_front_ends_load_from_the_others() -> Resul
     member.spawn()?;
     cluster.wait_for_exit("storage-1")?;
     let log = fs::read_to_string(cluster.log("storage-1"))?;
-    ensure!(log.lines().last().context("a log")?.starts_with("kuorum: data directory is corrupt"), "{log}");
+    ensure!(
+        log.lines()
+            .last()
+            .context("a log")?
+            .starts_with("kuorum: data directory is corrupt"),
+        "{log}"
+    );
 
     fs::remove_dir_all(cluster.dir().join("storage-1"))?;
     cluster.ctl(&["member", "replace", "storage-1"])?;

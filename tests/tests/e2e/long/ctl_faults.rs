@@ -32,9 +32,14 @@ const COMMANDS: [(&str, &str, bool); 18] = [
 /// Runs a command with these endpoints. Returns its exit code, which is 124 if it hangs, and its output and errors.
 fn ctl(cluster: &Cluster, endpoints: &[&str], command: &str) -> Result<(i32, String, String)> {
     let mut ctl = std::process::Command::new("timeout");
-    ctl.arg(wait::TIMEOUT.as_secs().to_string()).arg(paths::kuorum().canonicalize()?);
-    ctl.args(["ctl", "--command-timeout=3s", "--endpoints", &endpoints.join(",")]).args(command.split(' '));
-    let output = ctl.current_dir(cluster.dir()).env("KUBECONFIG", cluster.kubeconfig_of(1)).output()?;
+    ctl.arg(wait::TIMEOUT.as_secs().to_string())
+        .arg(paths::kuorum().canonicalize()?);
+    ctl.args(["ctl", "--command-timeout=3s", "--endpoints", &endpoints.join(",")])
+        .args(command.split(' '));
+    let output = ctl
+        .current_dir(cluster.dir())
+        .env("KUBECONFIG", cluster.kubeconfig_of(1))
+        .output()?;
     Ok((output.status.code().unwrap_or(-1), String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?))
 }
 
@@ -63,7 +68,12 @@ fn start() -> Result<Cluster> {
     admin.send("DELETE", &format!("{path}/deleted"), &json!({}))?;
     admin.send("POST", path, &object("large", 0, 500_000))?;
     for version in 1..8 {
-        ensure!(admin.send("PUT", &format!("{path}/large"), &object("large", version, 500_000))?.code == 200);
+        ensure!(
+            admin
+                .send("PUT", &format!("{path}/large"), &object("large", version, 500_000))?
+                .code
+                == 200
+        );
     }
     Ok(cluster)
 }
@@ -85,14 +95,20 @@ fn a_frozen_endpoint_hangs_no_command() -> Result<()> {
         }
         Ok(has_failed_over)
     };
-    let measured: Vec<_> = COMMANDS.iter().map(|(command, ..)| measure(cluster, command)).collect::<Result<_>>()?;
+    let measured: Vec<_> = COMMANDS
+        .iter()
+        .map(|(command, ..)| measure(cluster, command))
+        .collect::<Result<_>>()?;
     let failovers = std::thread::scope(|scope| {
         let threads: Vec<_> = COMMANDS
             .into_iter()
             .zip(measured)
             .map(|(row, measured)| scope.spawn(move || check(row, measured)))
             .collect();
-        threads.into_iter().map(|thread| thread.join().expect("no panic")).collect::<Result<Vec<bool>>>()
+        threads
+            .into_iter()
+            .map(|thread| thread.join().expect("no panic"))
+            .collect::<Result<Vec<bool>>>()
     })?;
     println!("failed over within a call: {:?}", COMMANDS.iter().map(|row| row.0).zip(&failovers).collect::<Vec<_>>());
     ensure!(failovers.contains(&true), "no proxy froze within a call");
@@ -109,7 +125,13 @@ fn a_stalled_snapshot_ends_without_a_file() -> Result<()> {
     const RANDOM_BYTES: usize = 200_000;
     let text: String = (0..RANDOM_BYTES).map(|_| format!("{:02x}", rand::random::<u8>())).collect();
     let object = json!({"metadata": {"name": "random"}, "data": {"text": text}});
-    ensure!(cluster.admin(1).send("POST", "/api/v1/namespaces/default/configmaps", &object)?.code == 201);
+    ensure!(
+        cluster
+            .admin(1)
+            .send("POST", "/api/v1/namespaces/default/configmaps", &object)?
+            .code
+            == 201
+    );
     let proxy = FreezingProxy::start(&cluster.endpoints()[0], Freeze::AfterBytes(RANDOM_BYTES))?;
     // Pings would take twice the command timeout.
     let (code, _, errors) = ctl(cluster, &[&proxy.url], "snapshot save stalled.db --stream-timeout=4s")?;
@@ -179,7 +201,13 @@ fn a_second_run_changes_nothing() -> Result<()> {
         state.push(ctl(cluster, &at_leader, "member list")?.1);
         state.push(cluster.ctl(&["kubernetes-version", "show"])?["kubernetesVersion"].to_string());
         let prefixes = cluster.ctl(&["prefix", "list"])?;
-        state.extend(prefixes.as_array().into_iter().flatten().map(|entry| entry["prefix"].to_string()));
+        state.extend(
+            prefixes
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(|entry| entry["prefix"].to_string()),
+        );
         anyhow::Ok(state)
     };
     let run_twice = |command: &str, refusal: Option<&str>| {

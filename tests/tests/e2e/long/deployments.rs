@@ -71,7 +71,8 @@ fn package() -> Result<()> {
     }
     let _machine = lock_machine();
     let mut test = script::python("deployments/test_package.py");
-    test.env("KUORUM_BIN", paths::kuorum()).env("KUBECTL", Kubectl::newest("unused".as_ref())?.program());
+    test.env("KUORUM_BIN", paths::kuorum())
+        .env("KUBECTL", Kubectl::newest("unused".as_ref())?.program());
     // Compression at the default level would be a large part of this test's CPU time.
     test.env("DPKG_DEB_COMPRESSOR_LEVEL", "0");
     script::run("package", &mut test).map(drop)

@@ -33,7 +33,11 @@ fn compare(module: &str, arguments: &[&str]) -> Result<()> {
     }
     isolated::run(|| {
         let mut command = python_module(module);
-        command.arg(reference).arg(paths::kuorum()).arg("--etcd").arg(etcd::program("etcd"));
+        command
+            .arg(reference)
+            .arg(paths::kuorum())
+            .arg("--etcd")
+            .arg(etcd::program("etcd"));
         script::run(module, command.args(arguments)).map(drop)
     })
 }

@@ -37,7 +37,10 @@ fn run(cluster: &Cluster, endpoint: &str, line: &str) -> Result<String> {
 fn of_all_endpoints(cluster: &Cluster, line: &str, pointer: &str) -> Result<Vec<Value>> {
     let output = run(cluster, &cluster.endpoints()[0], &format!("endpoint {line} --cluster --write-out=json"))?;
     let responses: Vec<Value> = serde_json::from_str(&output)?;
-    responses.iter().map(|response| response.pointer(pointer).cloned().context(output.clone())).collect()
+    responses
+        .iter()
+        .map(|response| response.pointer(pointer).cloned().context(output.clone()))
+        .collect()
 }
 
 fn assert_fails(command: &mut Command, text: &str) -> Result<()> {
@@ -66,8 +69,9 @@ impl Added {
             run(cluster, &cluster.endpoints()[0], &format!("member add {name} --peer-urls={peer_url} {flags}"))?;
         let id = output.split_whitespace().nth(1).context("an id")?.to_owned();
         let assignments = output.lines().filter_map(|line| line.split_once('='));
-        let variables =
-            assignments.map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned())).collect();
+        let variables = assignments
+            .map(|(name, value)| (name.to_owned(), value.trim_matches('"').to_owned()))
+            .collect();
         Ok(Self { name, id, client_url, peer_url, variables })
     }
 
@@ -96,7 +100,11 @@ fn etcdctl_grows_inspects_and_shrinks_a_cluster() -> Result<()> {
     }
     let cluster = start()?;
     let first = &cluster.endpoints()[0];
-    let first_id = run(&cluster, first, "member list")?.split(',').next().context("a member")?.to_owned();
+    let first_id = run(&cluster, first, "member list")?
+        .split(',')
+        .next()
+        .context("a member")?
+        .to_owned();
 
     let mut learner = Added::new(&cluster, 2, "--learner")?;
     let voter = Added::new(&cluster, 3, "--learner=false")?;
@@ -119,7 +127,12 @@ fn etcdctl_grows_inspects_and_shrinks_a_cluster() -> Result<()> {
     let hashkv = format!("hashkv --rev={revision}");
     let hashes = wait::until(&hashkv, || Ok(of_all_endpoints(&cluster, &hashkv, "/HashKV/hash").ok()))?;
     ensure!(hashes.len() == 3 && hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
-    assert_eq!(run(&cluster, first, "defrag --cluster")?.matches("Finished defragmenting").count(), 3);
+    assert_eq!(
+        run(&cluster, first, "defrag --cluster")?
+            .matches("Finished defragmenting")
+            .count(),
+        3
+    );
     assert_eq!(run(&cluster, first, "alarm list")? + &run(&cluster, first, "alarm disarm")?, "");
 
     // A member is given another address through a follower, and moves there.
@@ -180,7 +193,11 @@ fn a_backup_of_etcdctl_is_restored_by_kuorum_alone() -> Result<()> {
 fn restore(cluster: &Cluster, file: &Path, data_dir: &Path) -> Result<()> {
     std::fs::remove_dir_all(data_dir)?;
     let mut restore = Command::new(paths::kuorum());
-    restore.args(["ctl", "snapshot", "restore", "--name=storage-1"]).arg(file).arg("--data-dir").arg(data_dir);
+    restore
+        .args(["ctl", "snapshot", "restore", "--name=storage-1"])
+        .arg(file)
+        .arg("--data-dir")
+        .arg(data_dir);
     restore.arg(format!("--initial-cluster=storage-1={}", cluster.peer_urls()[0]));
     script::run("kuorum ctl snapshot restore", &mut restore).map(drop)
 }

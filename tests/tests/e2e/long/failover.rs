@@ -60,8 +60,11 @@ fn orderly_stop_fails_no_request_and_logs_no_error() -> Result<()> {
     let load = client.start_load(&cluster)?;
     for (round, stops_leader) in [true, false, true].into_iter().enumerate() {
         let leader = cluster.leader()?;
-        let name =
-            cluster.store_names().into_iter().find(|name| (*name == leader) == stops_leader).context("a member")?;
+        let name = cluster
+            .store_names()
+            .into_iter()
+            .find(|name| (*name == leader) == stops_leader)
+            .context("a member")?;
         let stopped = cluster.terminate(&name, || client.write_and_read(&format!("stopped-{round}")))?;
         stopped.start()?;
         wait_until_healthy(&cluster)?;
@@ -88,7 +91,11 @@ fn leader_with_a_hung_disk_steps_aside_and_returns() -> Result<()> {
         disks.hang(pid)?;
         client.write_and_read(&format!("hung-{round}"))?;
         if is_moved_by_operator {
-            let next = cluster.store_names().into_iter().find(|name| *name != leader).context("a follower")?;
+            let next = cluster
+                .store_names()
+                .into_iter()
+                .find(|name| *name != leader)
+                .context("a follower")?;
             cluster.ctl(&["move-leader", &next])?;
             client.write_and_read("moved")?;
         }
@@ -127,7 +134,11 @@ fn leader_is_not_transferred_while_every_disk_hangs() -> Result<()> {
     let disks = HungDisks::build()?;
     let cluster = start_with_disks_that_hang(3, &disks)?;
     let leader = cluster.leader()?;
-    let pids = cluster.store_names().iter().map(|name| cluster.pid(name)).collect::<Result<Vec<_>>>()?;
+    let pids = cluster
+        .store_names()
+        .iter()
+        .map(|name| cluster.pid(name))
+        .collect::<Result<Vec<_>>>()?;
     pids.iter().try_for_each(|pid| disks.hang(*pid))?;
     cluster.wait_for_log(&leader, "the disk is stalled")?;
     pids.iter().try_for_each(|pid| disks.resume(*pid))?;
@@ -146,17 +157,22 @@ fn add_member(cluster: &Cluster, number: u16) -> Result<Process> {
     let tls_flags = cluster.issue_member_certificate(&name)?;
     cluster.ctl(&["member", "add", &name, "--peer-urls", &peer_url(number)])?;
 
-    let members: Vec<String> = (1..=number).map(|number| format!("storage-{number}={}", peer_url(number))).collect();
+    let members: Vec<String> = (1..=number)
+        .map(|number| format!("storage-{number}={}", peer_url(number)))
+        .collect();
     let mut member = Command::new(paths::kuorum());
-    member.current_dir(cluster.dir()).args(["storage", "--name", &name, "--data-dir", &name]);
+    member
+        .current_dir(cluster.dir())
+        .args(["storage", "--name", &name, "--data-dir", &name]);
     member.args(["--initial-cluster", &members.join(","), "--initial-cluster-state=existing"]);
     member.args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url]);
     member.args(["--listen-peer-urls", &peer_url(number), "--initial-advertise-peer-urls", &peer_url(number)]);
     member.args(tls_flags);
     let member = Process::start(&name, member, &cluster.log(&name))?;
     wait::until(format!("{name} to be a voter that the front-end knows"), || {
-        let is_promoted =
-            log(cluster, "storage-1").lines().any(|line| line.contains(&name) && line.contains("promoted"));
+        let is_promoted = log(cluster, "storage-1")
+            .lines()
+            .any(|line| line.contains(&name) && line.contains("promoted"));
         Ok((is_promoted && log(cluster, "apiserver-1").contains(&client_url)).then_some(()))
     })?;
     Ok(member)

@@ -65,7 +65,10 @@ async fn client_with_token(server: &Dev, token: &str) -> Result<Client> {
 
 /// Sends a GET, reads the whole body and returns the status code.
 async fn get(client: &Client, path: &str, accept: &str) -> Result<u16> {
-    match client.request_text(http::Request::get(path).header("accept", accept).body(Vec::new())?).await {
+    match client
+        .request_text(http::Request::get(path).header("accept", accept).body(Vec::new())?)
+        .await
+    {
         Ok(_) => Ok(200),
         Err(kube::Error::Api(status)) => Ok(status.code),
         Err(error) => Err(error).context(path.to_owned()),
@@ -78,7 +81,9 @@ async fn configure(admin: &Client) -> Result<()> {
     let levels: Api<DynamicObject> = Api::all_with(admin.clone(), &resource("PriorityLevelConfiguration"));
     levels.create(&PostParams::default(), &serde_json::from_value(level())?).await?;
     let schemas: Api<DynamicObject> = Api::all_with(admin.clone(), &resource("FlowSchema"));
-    schemas.create(&PostParams::default(), &serde_json::from_value(schema())?).await?;
+    schemas
+        .create(&PostParams::default(), &serde_json::from_value(schema())?)
+        .await?;
     let user = |name: &str| json!({"kind": "User", "apiGroup": "rbac.authorization.k8s.io", "name": name});
     let binding: ClusterRoleBinding = serde_json::from_value(json!({
         "metadata": {"name": "contended"}, "subjects": [user("flood"), user("visitor")],
@@ -91,7 +96,9 @@ async fn configure(admin: &Client) -> Result<()> {
             "apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": format!("c{number}")},
             "data": {"payload": "x".repeat(50_000)},
         });
-        config_maps.patch(&format!("c{number}"), &PatchParams::apply("test"), &Patch::Apply(&object)).await?;
+        config_maps
+            .patch(&format!("c{number}"), &PatchParams::apply("test"), &Patch::Apply(&object))
+            .await?;
     }
     // The Dangling=False condition shows that the server has applied the FlowSchema.
     loop {
@@ -163,9 +170,14 @@ fn flood_is_throttled_and_others_are_served() -> Result<()> {
         "--max-requests-inflight=1".to_owned(),
         "--max-mutating-requests-inflight=0".to_owned(),
     ])?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     let result = runtime.block_on(async {
-        tokio::time::timeout(TIMEOUT, flood_and_visit(&server)).await.context("the test did not end")?
+        tokio::time::timeout(TIMEOUT, flood_and_visit(&server))
+            .await
+            .context("the test did not end")?
     });
     server.check_alive()?;
     result

@@ -25,7 +25,10 @@ struct FrontEnd {
 
 impl FrontEnd {
     fn new(cluster: &Cluster, number: usize) -> Result<Self> {
-        Ok(Self { kubectl: Kubectl::newest(&cluster.kubeconfig_of(number))?, dir: cluster.dir().to_owned() })
+        Ok(Self {
+            kubectl: Kubectl::newest(&cluster.kubeconfig_of(number))?,
+            dir: cluster.dir().to_owned(),
+        })
     }
 
     /// Creates the ConfigMaps of [`names`], once the store takes writes.
@@ -46,13 +49,22 @@ impl FrontEnd {
             Ok(if code == 0 { Some(serde_json::from_str(&list)?) } else { None })
         })?;
         let items = list["items"].as_array().into_iter().flatten();
-        let names = items.filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned)).collect();
-        Ok((names, list["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?.parse()?))
+        let names = items
+            .filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned))
+            .collect();
+        Ok((
+            names,
+            list["metadata"]["resourceVersion"]
+                .as_str()
+                .context("a resourceVersion")?
+                .parse()?,
+        ))
     }
 
     fn watch(&self, after: u64) -> Result<KubectlProcess> {
         let path = format!("{CONFIG_MAPS}?{LABEL}&watch=true&resourceVersion={after}");
-        self.kubectl.spawn(&["get", "--raw", &path], &self.dir.join(format!("watch-{after}.out")))
+        self.kubectl
+            .spawn(&["get", "--raw", &path], &self.dir.join(format!("watch-{after}.out")))
     }
 
     fn is_ready(&self) -> Result<bool> {
@@ -66,7 +78,10 @@ impl FrontEnd {
 
 /// Returns `count` numbered names for each prefix.
 fn names(groups: &[(&str, usize)]) -> Vec<String> {
-    groups.iter().flat_map(|(prefix, count)| (0..*count).map(move |i| format!("{prefix}-{i:02}"))).collect()
+    groups
+        .iter()
+        .flat_map(|(prefix, count)| (0..*count).map(move |i| format!("{prefix}-{i:02}")))
+        .collect()
 }
 
 fn wait_for_output(watch: &KubectlProcess, text: &str) -> Result<()> {
@@ -80,7 +95,11 @@ fn wait_expired(watch: &KubectlProcess) -> Result<()> {
 /// Kills all members, calls `change` with each one's data directory, and starts them again. It does not wait for them,
 /// so that the first responses of the front-ends are checked.
 fn restart_members(cluster: &Cluster, mut change: impl FnMut(&Path, &Stopped) -> Result<()>) -> Result<()> {
-    let members = cluster.store_names().iter().map(|name| cluster.crash(name)).collect::<Result<Vec<_>>>()?;
+    let members = cluster
+        .store_names()
+        .iter()
+        .map(|name| cluster.crash(name))
+        .collect::<Result<Vec<_>>>()?;
     for (name, member) in cluster.store_names().iter().zip(&members) {
         change(&cluster.dir().join(name), member)?;
     }
@@ -104,7 +123,11 @@ fn save_snapshot(cluster: &Cluster) -> Result<PathBuf> {
 
 fn restore(file: &Path, data: &Path, flags: &[&str]) -> Result<()> {
     let mut ctl = Command::new(paths::kuorum());
-    ctl.args(["ctl", "snapshot", "restore"]).arg(file).arg("--data-dir").arg(data).args(flags);
+    ctl.args(["ctl", "snapshot", "restore"])
+        .arg(file)
+        .arg("--data-dir")
+        .arg(data)
+        .args(flags);
     script::run("snapshot restore", &mut ctl).map(drop)
 }
 
@@ -112,8 +135,11 @@ fn restore(file: &Path, data: &Path, flags: &[&str]) -> Result<()> {
 fn check_ctl_fails(cluster: &Cluster, endpoints: &str) -> Result<()> {
     for command in ["status", "health"] {
         let mut ctl = Command::new(paths::kuorum());
-        ctl.current_dir(cluster.dir().join("pki/store")).args(["ctl", "--endpoints", endpoints]);
-        let output = ctl.args(["--cacert=ca.crt", "--cert=operator.crt", "--key=operator.key", command]).output()?;
+        ctl.current_dir(cluster.dir().join("pki/store"))
+            .args(["ctl", "--endpoints", endpoints]);
+        let output = ctl
+            .args(["--cacert=ca.crt", "--cert=operator.crt", "--key=operator.key", command])
+            .output()?;
         let text = String::from_utf8([output.stdout, output.stderr].concat())?;
         ensure!(!output.status.success() && text.contains("not of one cluster"), "ctl {command}: {text}");
     }
@@ -198,7 +224,12 @@ fn start_copy(cluster: &Cluster, client_url: &str, peer_url: &str) -> Result<Pro
     let flags = ["--name=storage-1", "--initial-cluster-token=other", &member];
     restore(&save_snapshot(cluster)?, &data, &flags)?;
     let mut storage = Command::new(paths::kuorum());
-    storage.current_dir(cluster.dir().join("pki/store")).arg("storage").arg("--data-dir").arg(data).args(flags);
+    storage
+        .current_dir(cluster.dir().join("pki/store"))
+        .arg("storage")
+        .arg("--data-dir")
+        .arg(data)
+        .args(flags);
     storage.args(["--listen-client-urls", client_url, "--listen-peer-urls", peer_url]);
     for flag in ["cert-file=storage-1.crt", "key-file=storage-1.key", "trusted-ca-file=ca.crt"] {
         storage.arg(format!("--{flag}")).arg(format!("--peer-{flag}"));
@@ -229,7 +260,9 @@ fn endpoint_of_another_cluster_is_never_followed() -> Result<()> {
     front_end.wait_until_unready()?;
     let file = cluster.dir().join("misdirected.json");
     fs::write(&file, json!({"metadata": {"name": "misdirected"}}).to_string())?;
-    front_end.kubectl.fails(&["create", "--raw", CONFIG_MAPS, "-f", &file.to_string_lossy()])?;
+    front_end
+        .kubectl
+        .fails(&["create", "--raw", CONFIG_MAPS, "-f", &file.to_string_lossy()])?;
 
     member.start()?;
     front_end.create("own", 11)?;

@@ -31,7 +31,11 @@ impl Site {
         ca.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         fs::write(site.path().join("ca.crt"), ca.self_signed(&ca_key)?.pem())?;
         let issuer = Issuer::new(ca, ca_key);
-        let hosts = NODES.into_iter().chain(["::1", "127.0.0.1", isolated::ADDRESS]).map(str::to_owned).collect();
+        let hosts = NODES
+            .into_iter()
+            .chain(["::1", "127.0.0.1", isolated::ADDRESS])
+            .map(str::to_owned)
+            .collect();
         for (name, group, hosts) in [("node", "nodes", hosts), ("admin", "system:masters", Vec::new())] {
             let mut params = CertificateParams::new(hosts)?;
             let key = KeyPair::generate()?;
@@ -101,8 +105,12 @@ impl Site {
 
     fn curl(&self, url: &str, flags: &[&str]) -> Result<String> {
         let line = "-sS -g -m 60 --noproxy * --cacert ca.crt --cert admin.crt --key admin.key";
-        let output =
-            Command::new("curl").current_dir(self.path()).args(line.split(' ')).args(flags).arg(url).output()?;
+        let output = Command::new("curl")
+            .current_dir(self.path())
+            .args(line.split(' '))
+            .args(flags)
+            .arg(url)
+            .output()?;
         ensure!(output.status.success(), "{url}: {}", String::from_utf8_lossy(&output.stderr));
         Ok(String::from_utf8(output.stdout)?)
     }
@@ -133,7 +141,9 @@ impl Site {
         let slice = self.get(SLICE)?;
         ensure!(slice["addressType"] == family && slice["endpoints"][0]["addresses"] == json!([address]), "{slice}");
         let api = self.get("/api")?;
-        let advertised = api["serverAddressByClientCIDRs"][0]["serverAddress"].as_str().unwrap_or_default();
+        let advertised = api["serverAddressByClientCIDRs"][0]["serverAddress"]
+            .as_str()
+            .unwrap_or_default();
         ensure!(format!("https://{advertised}") == url(address, 6443, ""), "{api}");
         Ok(())
     }
@@ -146,7 +156,9 @@ fn url(host: &str, port: u16, path: &str) -> String {
 
 /// Returns the commands that give the namespace these IPv6 addresses and a default route.
 fn ipv6_network(addresses: &[&str]) -> String {
-    let addresses = addresses.iter().map(|address| format!("ip -6 addr add {address}/128 dev lo nodad; "));
+    let addresses = addresses
+        .iter()
+        .map(|address| format!("ip -6 addr add {address}/128 dev lo nodad; "));
     addresses.chain(["ip -6 route add default dev lo".to_owned()]).collect()
 }
 
@@ -154,8 +166,11 @@ fn ipv6_network(addresses: &[&str]) -> String {
 fn an_ipv6_only_cluster_runs_with_kubeadms_command_lines() -> Result<()> {
     isolated::run(|| {
         let site = Site::new(&format!("ip addr del {}/24 dev lo; {}", isolated::ADDRESS, ipv6_network(&NODES)))?;
-        let peers: Vec<_> =
-            NODES.iter().enumerate().map(|(at, node)| format!("m{at}={}", url(node, 2380, ""))).collect();
+        let peers: Vec<_> = NODES
+            .iter()
+            .enumerate()
+            .map(|(at, node)| format!("m{at}={}", url(node, 2380, "")))
+            .collect();
         let mut members = Vec::new();
         for (at, node) in NODES.into_iter().enumerate() {
             let client = url(node, 2379, "");
@@ -190,7 +205,10 @@ fn an_ipv6_only_cluster_runs_with_kubeadms_command_lines() -> Result<()> {
 
         let line =
             "ctl --cacert ca.crt --cert admin.crt --key admin.key --endpoints https://[fd00::7]:2379 member list";
-        let listed = Command::new(paths::kuorum()).current_dir(site.path()).args(line.split(' ')).output()?;
+        let listed = Command::new(paths::kuorum())
+            .current_dir(site.path())
+            .args(line.split(' '))
+            .output()?;
         ensure!(String::from_utf8_lossy(&listed.stdout).contains("https://[fd00::6]:2380"), "{listed:?}");
         Ok(())
     })

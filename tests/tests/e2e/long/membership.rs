@@ -13,7 +13,9 @@ use kuorum_tests::{lock_machine, wait};
 /// Waits until every member is a voter and all have equal hashes.
 fn wait_fully_replicated(cluster: &Cluster) -> Result<()> {
     wait::until("every member to be a voter", || {
-        let Ok(members) = cluster.ctl(&["member", "list"]) else { return Ok(None) };
+        let Ok(members) = cluster.ctl(&["member", "list"]) else {
+            return Ok(None);
+        };
         let members = members["members"].as_array().cloned().unwrap_or_default();
         let voters = members.iter().filter(|member| member["isLearner"] == false).count();
         Ok((members.len() == cluster.stores && voters == cluster.stores).then_some(()))
@@ -42,7 +44,11 @@ fn wiped_member_does_not_vote_and_can_be_replaced() -> Result<()> {
 
     cluster.wait_for_exit("storage-3")?;
     let log = fs::read_to_string(cluster.log("storage-3"))?;
-    let message = log.lines().last().filter(|line| line.starts_with("kuorum: ")).with_context(|| log.clone())?;
+    let message = log
+        .lines()
+        .last()
+        .filter(|line| line.starts_with("kuorum: "))
+        .with_context(|| log.clone())?;
     println!("{message}");
     let command = message.split('`').nth(1).context("a command")?.to_owned();
     ensure!(command == "kuorum ctl member replace storage-3", "{message}");
@@ -97,7 +103,9 @@ fn with_clock(clocks: &Clocks, name: &str) -> Result<Vec<String>> {
     let mut env = Command::new("env");
     clocks.attach(name, &mut env)?;
     let text = |text: &OsStr| text.to_string_lossy().into_owned();
-    let variables = env.get_envs().filter_map(|(name, value)| Some(format!("{}={}", text(name), text(value?))));
+    let variables = env
+        .get_envs()
+        .filter_map(|(name, value)| Some(format!("{}={}", text(name), text(value?))));
     Ok(iter::once("env".to_owned()).chain(variables).collect())
 }
 
@@ -112,7 +120,11 @@ fn clock_jumps_do_not_break_expiry() -> Result<()> {
     // Both front-ends advertise the same unused address, so only the port distinguishes them.
     let cluster = Cluster::start_with(3, 2, &["--advertise-address=10.1.0.1".to_owned()])?;
     let clocks = Clocks::build(cluster.dir())?;
-    let crashed = cluster.store_names().iter().map(|name| cluster.crash(name)).collect::<Result<Vec<_>>>()?;
+    let crashed = cluster
+        .store_names()
+        .iter()
+        .map(|name| cluster.crash(name))
+        .collect::<Result<Vec<_>>>()?;
     for (name, member) in cluster.store_names().iter().zip(&crashed) {
         member.spawn_under(&with_clock(&clocks, name)?)?;
     }

@@ -50,7 +50,11 @@ impl Workspace {
     /// Returns whether the command succeeded, its standard output and its standard error.
     fn try_run(&self, arguments: &str) -> Result<(bool, String, String)> {
         let mut command = Command::new(paths::kuorum());
-        let output = command.current_dir(&self.0).args(["ctl", "snapshot"]).args(arguments.split(' ')).output()?;
+        let output = command
+            .current_dir(&self.0)
+            .args(["ctl", "snapshot"])
+            .args(arguments.split(' '))
+            .output()?;
         Ok((output.status.success(), String::from_utf8(output.stdout)?, String::from_utf8(output.stderr)?))
     }
 
@@ -112,13 +116,25 @@ fn kms_provider(kms: &Kms) -> String {
 
 fn metadata(name: &str) -> Option<ObjectMeta> {
     let (name, uid) = (Some(name.to_owned()), Some(format!("uid-of-{name}")));
-    Some(ObjectMeta { name, uid, namespace: Some("default".to_owned()), ..ObjectMeta::default() })
+    Some(ObjectMeta {
+        name,
+        uid,
+        namespace: Some("default".to_owned()),
+        ..ObjectMeta::default()
+    })
 }
 
 /// Encodes an object of the core group as kube-apiserver stores it.
 fn protobuf(kind: &str, object: &impl Message) -> Vec<u8> {
-    let type_meta = Some(TypeMeta { api_version: Some("v1".to_owned()), kind: Some(kind.to_owned()) });
-    let envelope = Unknown { type_meta, raw: Some(object.encode_to_vec()), ..Unknown::default() };
+    let type_meta = Some(TypeMeta {
+        api_version: Some("v1".to_owned()),
+        kind: Some(kind.to_owned()),
+    });
+    let envelope = Unknown {
+        type_meta,
+        raw: Some(object.encode_to_vec()),
+        ..Unknown::default()
+    };
     [b"k8s\0".to_vec(), envelope.encode_to_vec()].concat()
 }
 
@@ -140,7 +156,11 @@ fn start_etcd() -> Result<Etcd> {
     let spec = Some(core::ServiceSpec {
         r#type: Some("NodePort".to_owned()),
         cluster_ip: Some("10.96.0.53".to_owned()),
-        ports: vec![core::ServicePort { port: Some(53), node_port: Some(30053), ..core::ServicePort::default() }],
+        ports: vec![core::ServicePort {
+            port: Some(53),
+            node_port: Some(30053),
+            ..core::ServicePort::default()
+        }],
         ..core::ServiceSpec::default()
     });
     let service = core::Service { metadata: metadata("dns"), spec, status: None };
@@ -215,8 +235,11 @@ fn cluster_moves_in_and_out_again() -> Result<()> {
 
 fn restore_each_member(work: &Workspace, cluster: &Cluster, arguments: &str) -> Result<()> {
     let names = cluster.store_names();
-    let members: Vec<String> =
-        names.iter().zip(cluster.peer_urls()).map(|(name, url)| format!("{name}={url}")).collect();
+    let members: Vec<String> = names
+        .iter()
+        .zip(cluster.peer_urls())
+        .map(|(name, url)| format!("{name}={url}"))
+        .collect();
     let restore = |directory: &Path, name: &str| {
         let data = directory.join(name);
         let members = members.join(",");
@@ -349,5 +372,6 @@ fn kms_needs_its_plugin_and_a_dek_that_members_share() -> Result<()> {
     assert_eq!(work.run(&format!("restore encrypted.db --dry-run {config}"))?["report"]["unreadable"], json!([]));
     // A new key under the old ID is as good as a lost key.
     kms.rotate("key-1");
-    work.fails(&format!("restore encrypted.db --data-dir=data {config}"), "its DEK cannot be decrypted").map(drop)
+    work.fails(&format!("restore encrypted.db --data-dir=data {config}"), "its DEK cannot be decrypted")
+        .map(drop)
 }

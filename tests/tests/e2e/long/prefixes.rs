@@ -36,7 +36,12 @@ impl<'a> Tenant<'a> {
     /// Stops the front-end, and gives it a certificate that is confined to `/name`.
     fn stop_and_confine(&self, name: &str) -> Result<Stopped<'a>> {
         let pki = self.cluster.dir().join("pki");
-        script::run("pki", Command::new(paths::kuorum()).args(["pki", "front-end", name, "--dir"]).arg(&pki))?;
+        script::run(
+            "pki",
+            Command::new(paths::kuorum())
+                .args(["pki", "front-end", name, "--dir"])
+                .arg(&pki),
+        )?;
         let mut stopped = self.cluster.crash(&self.process)?;
         for (flag, extension) in [("--storage-certfile", "crt"), ("--storage-keyfile", "key")] {
             stopped.set_flag(flag, &pki.join(format!("store/front-end-{name}.{extension}")).to_string_lossy());
@@ -47,20 +52,31 @@ impl<'a> Tenant<'a> {
     fn create(&self, name: &str) -> Result<()> {
         let file = self.cluster.dir().join("secret.json");
         fs::write(&file, json!({"apiVersion": "v1", "kind": "Secret", "metadata": {"name": name}}).to_string())?;
-        self.kubectl.run(&["create", "--raw", SECRETS, "-f", &file.to_string_lossy()]).map(drop)
+        self.kubectl
+            .run(&["create", "--raw", SECRETS, "-f", &file.to_string_lossy()])
+            .map(drop)
     }
 
     /// Returns the names of the Secrets, and the list's resourceVersion.
     fn list(&self, query: &str) -> Result<(Vec<String>, String)> {
         let list: Value = serde_json::from_str(&self.kubectl.run(&["get", "--raw", &format!("{SECRETS}?{query}")])?)?;
         let items = list["items"].as_array().into_iter().flatten();
-        let names = items.filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned)).collect();
-        Ok((names, list["metadata"]["resourceVersion"].as_str().context("a resourceVersion")?.to_owned()))
+        let names = items
+            .filter_map(|item| item["metadata"]["name"].as_str().map(str::to_owned))
+            .collect();
+        Ok((
+            names,
+            list["metadata"]["resourceVersion"]
+                .as_str()
+                .context("a resourceVersion")?
+                .to_owned(),
+        ))
     }
 
     fn watch(&self, after: &str) -> Result<KubectlProcess> {
         let log = self.cluster.dir().join(format!("{}-{after}.out", self.process));
-        self.kubectl.spawn(&["get", "--raw", &format!("{SECRETS}?watch=true&resourceVersion={after}")], &log)
+        self.kubectl
+            .spawn(&["get", "--raw", &format!("{SECRETS}?watch=true&resourceVersion={after}")], &log)
     }
 }
 
@@ -74,7 +90,10 @@ fn wait_for_text(text: &str, read: impl Fn() -> String) -> Result<()> {
 }
 
 fn check_refusal(cluster: &Cluster, arguments: &[&str], reason: &str) -> Result<()> {
-    let error = cluster.ctl(arguments).err().with_context(|| format!("{arguments:?} has succeeded"))?;
+    let error = cluster
+        .ctl(arguments)
+        .err()
+        .with_context(|| format!("{arguments:?} has succeeded"))?;
     ensure!(error.to_string().contains(reason), "{error}");
     Ok(())
 }
@@ -93,7 +112,11 @@ fn member_metrics(cluster: &Cluster, certificate: &str) -> Result<String> {
 fn wait_for_clusters(cluster: &Cluster, expected: Value) -> Result<()> {
     wait::until(format!("the clusters {expected}"), || {
         let listed = cluster.ctl(&["prefix", "list"])?;
-        let pairs = listed.as_array().into_iter().flatten().map(|entry| json!([entry["prefix"], entry["frontEnds"]]));
+        let pairs = listed
+            .as_array()
+            .into_iter()
+            .flatten()
+            .map(|entry| json!([entry["prefix"], entry["frontEnds"]]));
         Ok((pairs.collect::<Value>() == expected).then_some(()))
     })
 }
@@ -136,7 +159,12 @@ fn one_cluster_is_saved_restored_and_dropped_while_another_runs() -> Result<()> 
     // After a restart, old revisions come from the store.
     cluster.crash(&tenant.process)?;
     start_at(&mut stopped, "/a")?;
-    assert_eq!(tenant.list(&format!("resourceVersionMatch=Exact&resourceVersion={saved_at}"))?.0, ["saved"]);
+    assert_eq!(
+        tenant
+            .list(&format!("resourceVersionMatch=Exact&resourceVersion={saved_at}"))?
+            .0,
+        ["saved"]
+    );
     let resumed = tenant.watch(&saved_at)?;
     wait_for_text(r#""name":"later""#, || resumed.output())?;
     drop(resumed);
@@ -178,7 +206,13 @@ fn a_cluster_at_its_quota_can_delete_and_its_nested_clusters_go_with_it() -> Res
     let mut member = cluster.crash("storage-1")?;
     member.set_flag("--prefix-quota-bytes", "/*=1000,/registry=0");
     member.start()?;
-    let create = || tenant.create("second").err().map(|error| format!("{error:#}")).unwrap_or_default();
+    let create = || {
+        tenant
+            .create("second")
+            .err()
+            .map(|error| format!("{error:#}"))
+            .unwrap_or_default()
+    };
     wait_for_text("prefix quota exceeded: the objects under /a take", create)?;
     wait::until("a write of the other cluster", || Ok(other.create("other").ok()))?;
     tenant.kubectl.run(&["delete", "--raw", &format!("{SECRETS}/first")])?;

@@ -42,7 +42,10 @@ fn wait_caught_up(cluster: &Cluster, member: &str) -> Result<()> {
 fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
     let _machine = lock_machine();
     let cluster = Cluster::start_with_env(3, 2, SHORT_LOG)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(2)
+        .enable_all()
+        .build()?;
     let first_leader = cluster.leader()?;
     let mut followers = cluster.store_names().into_iter().filter(|name| *name != first_leader);
     let (lagging, leader) = followers.next().zip(followers.next()).context("two followers")?;
@@ -52,8 +55,9 @@ fn lagging_member_catches_up_from_a_snapshot() -> Result<()> {
     // to reach the member, so the follower takes over.
     let mut snapshots = BTreeSet::new();
     wait::until("three snapshots while the member is down", || {
-        let names =
-            fs::read_dir(cluster.dir().join(&leader).join("snapshots"))?.flatten().map(|entry| entry.file_name());
+        let names = fs::read_dir(cluster.dir().join(&leader).join("snapshots"))?
+            .flatten()
+            .map(|entry| entry.file_name());
         snapshots.extend(names.filter(|name| name.to_string_lossy().starts_with("snapshot-")));
         Ok((snapshots.len() > 3).then_some(()))
     })?;
@@ -149,7 +153,13 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     for i in 0..5 {
         k.run(&["create", "cm", &format!("kept-{i}")])?;
     }
-    let ids = || cluster.store_names().iter().map(|name| cluster.pid(name)).collect::<Result<Vec<_>>>();
+    let ids = || {
+        cluster
+            .store_names()
+            .iter()
+            .map(|name| cluster.pid(name))
+            .collect::<Result<Vec<_>>>()
+    };
     let before = ids()?;
 
     // One full disk must not block writes, even if it is the leader's.
@@ -185,11 +195,19 @@ fn full_disks_reject_puts_until_space_is_freed() -> Result<()> {
     })?;
     ensure!(k.run(&["get", "cm", "-o", "name"])?.contains("kept-4"), "reads work");
     k.run(&["delete", "cm", "kept-0"])?;
-    let revision = cluster.statuses().values().find_map(|status| status["revision"].as_u64()).context("revision")?;
+    let revision = cluster
+        .statuses()
+        .values()
+        .find_map(|status| status["revision"].as_u64())
+        .context("revision")?;
     cluster.ctl(&["compact", &revision.to_string()])?;
     // Puts are rejected once a majority is full, when the last member may not have checked its disk yet.
     wait::until("the alarm at every member", || {
-        let alarmed = cluster.statuses().values().filter(|s| s["alarms"].to_string().contains("NOSPACE")).count();
+        let alarmed = cluster
+            .statuses()
+            .values()
+            .filter(|s| s["alarms"].to_string().contains("NOSPACE"))
+            .count();
         Ok((alarmed == disks.len()).then_some(()))
     })?;
 

@@ -26,7 +26,9 @@ fn secret(cluster: &Cluster, key: &str) -> Result<String> {
 
 fn is_accepted(cluster: &Cluster, token: &str) -> Result<bool> {
     let review = json!({"spec": {"token": token}});
-    let response = cluster.admin(1).send("POST", "/apis/authentication.k8s.io/v1/tokenreviews", &review)?;
+    let response = cluster
+        .admin(1)
+        .send("POST", "/apis/authentication.k8s.io/v1/tokenreviews", &review)?;
     ensure!(response.code == 201, "{response:?}");
     Ok(serde_json::from_str::<Value>(&response.body)?["status"]["authenticated"] == true)
 }
@@ -169,7 +171,9 @@ fn old_tokens_are_valid_until_their_key_is_retired() -> Result<()> {
         front_end.start()
     };
     let request = json!({"spec": {}});
-    let issued = cluster.admin(1).send("POST", "/api/v1/namespaces/default/serviceaccounts/default/token", &request)?;
+    let issued = cluster
+        .admin(1)
+        .send("POST", "/api/v1/namespaces/default/serviceaccounts/default/token", &request)?;
     let issued: Value = serde_json::from_str(&issued.body)?;
     let old = issued["status"]["token"].as_str().unwrap_or_default();
     phase(&trust)?;

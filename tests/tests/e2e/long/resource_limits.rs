@@ -20,8 +20,14 @@ pub fn random_text(bytes: usize) -> String {
 
 /// Writes a large ConfigMap, and returns the error text, which is empty on success.
 fn send_large(cluster: &Cluster, method: &str, path: &str, metadata: Value, text: &str) -> Result<String> {
-    let response = cluster.admin(1).send(method, path, &json!({"metadata": metadata, "data": {"text": text}}))?;
-    Ok(if matches!(response.code, 200 | 201) { String::new() } else { format!("{response:?}") })
+    let response = cluster
+        .admin(1)
+        .send(method, path, &json!({"metadata": metadata, "data": {"text": text}}))?;
+    Ok(if matches!(response.code, 200 | 201) {
+        String::new()
+    } else {
+        format!("{response:?}")
+    })
 }
 
 /// Creates a ConfigMap with `text`, and returns the error text, which is empty on success.
@@ -32,7 +38,9 @@ pub fn create_large(cluster: &Cluster, name: &str, text: &str) -> Result<String>
 /// Returns a wrapper that runs its arguments under `ulimit LIMIT`. Thread stacks count against memory limits, so they
 /// get their default size.
 fn under_ulimit(limit: &str) -> Vec<String> {
-    ["sh", "-c", &format!("unset RUST_MIN_STACK; ulimit {limit} && exec \"$@\""), "sh"].map(str::to_owned).to_vec()
+    ["sh", "-c", &format!("unset RUST_MIN_STACK; ulimit {limit} && exec \"$@\""), "sh"]
+        .map(str::to_owned)
+        .to_vec()
 }
 
 #[test]
@@ -56,16 +64,25 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
     let mut count = 0;
     wait::until("NOSPACE", || {
         count += 1;
-        Ok(create_large(&cluster, &format!("more-{count}"), &text)?.contains("database space exceeded").then_some(()))
+        Ok(create_large(&cluster, &format!("more-{count}"), &text)?
+            .contains("database space exceeded")
+            .then_some(()))
     })?;
-    let alarms =
-        || cluster.statuses().values().filter(|status| status["alarms"].to_string().contains("NOSPACE")).count();
+    let alarms = || {
+        cluster
+            .statuses()
+            .values()
+            .filter(|status| status["alarms"].to_string().contains("NOSPACE"))
+            .count()
+    };
     wait::until("the alarm on every member", || Ok((alarms() == 3).then_some(())))?;
     // The next leader clears the alarm that this one raised.
     cluster.crash(&cluster.leader()?)?.start()?;
     cluster.wait_until_usable("apiserver-1")?;
     wait::until("deletes", || {
-        Ok(kubectl.run(&["delete", "configmap", "more-1", "more-2", "--ignore-not-found"]).ok())
+        Ok(kubectl
+            .run(&["delete", "configmap", "more-1", "more-2", "--ignore-not-found"])
+            .ok())
     })?;
     wait::until("no alarm", || Ok((alarms() == 0).then_some(())))?;
     ensure!(create_large(&cluster, "again", &text)?.is_empty());
@@ -76,7 +93,9 @@ fn at_the_quota_history_is_compacted_and_the_alarm_clears_itself() -> Result<()>
 /// Counts the files with this extension in a directory.
 fn count_files(directory: &Path, extension: &str) -> Result<usize> {
     let paths = fs::read_dir(directory)?.flatten().map(|entry| entry.path());
-    Ok(paths.filter(|path| path.extension().is_some_and(|found| found == extension)).count())
+    Ok(paths
+        .filter(|path| path.extension().is_some_and(|found| found == extension))
+        .count())
 }
 
 /// The limit is lower than the 128 that the manual allows, so that less data is needed to exceed it.
@@ -111,7 +130,13 @@ fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
     let template = json!({"spec": {"containers": [{"name": "c", "image": "i", "args": ["<".repeat(OBJECT_BYTES)]}]}});
     for index in 0..25 {
         let object = json!({"metadata": {"name": format!("large-{index}")}, "template": template});
-        ensure!(cluster.admin(1).send("POST", "/api/v1/namespaces/default/podtemplates", &object)?.code == 201);
+        ensure!(
+            cluster
+                .admin(1)
+                .send("POST", "/api/v1/namespaces/default/podtemplates", &object)?
+                .code
+                == 201
+        );
     }
     let front_end = cluster.crash("apiserver-1")?;
     // This limit also counts stacks and freed address space, so a front-end has two thirds of it.
@@ -121,7 +146,10 @@ fn a_front_end_with_too_little_memory_states_its_need() -> Result<()> {
     let line = cluster.wait_for_log("apiserver-1", "kuorum: not enough memory")?;
     ensure!(line.contains("because --memory-limit is 128 MiB"), "{line}");
 
-    let recommended = line.split(" MiB are recommended").next().and_then(|head| head.rsplit(' ').next());
+    let recommended = line
+        .split(" MiB are recommended")
+        .next()
+        .and_then(|head| head.rsplit(' ').next());
     front_end.start_under(&with_mib(recommended.unwrap_or_default().parse()?))
 }
 
@@ -131,8 +159,14 @@ fn a_front_end_serves_more_data_than_its_memory_holds_and_caches_it_again_once_i
     let cluster = Cluster::start_with(1, 1, &["--memory-limit=96Mi".to_owned()])?;
     let admin = cluster.admin(1);
     let kubectl = Kubectl::newest(&cluster.kubeconfig_of(1))?;
-    let is_uncached =
-        || anyhow::Ok(admin.get("/metrics")?.body.contains("kuorum_uncached_resource{resource=\"configmaps\""));
+    let is_uncached = || {
+        anyhow::Ok(
+            admin
+                .get("/metrics")?
+                .body
+                .contains("kuorum_uncached_resource{resource=\"configmaps\""),
+        )
+    };
     let text = "<".repeat(OBJECT_BYTES / 3);
     for index in 0..35 {
         ensure!(create_large(&cluster, &format!("large-{index}"), &text)?.is_empty());

@@ -31,7 +31,9 @@ fn survive_with(env: &[(&str, &str)], disaster: impl FnOnce(&Cluster, &mut Opera
     create(&operator, "afterwards")?;
     operator.kubectl().run(&["get", "cm", "kept", "-n", NAMESPACE])?;
     wait::until("three voters with equal data", || {
-        let Ok(members) = operator.shell("kuorum ctl member list -w json", "") else { return Ok(None) };
+        let Ok(members) = operator.shell("kuorum ctl member list -w json", "") else {
+            return Ok(None);
+        };
         let voters = members.matches(r#""isLearner":false"#).count();
         Ok((voters == 3 && operator.shell("kuorum ctl hashkv --cluster", "").is_ok()).then_some(()))
     })?;
@@ -42,14 +44,20 @@ fn survive_with(env: &[(&str, &str)], disaster: impl FnOnce(&Cluster, &mut Opera
 fn create(operator: &Operator, name: &str) -> Result<()> {
     wait::until(format!("the ConfigMap {name}"), || {
         let (code, _, error) =
-            operator.kubectl().try_run(&["create", "cm", name, "-n", NAMESPACE, "--request-timeout=10s"])?;
+            operator
+                .kubectl()
+                .try_run(&["create", "cm", name, "-n", NAMESPACE, "--request-timeout=10s"])?;
         Ok((code == 0 || error.contains("already exists")).then_some(()))
     })
 }
 
 /// Runs a command that must fail, and checks its message.
 fn expect_failure(operator: &Operator, command: &str, name: &str, parts: &[&str]) -> Result<()> {
-    let error = operator.shell(command, name).err().with_context(|| format!("{command} succeeded"))?.to_string();
+    let error = operator
+        .shell(command, name)
+        .err()
+        .with_context(|| format!("{command} succeeded"))?
+        .to_string();
     let (_, output) = error.split_once('\n').context("no output")?;
     ensure!(parts.iter().all(|part| output.contains(part)), "{command}: expected {parts:?} in {output}");
     Ok(())
@@ -154,7 +162,10 @@ fn nospace() -> Result<()> {
         // An object above a tenth of the quota would be rejected without an alarm.
         let fill = "head -c 200000 /dev/urandom >blob; kubectl create cm large-$(date +%s%N) --from-file=blob";
         wait::until("NOSPACE", || {
-            Ok(operator.shell(fill, "").err().filter(|error| error.to_string().contains("database space exceeded")))
+            Ok(operator
+                .shell(fill, "")
+                .err()
+                .filter(|error| error.to_string().contains("database space exceeded")))
         })?;
         wait::until("the alarm", || Ok(operator.run(&status, "")?.contains("NOSPACE").then_some(())))?;
         expect_failure(operator, fill, "", &["Warning: the store is full: `kuorum ctl usage`"])?;
@@ -260,13 +271,22 @@ fn quorum_lost_with_a_running_survivor() -> Result<()> {
         // A member that was cut off earlier has old data, which a backup job must not take for current.
         operator.systemctl("start", &behind)?;
         let line = cluster.wait_for_log(&behind, "has no leader and cannot reach")?;
-        ensure!([&leader, &survivor].iter().all(|name| line.contains(&format!("{name} does not respond"))), "{line}");
+        ensure!(
+            [&leader, &survivor]
+                .iter()
+                .all(|name| line.contains(&format!("{name} does not respond"))),
+            "{line}"
+        );
         expect_failure(operator, "kuorum ctl snapshot save $SNAPSHOT --require-quorum", "", &["no quorum"])?;
         expect_failure(operator, "kuorum ctl member remove $NAME", &leader, &[&leader, &survivor, "snapshot save"])?;
         ensure!(!cluster.dir().join("backup.db").exists());
 
         // Of two survivors that cannot reach each other, the one with the longer log is chosen.
-        let position = cluster.store_names().iter().position(|name| *name == survivor).context("the survivor")?;
+        let position = cluster
+            .store_names()
+            .iter()
+            .position(|name| *name == survivor)
+            .context("the survivor")?;
         let trust = |ca: &str| format!("--peer-trusted-ca-file {}", cluster.dir().join(ca).display());
         let own_ca = trust("pki/store/ca.crt");
         let other_ca = trust("pki/ca.crt");
@@ -374,7 +394,12 @@ fn all_members_were_rolled_back() -> Result<()> {
         cluster.leader()?;
         operator.run(&save, "")?;
         restore(cluster, operator)?;
-        ensure!(operator.kubectl().fails(&["get", "cm", "later", "-n", NAMESPACE])?.contains("NotFound"));
+        ensure!(
+            operator
+                .kubectl()
+                .fails(&["get", "cm", "later", "-n", NAMESPACE])?
+                .contains("NotFound")
+        );
         Ok(())
     })
 }
@@ -389,7 +414,12 @@ fn restore_from_a_backup() -> Result<()> {
         ensure!(output.contains("at revision") && !output.contains("Warning"), "{output}");
         create(operator, "too-late")?;
         restore(cluster, operator)?;
-        ensure!(operator.kubectl().fails(&["get", "cm", "too-late", "-n", NAMESPACE])?.contains("NotFound"));
+        ensure!(
+            operator
+                .kubectl()
+                .fails(&["get", "cm", "too-late", "-n", NAMESPACE])?
+                .contains("NotFound")
+        );
         Ok(())
     })
 }

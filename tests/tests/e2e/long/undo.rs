@@ -30,7 +30,11 @@ fn with_shop(test: impl FnOnce(&mut Shop) -> Result<()>) -> Result<()> {
     let config = write_encryption_config(keys.path(), &format!("[{{aesgcm: {{keys: [{KEY_1}]}}}}]"))?;
     let flags = [format!("--encryption-provider-config={}", config.display()), "--etcd-prefix=/blue".to_owned()];
     let cluster = Cluster::start_with(1, 1, &flags)?;
-    let mut shop = Shop { cluster: &cluster, operator: Operator::new(&cluster)?, flags: flags.join(" ") };
+    let mut shop = Shop {
+        cluster: &cluster,
+        operator: Operator::new(&cluster)?,
+        flags: flags.join(" "),
+    };
     shop.install()?;
     test(&mut shop)?;
     cluster.check_logs()
@@ -38,7 +42,10 @@ fn with_shop(test: impl FnOnce(&mut Shop) -> Result<()>) -> Result<()> {
 
 fn revision(cluster: &Cluster) -> Result<u64> {
     wait::until("the store's revision", || {
-        Ok(cluster.statuses().get("storage-1").and_then(|status| status["revision"].as_u64()))
+        Ok(cluster
+            .statuses()
+            .get("storage-1")
+            .and_then(|status| status["revision"].as_u64()))
     })
 }
 
@@ -52,7 +59,11 @@ impl Shop<'_> {
     }
 
     fn expect_failure(&self, command: &str, reason: &str) -> Result<()> {
-        let error = self.shell(command).err().with_context(|| format!("{command} succeeded"))?.to_string();
+        let error = self
+            .shell(command)
+            .err()
+            .with_context(|| format!("{command} succeeded"))?
+            .to_string();
         ensure!(
             error.split_once('\n').is_some_and(|(_, output)| output.contains(reason)),
             "expected {reason:?}: {error}"
@@ -61,13 +72,16 @@ impl Shop<'_> {
     }
 
     fn get(&self, object: &str) -> Result<Value> {
-        self.operator.kubectl().json(&["get", object, "-n", "shop", "--show-managed-fields"])
+        self.operator
+            .kubectl()
+            .json(&["get", object, "-n", "shop", "--show-managed-fields"])
     }
 
     fn install(&self) -> Result<()> {
         let tests = paths::repository().join("tests").display().to_string();
         let crds = format!("{tests}/manifests/custom-resources.yaml");
-        self.cluster.apply_crds(&["--server-side", "--field-manager=helm", "-f", &crds])?;
+        self.cluster
+            .apply_crds(&["--server-side", "--field-manager=helm", "-f", &crds])?;
         self.shell(&format!("kubectl apply --server-side --field-manager=helm -f {tests}/fixtures/helm-release.yaml"))?;
         for (owner, dependent) in [("certificate/web", "secret/web-tls"), ("deployment/web", "replicaset/web-1")] {
             let owner = self.get(owner)?;
@@ -95,14 +109,27 @@ impl Shop<'_> {
         for item in &mut items {
             let metadata = item["metadata"].as_object_mut().context("metadata")?;
             metadata.retain(|key, _| !["uid", "resourceVersion", "creationTimestamp"].contains(&key.as_str()));
-            for owner in metadata.get_mut("ownerReferences").and_then(Value::as_array_mut).into_iter().flatten() {
+            for owner in metadata
+                .get_mut("ownerReferences")
+                .and_then(Value::as_array_mut)
+                .into_iter()
+                .flatten()
+            {
                 ensure!(uids.contains(&owner["uid"].take()), "the owner {owner} does not exist");
             }
-            for entry in metadata.get_mut("managedFields").and_then(Value::as_array_mut).into_iter().flatten() {
+            for entry in metadata
+                .get_mut("managedFields")
+                .and_then(Value::as_array_mut)
+                .into_iter()
+                .flatten()
+            {
                 *entry = json!([entry["manager"], entry["operation"]]);
             }
         }
-        Ok(items.into_iter().map(|item| (format!("{}/{}", item["kind"], item["metadata"]["name"]), item)).collect())
+        Ok(items
+            .into_iter()
+            .map(|item| (format!("{}/{}", item["kind"], item["metadata"]["name"]), item))
+            .collect())
     }
 
     fn expect_objects(&self, expected: &BTreeMap<String, Value>) -> Result<()> {
@@ -232,7 +259,14 @@ fn history_masks_secrets_and_an_edit_is_undone_only_on_request() -> Result<()> {
             ensure!((shop.get("secret/web")?["data"]["password"] == PASSWORD_BASE64) == (action == "overwrite"));
         }
         let usage: Value = serde_json::from_str(&shop.shell("kubectl get --raw /ui/usage")?)?;
-        ensure!(usage["namespaces"].as_array().into_iter().flatten().any(|row| row["name"] == "shop"), "{usage}");
+        ensure!(
+            usage["namespaces"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .any(|row| row["name"] == "shop"),
+            "{usage}"
+        );
         Ok(())
     })
 }

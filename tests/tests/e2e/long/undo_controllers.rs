@@ -17,7 +17,9 @@ fn recovery_gives_back_what_was_there_or_says_how_it_differs() -> Result<()> {
     let env = [("KUORUM_CONTROLLERS", "-*"), ("KUORUM_AUTO_COMPACTION_RETENTION", "1h")];
     let cluster = Cluster::start_with_env(1, 1, &env)?;
     let mut test = script::python("controllers/recover.py");
-    test.arg(cluster.dir()).env("KUORUM_SEED", &seed).env("KUORUM_ENDPOINTS", cluster.endpoints().join(","));
+    test.arg(cluster.dir())
+        .env("KUORUM_SEED", &seed)
+        .env("KUORUM_ENDPOINTS", cluster.endpoints().join(","));
     test.env("KUORUM_BIN", paths::kuorum()).env("KUORUM_TOOLS", paths::tools());
     test.env("KUBECTL", Kubectl::newest(&cluster.kubeconfig())?.program());
     for (variable, file) in

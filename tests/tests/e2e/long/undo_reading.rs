@@ -35,7 +35,11 @@ impl Session<'_> {
 
     /// Returns the command and its output, if it fails.
     fn failure(&self, command: &str) -> Result<String> {
-        Ok(self.shell(command).err().with_context(|| format!("{command} succeeded"))?.to_string())
+        Ok(self
+            .shell(command)
+            .err()
+            .with_context(|| format!("{command} succeeded"))?
+            .to_string())
     }
 
     /// Runs a command with `object` as its input.
@@ -56,7 +60,8 @@ impl Session<'_> {
 
     fn create_widget(&self, version: &str, name: &str, spec: Value) -> Result<()> {
         let widget = json!({"apiVersion": format!("example.com/{version}"), "kind": "Widget", "metadata": {"name": name}, "spec": spec});
-        self.send(&format!("kubectl create --raw {} -f - >/dev/null", widgets(version)), &widget).map(drop)
+        self.send(&format!("kubectl create --raw {} -f - >/dev/null", widgets(version)), &widget)
+            .map(drop)
     }
 }
 
@@ -86,13 +91,21 @@ fn retired_key_is_not_needed_for_the_last_version() -> Result<()> {
         configure(KEY_2)?;
 
         let table = session.shell(&format!("kuorum ctl history secret/db {flag}"))?;
-        ensure!(["(unreadable)", "kubectl-label", "delete", "aesgcm"].iter().all(|text| table.contains(text)));
+        ensure!(
+            ["(unreadable)", "kubectl-label", "delete", "aesgcm"]
+                .iter()
+                .all(|text| table.contains(text))
+        );
         let diffs = session.shell(&format!("kuorum ctl history secret/db --diff {flag}"))?;
         ensure!(diffs.contains("This version is unreadable") && diffs.contains("+    rotated:"));
         let entries: Value =
             serde_json::from_str(&session.shell(&format!("kuorum ctl -w json history secret/db {flag}"))?)?;
         ensure!(entries[0]["unreadable"].is_string() && entries[1].get("unreadable").is_none());
-        ensure!(session.failure("kuorum ctl history secret/db")?.contains("--encryption-provider-config"));
+        ensure!(
+            session
+                .failure("kuorum ctl history secret/db")?
+                .contains("--encryption-provider-config")
+        );
 
         session.shell(&format!("kuorum ctl recover secret/db --yes {flag}"))?;
         ensure!(session.shell("kubectl get secret db -o jsonpath={.data.password}")? == "dGVh");
@@ -109,7 +122,13 @@ fn unusual_names_nesting_and_sizes_are_shown_and_recovered() -> Result<()> {
             session.send("kubectl create -f -", &role)?;
             session.shell(&format!("kubectl delete 'role/{name}'; kuorum ctl recover 'role/{name}' --yes"))?;
             ensure!(session.shell(&format!("kubectl get 'role/{name}' -o jsonpath={{.metadata.name}}"))? == name);
-            ensure!(session.shell(&format!("kuorum ctl history 'role/{name}'"))?.matches("create").count() == 2);
+            ensure!(
+                session
+                    .shell(&format!("kuorum ctl history 'role/{name}'"))?
+                    .matches("create")
+                    .count()
+                    == 2
+            );
         }
 
         session.define(&[version("v1", true, true, any_object())], json!({"strategy": "None"}))?;
@@ -127,7 +146,10 @@ fn unusual_names_nesting_and_sizes_are_shown_and_recovered() -> Result<()> {
         }
         session.shell("kubectl delete configmap large; kuorum ctl recover configmap/large --yes")?;
         ensure!(
-            session.shell("kubectl get configmap large -o jsonpath={.data.a}{.data.b} | wc -c")?.trim() == "800000"
+            session
+                .shell("kubectl get configmap large -o jsonpath={.data.a}{.data.b} | wc -c")?
+                .trim()
+                == "800000"
         );
         Ok(())
     })
@@ -137,7 +159,13 @@ fn unusual_names_nesting_and_sizes_are_shown_and_recovered() -> Result<()> {
 fn planned(session: &Session, name: &str) -> Result<Value> {
     let plan = session.shell(&format!("kuorum ctl -w json recover widget/{name} --dry-run"))?;
     let plan: Value = serde_json::from_str(&plan)?;
-    plan["objects"].as_array().into_iter().flatten().find(|step| step["name"] == name).cloned().context("no line")
+    plan["objects"]
+        .as_array()
+        .into_iter()
+        .flatten()
+        .find(|step| step["name"] == name)
+        .cloned()
+        .context("no line")
 }
 
 fn spec_of(session: &Session, name: &str) -> Result<Value> {
@@ -155,7 +183,11 @@ fn object_returns_in_a_version_that_is_served_and_the_plan_says_what_it_loses() 
         let scalers = "/apis/autoscaling/v1/namespaces/default/horizontalpodautoscalers";
         session.send(&format!("kubectl create --raw {scalers} -f -"), &scaler)?;
         session.shell(&format!("kubectl delete --raw {scalers}/web; kuorum ctl recover hpa/web --yes"))?;
-        ensure!(session.shell(&format!("kubectl get --raw {scalers}/web"))?.contains(r#"Percentage":70"#));
+        ensure!(
+            session
+                .shell(&format!("kubectl get --raw {scalers}/web"))?
+                .contains(r#"Percentage":70"#)
+        );
 
         let none = || json!({"strategy": "None"});
         session.define(&[version("v1alpha1", true, true, any_object())], none())?;
@@ -181,14 +213,21 @@ fn object_returns_in_a_version_that_is_served_and_the_plan_says_what_it_loses() 
         ensure!(planned(session, "invalid")?["warnings"].to_string().contains("spec.size"));
         session.shell("kuorum ctl recover widget/pruned --yes")?;
         ensure!(spec_of(session, "pruned")? == json!({"size": 2}));
-        ensure!(session.failure("kuorum ctl recover widget/invalid --yes")?.contains("less than or equal to 9"));
+        ensure!(
+            session
+                .failure("kuorum ctl recover widget/invalid --yes")?
+                .contains("less than or equal to 9")
+        );
         Ok(())
     })
 }
 
 #[test]
 fn conversion_webhook_converts_from_a_version_that_is_not_served() -> Result<()> {
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+    let runtime = tokio::runtime::Builder::new_multi_thread()
+        .worker_threads(1)
+        .enable_all()
+        .build()?;
     let server = runtime.block_on(TestServer::start(MockResponses::default()));
     let webhook = |path: &str| {
         let config = json!({"url": format!("{}{path}", server.url), "caBundle": STANDARD.encode(&server.ca_pem)});

@@ -14,9 +14,12 @@ fn with_cluster(front_ends: usize, test: impl FnOnce(&Operator) -> Result<()>) -
 }
 
 fn assert_contains(output: &str, parts: &[&str]) -> Result<()> {
-    parts
-        .iter()
-        .try_for_each(|part| output.contains(part).then_some(()).with_context(|| format!("no {part:?} in {output}")))
+    parts.iter().try_for_each(|part| {
+        output
+            .contains(part)
+            .then_some(())
+            .with_context(|| format!("no {part:?} in {output}"))
+    })
 }
 
 /// Returns the output of a command that has to fail.
@@ -26,7 +29,10 @@ fn failure(operator: &Operator, command: &str) -> Result<String> {
 
 fn revision(operator: &Operator) -> Result<String> {
     let list: Value = serde_json::from_str(&operator.shell("kubectl get --raw /api/v1/namespaces", "")?)?;
-    Ok(list["metadata"]["resourceVersion"].as_str().context("a resource version")?.to_owned())
+    Ok(list["metadata"]["resourceVersion"]
+        .as_str()
+        .context("a resource version")?
+        .to_owned())
 }
 
 #[test]

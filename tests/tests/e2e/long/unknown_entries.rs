@@ -58,7 +58,12 @@ impl MockLeader {
         let mut member = RaftClient::new(self.endpoint.connect().await?);
         let vote = v1::VoteState { term: TERM, node_id: self.from, committed: false };
         let pre_vote = v1::VoteRequest { vote: Some(vote), pre: true, ..Default::default() };
-        let last = member.vote(self.request(pre_vote)).await?.into_inner().last.context("an empty log")?;
+        let last = member
+            .vote(self.request(pre_vote))
+            .await?
+            .into_inner()
+            .last
+            .context("an empty log")?;
         let id = Some(v1::LogId { term: TERM, node_id: self.from, index: last.index + 1 });
         let append = v1::AppendRequest {
             vote: Some(v1::VoteState { committed: true, ..vote }),
@@ -67,7 +72,12 @@ impl MockLeader {
             commit: id,
             ..Default::default()
         };
-        member.append(self.request(futures_util::stream::iter([append]))).await?.into_inner().message().await?;
+        member
+            .append(self.request(futures_util::stream::iter([append])))
+            .await?
+            .into_inner()
+            .message()
+            .await?;
         Ok(())
     }
 }

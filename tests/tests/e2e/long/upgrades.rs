@@ -19,7 +19,14 @@ const FIXTURE_KINDS: &str = "namespaces,configmaps,secrets,services,deployments,
 fn unpack_fixture() -> Result<TempDir> {
     let dir = tempfile::tempdir()?;
     let archive = paths::repository().join("tests/fixtures/0.1.tar.xz");
-    script::run("tar", Command::new("tar").args(["--no-same-owner", "-xf"]).arg(archive).arg("-C").arg(dir.path()))?;
+    script::run(
+        "tar",
+        Command::new("tar")
+            .args(["--no-same-owner", "-xf"])
+            .arg(archive)
+            .arg("-C")
+            .arg(dir.path()),
+    )?;
     Ok(dir)
 }
 
@@ -55,7 +62,11 @@ fn check_objects(cluster: &Cluster, fixture: &Path) -> Result<()> {
 fn wait_for_level(cluster: &Cluster, level: u64) -> Result<()> {
     for name in cluster.store_names() {
         wait::until(format!("{name} at feature level {level}"), || {
-            Ok(cluster.statuses().get(&name).filter(|status| status["featureLevel"] == level).map(drop))
+            Ok(cluster
+                .statuses()
+                .get(&name)
+                .filter(|status| status["featureLevel"] == level)
+                .map(drop))
         })?;
         let format = fs::read_to_string(cluster.dir().join(&name).join("FORMAT"))?;
         assert_eq!(format, format!("kuorum-storage {}\n", level + 1));
@@ -72,17 +83,23 @@ fn directories_of_release_0_1_open_and_stay_at_their_level_until_it_is_raised() 
         // The hash covers every key, also those that the list above leaves out.
         let expected = read_json(&fixture.path().join("hash.json"))?[0]["HashKV"].take();
         let hashes = wait::until("a hash from every member", || {
-            let hashes = cluster.ctl(&["hashkv", "--rev", &expected["hash_revision"].to_string()]).unwrap_or_default();
+            let hashes = cluster
+                .ctl(&["hashkv", "--rev", &expected["hash_revision"].to_string()])
+                .unwrap_or_default();
             Ok(hashes.as_array().filter(|hashes| hashes.len() == 3).cloned())
         })?;
-        hashes.iter().for_each(|entry| assert_eq!(entry["HashKV"]["hash"], expected["hash"]));
+        hashes
+            .iter()
+            .for_each(|entry| assert_eq!(entry["HashKV"]["hash"], expected["hash"]));
         wait_for_level(&cluster, 1)?;
 
         let crashed = cluster.crash("storage-2")?;
         wait::until("a refusal that names the member", || {
             let outcome = cluster.ctl(&["feature-level", "raise"]);
             ensure!(outcome.is_err(), "the level was raised without storage-2");
-            Ok(format!("{outcome:?}").contains("member storage-2 does not respond").then_some(()))
+            Ok(format!("{outcome:?}")
+                .contains("member storage-2 does not respond")
+                .then_some(()))
         })?;
         crashed.start()?;
         let raised = wait::until("the raise", || Ok(cluster.ctl(&["feature-level", "raise"]).ok()))?;
@@ -92,7 +109,10 @@ fn directories_of_release_0_1_open_and_stay_at_their_level_until_it_is_raised() 
         assert_eq!((&shown["featureLevel"], &shown["members"][2]["supportedFeatureLevel"]), (&json!(3), &json!(3)));
         let kubectl = Kubectl::newest(&cluster.kubeconfig())?;
         wait::until("the front-end to learn the level", || {
-            Ok(kubectl.run(&["get", "--raw=/metrics"])?.contains("\nkuorum_store_feature_level 3\n").then_some(()))
+            Ok(kubectl
+                .run(&["get", "--raw=/metrics"])?
+                .contains("\nkuorum_store_feature_level 3\n")
+                .then_some(()))
         })?;
 
         cluster.restart()?;
@@ -106,12 +126,16 @@ fn snapshot_of_release_0_1_is_restored_at_the_current_level() -> Result<()> {
     isolated::run(|| {
         let fixture = unpack_fixture()?;
         let snapshot = fixture.path().join("snapshot.db").display().to_string();
-        let peers = [1, 2, 3].map(|i| format!("storage-{i}=https://127.0.0.1:{}", FIXTURE_PEER_PORT + i)).join(",");
+        let peers = [1, 2, 3]
+            .map(|i| format!("storage-{i}=https://127.0.0.1:{}", FIXTURE_PEER_PORT + i))
+            .join(",");
         let cluster = start_on(|cluster, name, data| {
             let data = data.display().to_string();
             let restore = ["snapshot", "restore", &snapshot];
             let options = ["--name", name, "--data-dir", &data, "--initial-cluster", &peers];
-            cluster.ctl(&[&restore[..], &options, &["--initial-cluster-token=restored"]].concat()).map(drop)
+            cluster
+                .ctl(&[&restore[..], &options, &["--initial-cluster-token=restored"]].concat())
+                .map(drop)
         })?;
         check_objects(&cluster, fixture.path())?;
         wait_for_level(&cluster, 3)?;

@@ -35,13 +35,19 @@ fn clients_decide_as_the_table_says() -> Result<()> {
 
     for kind in [Kind::FrontEndToStore, Kind::MemberToPeer, Kind::Ctl, Kind::Backup, Kind::FrontEndToWebhook] {
         let mut mock = Mock::new(&site, kind)?;
-        let _servers =
-            (kind == Kind::FrontEndToWebhook).then(|| site.start_servers(&mock.configure_webhook()?)).transpose()?;
+        let _servers = (kind == Kind::FrontEndToWebhook)
+            .then(|| site.start_servers(&mock.configure_webhook()?))
+            .transpose()?;
 
         for row in TABLE {
-            let expected = if kind == Kind::MemberToPeer { row.member_as_client } else { row.other_clients };
+            let expected = if kind == Kind::MemberToPeer {
+                row.member_as_client
+            } else {
+                row.other_clients
+            };
             let config = server_config(&site, row.state)?;
-            mock.expect(&config, expected).with_context(|| format!("{kind:?} meets {:?}", row.state))?;
+            mock.expect(&config, expected)
+                .with_context(|| format!("{kind:?} meets {:?}", row.state))?;
             mock.stop_client();
         }
         check_reconnections(&mut mock).with_context(|| format!("{kind:?} reconnects"))?;

@@ -95,7 +95,10 @@ impl Connection {
             return answer_until_pong(&mut self.stream);
         }
 
-        self.stream.conn.writer().write_all(b"GET /api HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")?;
+        self.stream
+            .conn
+            .writer()
+            .write_all(b"GET /api HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n")?;
         match read_response(&mut self.stream) {
             Ok(head) if head.starts_with("HTTP/1.1 200") => Ok(Outcome::Accepted),
             Ok(head) if head.starts_with("HTTP/1.1 401") => Ok(Outcome::Unauthorized),
@@ -114,7 +117,10 @@ pub fn is_resumed(tls: &CommonState) -> bool {
 }
 
 pub fn peer_certificate(tls: &CommonState) -> Result<CertificateDer<'static>> {
-    tls.peer_certificates().and_then(|chain| chain.first()).cloned().context("the other side has sent no certificate")
+    tls.peer_certificates()
+        .and_then(|chain| chain.first())
+        .cloned()
+        .context("the other side has sent no certificate")
 }
 
 /// Reads an HTTP/1.1 response, and returns its head.

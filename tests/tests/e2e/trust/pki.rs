@@ -59,7 +59,12 @@ impl Pki {
     pub fn new(states: impl Iterator<Item = State>) -> Result<Self> {
         let root = Credential::self_signed(ca_params())?;
         let ca_file = pem::encode_certificates(&root.chain);
-        let mut pki = Pki { root, ca_file, lists: String::new(), credentials: HashMap::new() };
+        let mut pki = Pki {
+            root,
+            ca_file,
+            lists: String::new(),
+            credentials: HashMap::new(),
+        };
         for state in states {
             let credential = pki.issue(state)?;
             pki.credentials.insert(state, credential);
@@ -113,7 +118,9 @@ impl Pki {
 fn unique_params(serial: u64) -> CertificateParams {
     let mut params = CertificateParams::default();
     params.serial_number = Some(serial.into());
-    params.distinguished_name.push(DnType::OrganizationalUnitName, format!("{:016x}", rand::random::<u64>()));
+    params
+        .distinguished_name
+        .push(DnType::OrganizationalUnitName, format!("{:016x}", rand::random::<u64>()));
     params
 }
 
@@ -160,8 +167,11 @@ impl Credential {
         const BIT_STRING: u8 = 0x03;
 
         let original: &[u8] = &subject.chain[0];
-        let end_of =
-            |field: &[u8]| memmem::find(original, field).map(|at| at + field.len()).context("a field is missing");
+        let end_of = |field: &[u8]| {
+            memmem::find(original, field)
+                .map(|at| at + field.len())
+                .context("a field is missing")
+        };
         let signed = der(SEQUENCE, &[&original[end_of(VERSION_3)?..end_of(subject.key.public_key_raw())?]]);
         let signature = self.key.sign(&signed)?;
         Ok(der(SEQUENCE, &[&signed, ECDSA_WITH_SHA256, &der(BIT_STRING, &[&[0], &signature])]).into())

@@ -30,12 +30,28 @@ struct Watched {
 }
 
 const WATCHED: [Watched; 6] = [
-    Watched { port: Port::FrontEnd, subject: "certificate", path: "front-end.pem" },
+    Watched {
+        port: Port::FrontEnd,
+        subject: "certificate",
+        path: "front-end.pem",
+    },
     Watched { port: Port::FrontEnd, subject: "client CA", path: "ca.crt" },
-    Watched { port: Port::FrontEnd, subject: "revocation list", path: "ca.crl" },
-    Watched { port: Port::Client, subject: "certificate", path: "member.pem" },
+    Watched {
+        port: Port::FrontEnd,
+        subject: "revocation list",
+        path: "ca.crl",
+    },
+    Watched {
+        port: Port::Client,
+        subject: "certificate",
+        path: "member.pem",
+    },
     Watched { port: Port::Client, subject: "trusted CA", path: "ca.crt" },
-    Watched { port: Port::Client, subject: "revocation list", path: "ca.crl" },
+    Watched {
+        port: Port::Client,
+        subject: "revocation list",
+        path: "ca.crl",
+    },
 ];
 
 /// Waits until the metrics and the status page say of every file that its reload has failed, or that it has not.
@@ -63,7 +79,10 @@ fn bad_files_leave_the_old_content_in_force_and_are_reported_until_they_are_rene
     let site = Site::new()?;
     site.revoke()?;
     let _servers = site.start_servers("")?;
-    let old = PORTS.iter().map(|&port| serving_certificate(&site, port)).collect::<Result<Vec<_>>>()?;
+    let old = PORTS
+        .iter()
+        .map(|&port| serving_certificate(&site, port))
+        .collect::<Result<Vec<_>>>()?;
 
     let not_yet_valid = site.pki.credentials[&State::NotYetValid].pem();
     site.write("front-end.pem", &not_yet_valid)?;
@@ -95,8 +114,11 @@ fn rejected_credentials_are_logged_with_their_cause_and_without_the_secret() -> 
     site.revoke()?;
     let servers = site.start_servers("")?;
     let wait_for_warning = |cause: &str| {
-        let is_warning =
-            |line: &str| ["WARN", "credentials rejected", cause].into_iter().all(|part| line.contains(part));
+        let is_warning = |line: &str| {
+            ["WARN", "credentials rejected", cause]
+                .into_iter()
+                .all(|part| line.contains(part))
+        };
         wait::until(format!("a warning with {cause:?}"), || {
             Ok(servers.front_end.output().lines().any(is_warning).then_some(()))
         })

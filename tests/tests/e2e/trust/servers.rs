@@ -23,7 +23,11 @@ fn ports_decide_as_the_table_says() -> Result<()> {
 
 impl Row {
     fn at(&self, port: Port) -> Outcome {
-        if port == Port::FrontEnd { self.front_end_port } else { self.member_ports }
+        if port == Port::FrontEnd {
+            self.front_end_port
+        } else {
+            self.member_ports
+        }
     }
 }
 
@@ -31,7 +35,11 @@ fn check_table(site: &Site) -> Result<()> {
     let mut sessions = Vec::new();
     for row in TABLE {
         for session in Session::open_all(site, &site.pki.credentials[&row.state])? {
-            let expected = if row.state.is_revoked() { Accepted } else { row.at(session.open.port) };
+            let expected = if row.state.is_revoked() {
+                Accepted
+            } else {
+                row.at(session.open.port)
+            };
             ensure!(session.last == expected, "{:?} at {}: {:?}", row.state, session.describe(), session.last);
             sessions.push((row, session));
         }
@@ -40,14 +48,20 @@ fn check_table(site: &Site) -> Result<()> {
     site.revoke()?;
     wait::until("the revocation of all open connections", || {
         sessions.iter_mut().try_for_each(|(_, session)| session.poll())?;
-        let is_pending = sessions.iter().any(|(row, session)| row.state.is_revoked() && session.last == Accepted);
+        let is_pending = sessions
+            .iter()
+            .any(|(row, session)| row.state.is_revoked() && session.last == Accepted);
         Ok((!is_pending).then_some(()))
     })?;
     sessions.iter_mut().try_for_each(|(_, session)| session.poll())?;
 
     for (row, session) in &sessions {
         let port = session.open.port;
-        let open = if row.state.is_revoked() && port != Port::FrontEnd { Closed } else { row.at(port) };
+        let open = if row.state.is_revoked() && port != Port::FrontEnd {
+            Closed
+        } else {
+            row.at(port)
+        };
         let checked = session.check(site, &site.pki.credentials[&row.state], open, row.at(port));
         checked.with_context(|| format!("{:?} at {}", row.state, session.describe()))?;
     }

@@ -122,7 +122,10 @@ impl Site {
 
     pub fn start_kuorum(&self, arguments: &str) -> Result<Process> {
         let mut command = Command::new(paths::kuorum());
-        command.current_dir(self.dir.path()).env_clear().args(arguments.split_whitespace());
+        command
+            .current_dir(self.dir.path())
+            .env_clear()
+            .args(arguments.split_whitespace());
         Process::start("kuorum", command, &self.dir.path().join(unique_name()))
     }
 
@@ -141,7 +144,9 @@ impl Site {
 
     fn curl(&self, port: Port, path: &str) -> Command {
         let mut curl = Command::new("curl");
-        curl.current_dir(self.dir.path()).args(["-sk", "-m", "60", "--noproxy", "*"]).arg(self.url(port) + path);
+        curl.current_dir(self.dir.path())
+            .args(["-sk", "-m", "60", "--noproxy", "*"])
+            .arg(self.url(port) + path);
         curl
     }
 }

@@ -32,7 +32,10 @@ impl Files {
             hash.update(data);
             hash.update(&[0]);
         }
-        hash.finish().as_ref().iter().fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
+        hash.finish()
+            .as_ref()
+            .iter()
+            .fold("sha256:".to_owned(), |text, byte| format!("{text}{byte:02x}"))
     }
 }
 
@@ -60,7 +63,12 @@ mod tests {
     fn every_document_of_a_file_is_read() {
         let text = "# head\n---\na: 1\n--- # note\r\n# nothing\n--- {b: 2}\n---\nc: |\n  ---\n---";
         assert_eq!(documents(text.as_bytes()).unwrap(), [json!({"a": 1}), json!({"b": 2}), json!({"c": "---\n"})]);
-        assert!(documents(b"a: 1\n---\nb: 1\nb: 2\n").unwrap_err().to_string().contains("already set"));
+        assert!(
+            documents(b"a: 1\n---\nb: 1\nb: 2\n")
+                .unwrap_err()
+                .to_string()
+                .contains("already set")
+        );
     }
 
     #[test]

@@ -54,7 +54,9 @@ impl<'a> Loader<'a> {
         if name == "List" {
             list_items(document)?.iter().try_for_each(|item| self.add(item, path))
         } else if let Some(kind) = name.strip_suffix("List").and_then(find) {
-            list_items(document)?.iter().try_for_each(|item| self.add_object(item, kind, path))
+            list_items(document)?
+                .iter()
+                .try_for_each(|item| self.add_object(item, kind, path))
         } else if let Some(kind) = find(name) {
             self.add_object(document, kind, path)
         } else {
@@ -67,7 +69,9 @@ impl<'a> Loader<'a> {
     fn add_object(&mut self, document: &Value, kind: &Kind, path: &'a Path) -> anyhow::Result<()> {
         let kind_name = kind.descriptor.kind;
         let name = object_meta(document).name();
-        let object = self.decode_object(document, kind).with_context(|| format!("{kind_name} {name:?}"))?;
+        let object = self
+            .decode_object(document, kind)
+            .with_context(|| format!("{kind_name} {name:?}"))?;
         match self.objects.insert((name.to_owned(), kind_name), (object, path)) {
             Some((_, earlier)) => bail!("duplicate name {name:?} (previously seen in {})", earlier.display()),
             None => Ok(()),
@@ -88,12 +92,18 @@ impl<'a> Loader<'a> {
         check_self_contained(&object)?;
         let errors = kind.validate_create(&object, &Context { features: self.features, ..Context::default() });
         let messages: Vec<String> = errors.iter().map(FieldError::full_message).collect();
-        if messages.is_empty() { Ok(object) } else { bail!(aggregate(&messages)) }
+        if messages.is_empty() {
+            Ok(object)
+        } else {
+            bail!(aggregate(&messages))
+        }
     }
 
     fn check_bindings(&self) -> anyhow::Result<()> {
         for ((name, kind), (object, _)) in &self.objects {
-            let Some(policy_kind) = kind.strip_suffix("Binding") else { continue };
+            let Some(policy_kind) = kind.strip_suffix("Binding") else {
+                continue;
+            };
             let policy = ValidatingAdmissionPolicyBinding::of(object).spec().policy_name();
             if !self.objects.keys().any(|(name, kind)| name == policy && *kind == policy_kind) {
                 bail!("binding {name:?} references policy {policy:?} which does not exist in the manifest directory");
@@ -121,7 +131,12 @@ fn check_self_contained(object: &Value) -> anyhow::Result<()> {
     let mut webhooks = MutatingWebhookConfiguration::of(object).webhooks().iter();
     let field = if ValidatingAdmissionPolicy::of(object).spec().param_kind().present().is_some() {
         "spec.paramKind"
-    } else if ValidatingAdmissionPolicyBinding::of(object).spec().param_ref().present().is_some() {
+    } else if ValidatingAdmissionPolicyBinding::of(object)
+        .spec()
+        .param_ref()
+        .present()
+        .is_some()
+    {
         "spec.paramRef"
     } else if webhooks.any(|webhook| webhook.client_config().service().present().is_some()) {
         "clientConfig.service"

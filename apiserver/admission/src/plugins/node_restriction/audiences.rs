@@ -80,7 +80,11 @@ fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Re
             Some(name) => {
                 let csi_driver = DRIVERS.get::<Value>(review.request, &name).map_err(|e| e.to_string())?;
                 let csi_driver = csi_driver.ok_or_else(|| format!("csidriver.storage.k8s.io {name:?} not found"))?;
-                Ok(CSIDriver::of(&csi_driver).spec().token_requests().iter().any(|t| t.audience() == audience))
+                Ok(CSIDriver::of(&csi_driver)
+                    .spec()
+                    .token_requests()
+                    .iter()
+                    .any(|t| t.audience() == audience))
             }
         });
         match references {
@@ -94,7 +98,9 @@ fn pod_references_audience(review: &Review<'_>, pod: &Pod, audience: &str) -> Re
 
 fn projects_audience(volume: &Volume, audience: &str) -> bool {
     let tokens = volume.projected().sources().iter().map(|source| source.service_account_token());
-    tokens.filter(|token| token.is_object()).any(|token| token.audience() == audience)
+    tokens
+        .filter(|token| token.is_object())
+        .any(|token| token.audience() == audience)
 }
 
 /// Returns the CSI driver of a pod's volume, resolving its PVC if it has one.
@@ -106,7 +112,9 @@ fn volume_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Result<Opti
         "" => return Ok(source_driver(volume)),
         name => name.to_owned(),
     };
-    let object = CLAIMS.get_in::<Value>(review.request, review.namespace, &claim).map_err(|e| e.to_string())?;
+    let object = CLAIMS
+        .get_in::<Value>(review.request, review.namespace, &claim)
+        .map_err(|e| e.to_string())?;
     let object = object.ok_or_else(|| format!("persistentvolumeclaim {claim:?} not found"))?;
     let name = PersistentVolumeClaim::of(&object).spec().volume_name();
     let object = VOLUMES.get::<Value>(review.request, name).map_err(|e| e.to_string())?;
@@ -117,8 +125,16 @@ fn volume_driver(review: &Review<'_>, pod: &Pod, volume: &Volume) -> Result<Opti
 /// Returns the CSI driver of a volume source.
 fn source_driver(source: &Value) -> Option<String> {
     let csi_driver = Volume::of(source).csi().driver();
-    let migrated = || MIGRATED_DRIVERS.iter().find(|(kind, _)| source[kind].is_object()).map(|(_, driver)| *driver);
-    Some(csi_driver).filter(|driver| !driver.is_empty()).or_else(migrated).map(str::to_owned)
+    let migrated = || {
+        MIGRATED_DRIVERS
+            .iter()
+            .find(|(kind, _)| source[kind].is_object())
+            .map(|(_, driver)| *driver)
+    };
+    Some(csi_driver)
+        .filter(|driver| !driver.is_empty())
+        .or_else(migrated)
+        .map(str::to_owned)
 }
 
 #[cfg(test)]

@@ -54,7 +54,11 @@ fn named_pod(review: &Review<'_>, request: &PodCertificateRequest) -> Result<Val
     let mismatch =
         |detail: String| Err(ApiError::plain_500(format!("PodCertificateRequest for pod {pod_key:?} {detail}")));
     let get = |lister: Lister, noun: &str, namespace: &str, name: &str| {
-        let key = if namespace.is_empty() { name.to_owned() } else { format!("{namespace}/{name}") };
+        let key = if namespace.is_empty() {
+            name.to_owned()
+        } else {
+            format!("{namespace}/{name}")
+        };
         let context = format!("while retrieving {noun} {key:?} named in the PodCertificateRequest");
         match lister.get_in::<Value>(review.request, namespace, name) {
             Ok(Some(object)) => Ok(object),

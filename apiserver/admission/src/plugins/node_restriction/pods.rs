@@ -91,7 +91,10 @@ pub fn admit_pod_status(operation: Operation, node: &str, new: &Pod, old: Option
     if new.metadata().labels() != old.metadata().labels() {
         return Err(format!("node {node:?} cannot update labels through pod status"));
     }
-    match PROTECTED_STATUS.iter().find(|(field, _)| !equality::equal_field(new.status(), old.status(), *field)) {
+    match PROTECTED_STATUS
+        .iter()
+        .find(|(field, _)| !equality::equal_field(new.status(), old.status(), *field))
+    {
         None => Ok(()),
         Some((_, description)) => Err(format!("node {node:?} cannot update {description}")),
     }
@@ -134,7 +137,10 @@ mod tests {
             },
             "spec": {"nodeName": "a"},
         });
-        pod["metadata"].as_object_mut().unwrap().extend(metadata.as_object().unwrap().clone());
+        pod["metadata"]
+            .as_object_mut()
+            .unwrap()
+            .extend(metadata.as_object().unwrap().clone());
         pod["spec"].as_object_mut().unwrap().extend(spec.as_object().unwrap().clone());
         pod
     }
@@ -173,7 +179,9 @@ mod tests {
         let pod = |node: &str, labels: Value, claims: Value| json!({"metadata": {"labels": labels}, "spec": {"nodeName": node}, "status": {"resourceClaimStatuses": claims}});
         let old = pod("a", json!({"x": "y"}), json!([]));
         let check = |new: &Value, old: &Value| {
-            admit_pod_status(Operation::Update, "a", Pod::of(new), Some(Pod::of(old))).err().unwrap_or_default()
+            admit_pod_status(Operation::Update, "a", Pod::of(new), Some(Pod::of(old)))
+                .err()
+                .unwrap_or_default()
         };
         assert_eq!(check(&old, &old), "");
         assert!(check(&old, &pod("b", json!({"x": "y"}), json!([]))).contains("spec.nodeName set to itself"));

@@ -70,13 +70,19 @@ impl Version {
         let minor = text.strip_prefix("v1.")?;
         let canonical =
             !minor.is_empty() && minor.bytes().all(|b| b.is_ascii_digit()) && (minor == "0" || !minor.starts_with('0'));
-        canonical.then(|| minor.parse().ok().filter(|m| *m < u32::MAX).map(Version)).flatten()
+        canonical
+            .then(|| minor.parse().ok().filter(|m| *m < u32::MAX).map(Version))
+            .flatten()
     }
 }
 
 impl fmt::Display for Version {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if *self == Version::LATEST { f.write_str("latest") } else { write!(f, "v1.{}", self.0) }
+        if *self == Version::LATEST {
+            f.write_str("latest")
+        } else {
+            write!(f, "v1.{}", self.0)
+        }
     }
 }
 
@@ -130,7 +136,11 @@ struct Check {
 
 impl Check {
     fn revision(&self, version: Version) -> Option<CheckPod> {
-        self.revisions.iter().rev().find(|(since, _)| *since <= version.0).map(|(_, check)| *check)
+        self.revisions
+            .iter()
+            .rev()
+            .find(|(since, _)| *since <= version.0)
+            .map(|(_, check)| *check)
     }
 }
 

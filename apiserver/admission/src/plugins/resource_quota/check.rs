@@ -56,8 +56,13 @@ pub fn check_request(
     let mut covering_scopes: BTreeSet<&str> = BTreeSet::new();
     let mut matching = Vec::new();
     for (index, quota) in quotas.iter().enumerate() {
-        covering_scopes
-            .extend(quota.scopes.iter().filter(|s| evaluator.matches_scope(s, object)).map(|s| s.name.as_str()));
+        covering_scopes.extend(
+            quota
+                .scopes
+                .iter()
+                .filter(|s| evaluator.matches_scope(s, object))
+                .map(|s| s.name.as_str()),
+        );
         if !applies(request, quota, object) {
             continue;
         }
@@ -73,7 +78,11 @@ pub fn check_request(
         matching.push(index);
     }
     let usage = evaluator.usage(descriptor, object, context);
-    let negative: Vec<&str> = usage.iter().filter(|(_, a)| a.sign() < 0).map(|(name, _)| name.as_str()).collect();
+    let negative: Vec<&str> = usage
+        .iter()
+        .filter(|(_, a)| a.sign() < 0)
+        .map(|(name, _)| name.as_str())
+        .collect();
     if !negative.is_empty() {
         return Err(QuotaError::Forbidden(format!("quota usage is negative for resource(s): {}", negative.join(","))));
     }
@@ -148,8 +157,9 @@ fn check_covered(
     resources: &BTreeSet<&str>,
     scopes: &BTreeSet<&str>,
 ) -> Result<(), QuotaError> {
-    let for_kind =
-        limited.iter().filter(|l| l.api_group == request.descriptor.group && l.resource == request.descriptor.plural);
+    let for_kind = limited
+        .iter()
+        .filter(|l| l.api_group == request.descriptor.group && l.resource == request.descriptor.plural);
     let substrings: Vec<&str> = for_kind.flat_map(|l| &l.match_contains).map(String::as_str).collect();
     let uncovered: Vec<&str> = usage
         .iter()

@@ -45,7 +45,11 @@ impl Devices {
         let names = snapshot.iter().map(|class| {
             (
                 class.name().to_owned(),
-                DeviceClass::of(&class.value()).spec().extended_resource_name().unwrap_or_default().to_owned(),
+                DeviceClass::of(&class.value())
+                    .spec()
+                    .extended_resource_name()
+                    .unwrap_or_default()
+                    .to_owned(),
             )
         });
         let pods_and_claims = Some((resource("", "pods")?, resource("resource.k8s.io", "resourceclaims")?));
@@ -54,10 +58,12 @@ impl Devices {
 
     /// Whether a quota resource is `requests.` and an extended resource name of an existing DeviceClass.
     pub fn is_extended_request(&self, resource: &str) -> bool {
-        resource.strip_prefix("requests.").is_some_and(|name| match name.strip_prefix(IMPLICIT_PREFIX) {
-            Some(class) => self.classes.contains_key(class),
-            None => self.classes.values().any(|explicit| explicit == name),
-        })
+        resource
+            .strip_prefix("requests.")
+            .is_some_and(|name| match name.strip_prefix(IMPLICIT_PREFIX) {
+                Some(class) => self.classes.contains_key(class),
+                None => self.classes.values().any(|explicit| explicit == name),
+            })
     }
 
     /// Returns the devices in `usage` under their extended resource names.
@@ -66,12 +72,16 @@ impl Devices {
         if self.disabled {
             return requests;
         }
-        for (class, count) in
-            usage.iter().filter_map(|(name, count)| Some((name.strip_suffix(DEVICE_CLASS_SUFFIX)?, *count)))
+        for (class, count) in usage
+            .iter()
+            .filter_map(|(name, count)| Some((name.strip_suffix(DEVICE_CLASS_SUFFIX)?, *count)))
         {
             let explicit = self.classes.get(class).filter(|name| !name.is_empty());
             for name in [format!("{IMPLICIT_PREFIX}{class}")].iter().chain(explicit) {
-                requests.entry(format!("requests.{name}")).and_modify(|sum| *sum = *sum + count).or_insert(count);
+                requests
+                    .entry(format!("requests.{name}"))
+                    .and_modify(|sum| *sum = *sum + count)
+                    .or_insert(count);
             }
         }
         requests
@@ -95,7 +105,10 @@ impl Devices {
 
 /// Returns the owner reference of a claim that was created for a pod's extended resources.
 pub fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
-    let controller = object_meta(claim).owner_references().iter().find(|owner| owner.controller() == Some(true))?;
+    let controller = object_meta(claim)
+        .owner_references()
+        .iter()
+        .find(|owner| owner.controller() == Some(true))?;
     let is_for_pod = object_meta(claim).annotations().get(FOR_POD_ANNOTATION) == Some("true");
     (is_for_pod && controller.api_version() == "v1" && controller.kind() == "Pod").then_some(controller)
 }
@@ -105,7 +118,9 @@ pub fn owning_pod(claim: &Value) -> Option<&OwnerReference> {
 /// instead.
 fn has_older_sibling(claims: &Resource, claim: &Value, pod_uid: &str) -> bool {
     let namespace = object_meta(claim).namespace();
-    let created = claims.get(namespace, object_meta(claim).name()).map_or(u64::MAX, |stored| stored.create_revision());
+    let created = claims
+        .get(namespace, object_meta(claim).name())
+        .map_or(u64::MAX, |stored| stored.create_revision());
     let mentions_pod = memchr::memmem::Finder::new(pod_uid);
     let mut cursor = claims.snapshot().cursor(namespace, "");
     while let Some(other) = cursor.next_object() {

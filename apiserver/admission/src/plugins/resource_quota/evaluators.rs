@@ -74,7 +74,11 @@ impl Evaluator {
     }
 
     pub fn context(self, app: &App) -> Result<UsageContext, ApiError> {
-        let devices = if self == Evaluator::ResourceClaims { Devices::from_cache(app)? } else { Devices::default() };
+        let devices = if self == Evaluator::ResourceClaims {
+            Devices::from_cache(app)?
+        } else {
+            Devices::default()
+        };
         Ok(UsageContext { now: unix_now(), devices })
     }
 
@@ -102,7 +106,9 @@ impl Evaluator {
                 is_pod_resource(resource)
                     || resource.starts_with("hugepages-")
                     || resource.starts_with("requests.hugepages-")
-                    || resource.strip_prefix("requests.").is_some_and(|name| !is_native(name) || is_device_class(name))
+                    || resource
+                        .strip_prefix("requests.")
+                        .is_some_and(|name| !is_native(name) || is_device_class(name))
             }
             Evaluator::Services => SERVICE_RESOURCES.contains(&resource),
             Evaluator::Claims => {
@@ -155,7 +161,11 @@ impl Evaluator {
                 missing.push(format!("{resource} for: {}", unspecified.into_iter().collect::<Vec<_>>().join(",")));
             }
         }
-        if missing.is_empty() { Ok(()) } else { Err(format!("must specify {}", missing.join("; "))) }
+        if missing.is_empty() {
+            Ok(())
+        } else {
+            Err(format!("must specify {}", missing.join("; ")))
+        }
     }
 
     /// Whether a quota scope matches an object.
@@ -296,7 +306,11 @@ fn add_resource_claim_usage(claim: &ResourceClaim, context: &UsageContext, used:
         for choice in request.first_available().iter().chain(exactly) {
             let name = format!("{}{DEVICE_CLASS_SUFFIX}", choice.device_class_name());
             let count = count_quantity(devices(choice));
-            let largest = requested.get(&name).copied().filter(|current| *current > count).unwrap_or(count);
+            let largest = requested
+                .get(&name)
+                .copied()
+                .filter(|current| *current > count)
+                .unwrap_or(count);
             requested.insert(name, largest);
         }
         resource_list::add(used, &requested);
@@ -326,13 +340,19 @@ fn is_best_effort(pod: &Pod) -> bool {
 fn uses_cross_namespace_affinity(pod: &Pod) -> bool {
     let crosses = |term: &PodAffinityTerm| !term.namespaces().is_empty() || term.namespace_selector().is_object();
     let affinity = pod.spec().affinity();
-    [affinity.pod_affinity(), PodAffinity::of(affinity.pod_anti_affinity())].iter().any(|affinity| {
-        let preferred = affinity
-            .preferred_during_scheduling_ignored_during_execution()
-            .iter()
-            .map(|weighted| weighted.pod_affinity_term());
-        affinity.required_during_scheduling_ignored_during_execution().iter().chain(preferred).any(crosses)
-    })
+    [affinity.pod_affinity(), PodAffinity::of(affinity.pod_anti_affinity())]
+        .iter()
+        .any(|affinity| {
+            let preferred = affinity
+                .preferred_during_scheduling_ignored_during_execution()
+                .iter()
+                .map(|weighted| weighted.pod_affinity_term());
+            affinity
+                .required_during_scheduling_ignored_during_execution()
+                .iter()
+                .chain(preferred)
+                .any(crosses)
+        })
 }
 
 /// Returns the VolumeAttributesClasses that a PVC references: desired, current and target.

@@ -67,12 +67,20 @@ impl Quota {
 pub fn scopes(quota: &Value) -> Vec<ScopeRequirement> {
     let quota = ResourceQuota::of(quota);
     let plain = quota.spec().scopes().iter();
-    let plain =
-        plain.map(|name| ScopeRequirement { name: name.to_owned(), operator: "Exists".to_owned(), values: Vec::new() });
-    let selected = quota.spec().scope_selector().match_expressions().iter().map(|requirement| ScopeRequirement {
-        name: requirement.scope_name().to_owned(),
-        operator: requirement.operator().to_owned(),
-        values: requirement.values().iter().map(str::to_owned).collect(),
+    let plain = plain.map(|name| ScopeRequirement {
+        name: name.to_owned(),
+        operator: "Exists".to_owned(),
+        values: Vec::new(),
     });
+    let selected = quota
+        .spec()
+        .scope_selector()
+        .match_expressions()
+        .iter()
+        .map(|requirement| ScopeRequirement {
+            name: requirement.scope_name().to_owned(),
+            operator: requirement.operator().to_owned(),
+            values: requirement.values().iter().map(str::to_owned).collect(),
+        });
     plain.chain(selected).collect()
 }

@@ -34,7 +34,11 @@ fn context() -> UsageContext {
 }
 
 fn usage(descriptor: &ResourceDescriptor, object: &Value) -> String {
-    format(&Evaluator::for_resource(descriptor).unwrap().usage(descriptor, object, &context()))
+    format(
+        &Evaluator::for_resource(descriptor)
+            .unwrap()
+            .usage(descriptor, object, &context()),
+    )
 }
 
 /// Returns a quota named `q` with the given status.
@@ -55,8 +59,18 @@ fn charge(
     limited: &[LimitedResource],
 ) -> Result<Vec<String>, QuotaError> {
     let evaluator = Evaluator::for_resource(descriptor).unwrap();
-    let request = QuotaRequest { descriptor, evaluator, subresource: "", object, old, context: &context() };
-    Ok(check_request(&request, quotas, limited)?.into_iter().map(|(_, used)| format(&used)).collect())
+    let request = QuotaRequest {
+        descriptor,
+        evaluator,
+        subresource: "",
+        object,
+        old,
+        context: &context(),
+    };
+    Ok(check_request(&request, quotas, limited)?
+        .into_iter()
+        .map(|(_, used)| format(&used))
+        .collect())
 }
 
 fn forbidden(reason: &str) -> Result<Vec<String>, QuotaError> {

@@ -97,8 +97,10 @@ impl Flags {
             "-" => String::new(),
             other => other.to_owned(),
         };
-        let groups = (!self.groups_claim.is_empty())
-            .then(|| Mapping::Claim { name: self.groups_claim.clone(), prefix: self.groups_prefix.clone() });
+        let groups = (!self.groups_claim.is_empty()).then(|| Mapping::Claim {
+            name: self.groups_claim.clone(),
+            prefix: self.groups_prefix.clone(),
+        });
         let required =
             |(claim, value): &(String, String)| ClaimRule::Required { claim: claim.clone(), value: value.clone() };
         Ok(JwtSpec {
@@ -141,7 +143,9 @@ impl AuthenticationConfiguration {
         if !strict_errors.iter().all(is_tolerated) {
             return Err(ConfigError::Invalid(format!("strict decoding error: {}", StrictError::join(&strict_errors))));
         }
-        strict_errors.iter().for_each(|error| warn_refused(&format!("{error}, which is ignored")));
+        strict_errors
+            .iter()
+            .for_each(|error| warn_refused(&format!("{error}, which is ignored")));
         file.validate(disallowed)
     }
 }

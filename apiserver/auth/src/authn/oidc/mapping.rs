@@ -104,7 +104,9 @@ impl Mappings {
 }
 
 fn evaluate(program: &Program, claims: &Value, context: &str) -> Result<Value, String> {
-    program.evaluate(claims).map_err(|e| format!("{context}: expression '{}' resulted in error: {e}", program.source()))
+    program
+        .evaluate(claims)
+        .map_err(|e| format!("{context}: expression '{}' resulted in error: {e}", program.source()))
 }
 
 fn string_claim(claims: &Value, name: &str, context: &str) -> Result<String, String> {

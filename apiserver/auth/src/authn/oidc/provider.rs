@@ -110,7 +110,9 @@ impl Provider {
 
     /// Fetches the issuer's discovery document and then its keys.
     pub async fn discover(&self) -> Result<(), ProviderError> {
-        self.load_keys().await.inspect_err(|_| self.has_failed_discovery.store(true, Ordering::Relaxed))
+        self.load_keys()
+            .await
+            .inspect_err(|_| self.has_failed_discovery.store(true, Ordering::Relaxed))
     }
 
     async fn load_keys(&self) -> Result<(), ProviderError> {
@@ -143,7 +145,10 @@ impl Provider {
         let mut current = self.keys.load_full().ok_or(ProviderError::NotInitialized)?;
         if Arc::ptr_eq(&cached, &current) && fetched.is_none_or(|at| at.elapsed() >= FETCH_INTERVAL) {
             *fetched = Some(Instant::now());
-            let keys = self.fetch_keys(&cached.url).await.map_err(|e| ProviderError::Refetch(Box::new(e)))?;
+            let keys = self
+                .fetch_keys(&cached.url)
+                .await
+                .map_err(|e| ProviderError::Refetch(Box::new(e)))?;
             current = Arc::new(Keys { url: cached.url.clone(), keys });
             self.keys.store(Some(current.clone()));
         }
@@ -154,7 +159,10 @@ impl Provider {
     /// Fetches the token from a distributed claim's endpoint.
     pub async fn fetch_claim(&self, url: &str, access_token: Option<&str>) -> Result<String, GuardError> {
         // With an owner of their own, these calls leave room for the fetches of keys.
-        let response = self.client.get_url("distributed claims", url, access_token, FETCH_TIMEOUT).await;
+        let response = self
+            .client
+            .get_url("distributed claims", url, access_token, FETCH_TIMEOUT)
+            .await;
         let response = response.map_err(|error| GuardError::<CallError>::from(error).map(|error| error.to_string()))?;
         String::from_utf8(response.trim_ascii().to_vec())
             .map_err(|_| "could not decode distributed claim response".to_owned().into())

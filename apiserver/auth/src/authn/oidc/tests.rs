@@ -82,7 +82,9 @@ async fn from_flags(flags: Flags) -> Oidc {
 
 async fn user(oidc: &Oidc, token: &str) -> Result<Arc<User>, String> {
     let authenticated = oidc.authenticate(token, unix_now()).await.map_err(|e| e.to_string())?;
-    authenticated.map(|f| f.user).ok_or_else(|| "token from another issuer".to_owned())
+    authenticated
+        .map(|f| f.user)
+        .ok_or_else(|| "token from another issuer".to_owned())
 }
 
 #[tokio::test]
@@ -95,7 +97,11 @@ async fn claims_become_a_user() {
     let one = user(&oidc, &issuer.token(|c| c["groups"] = json!("solo"))).await.unwrap();
     assert_eq!(one.groups, ["oidc:solo", "system:authenticated"]);
     for (prefix, claim, name) in [("-", "sub", "alice"), ("x:", "sub", "x:alice"), ("", "email", "a@example.com")] {
-        let flags = Flags { username_prefix: prefix.into(), username_claim: claim.into(), ..issuer.flags() };
+        let flags = Flags {
+            username_prefix: prefix.into(),
+            username_claim: claim.into(),
+            ..issuer.flags()
+        };
         assert_eq!(user(&from_flags(flags).await, &issuer.token(|_| {})).await.unwrap().name, name);
     }
 }
@@ -106,7 +112,10 @@ async fn only_google_may_omit_the_scheme_of_its_issuer() {
     for (host, is_accepted) in [("accounts.google.com", true), ("accounts.example", false)] {
         let url = format!("https://{host}");
         let mock = &issuer.server.url;
-        issuer.server.responses.set("/discovery", 200, json!({"issuer": url, "jwks_uri": format!("{mock}/keys")}));
+        issuer
+            .server
+            .responses
+            .set("/discovery", 200, json!({"issuer": url, "jwks_uri": format!("{mock}/keys")}));
         let mut spec = Flags { issuer_url: url, ..issuer.flags() }.spec().unwrap();
         spec.discovery_url = Some(format!("{mock}/discovery"));
         let oidc = Oidc::new(spec).unwrap();
@@ -129,7 +138,12 @@ async fn the_jti_claim_identifies_the_credential() {
         }
     }
     let revoked = issuer.token(|claims| claims["jti"] = json!("revoked"));
-    assert!(user(&issuer.configured(rules).await, &revoked).await.unwrap_err().ends_with("failed: revoked"));
+    assert!(
+        user(&issuer.configured(rules).await, &revoked)
+            .await
+            .unwrap_err()
+            .ends_with("failed: revoked")
+    );
 }
 
 #[tokio::test]
@@ -165,7 +179,10 @@ async fn invalid_tokens_are_rejected() {
     // Tokens signed with an unknown key or a disallowed algorithm are rejected.
     let unknown_key = SigningKey::from_pem(P256).unwrap().sign(&issuer.claims()).unwrap();
     assert!(user(&oidc, &unknown_key).await.unwrap_err().contains("failed to verify"));
-    let flags = Flags { signing_algorithms: vec!["ES256".to_owned()], ..issuer.flags() };
+    let flags = Flags {
+        signing_algorithms: vec!["ES256".to_owned()],
+        ..issuer.flags()
+    };
     assert!(
         user(&from_flags(flags).await, &issuer.token(|_| {}))
             .await
@@ -177,7 +194,9 @@ async fn invalid_tokens_are_rejected() {
 #[tokio::test]
 async fn an_expression_must_yield_a_username() {
     let issuer = MockIssuer::new(RSA).await;
-    let oidc = issuer.configured("  claimMappings:\n    username: {expression: claims.sub}\n").await;
+    let oidc = issuer
+        .configured("  claimMappings:\n    username: {expression: claims.sub}\n")
+        .await;
     let token = issuer.token(|c| c["sub"] = json!(""));
     assert_eq!(user(&oidc, &token).await.unwrap_err(), "oidc: empty username via CEL expression is not allowed");
 }
@@ -242,7 +261,9 @@ async fn expressions_map_and_validate() {
     assert_eq!((mapped.name.as_str(), mapped.uid.as_str()), ("corp:alice", "a"));
     assert_eq!(mapped.groups, ["corp:dev", "corp:ops", "system:authenticated"]);
     assert_eq!(mapped.extra, [("example.com/team".to_owned(), vec!["red".to_owned()])].into());
-    let reserved = user(&oidc, &issuer.token(|c| c["sub"] = json!("system:root"))).await.unwrap_err();
+    let reserved = user(&oidc, &issuer.token(|c| c["sub"] = json!("system:root")))
+        .await
+        .unwrap_err();
     assert!(reserved.ends_with("failed: reserved"), "{reserved}");
     let long = user(&oidc, &issuer.token(|c| c["iat"] = json!(0))).await.unwrap_err();
     assert!(long.ends_with("failed: lives too long"), "{long}");
@@ -264,7 +285,11 @@ async fn distributed_groups_claims_are_resolved() {
     });
     assert_eq!(user(&oidc, &token).await.unwrap().groups, ["oidc:far", "system:authenticated"]);
     let requests = issuer.server.responses.requests();
-    assert!(requests.iter().any(|r| r.path == "/groups" && r.authorization == "Bearer secret"));
+    assert!(
+        requests
+            .iter()
+            .any(|r| r.path == "/groups" && r.authorization == "Bearer secret")
+    );
 }
 
 #[tokio::test]
@@ -274,7 +299,14 @@ async fn discovery_verifies_the_issuer() {
     issuer.server.responses.set("/.well-known/openid-configuration", 200, document);
     let oidc = Oidc::new(issuer.flags().spec().unwrap()).unwrap();
     assert!(matches!(oidc.authenticate(&issuer.token(|_| {}), 0).await, Err(AuthnError::Undecided(_))));
-    assert!(oidc.provider.discover().await.unwrap_err().to_string().contains("issuer did not match"));
+    assert!(
+        oidc.provider
+            .discover()
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("issuer did not match")
+    );
     assert_eq!(user(&oidc, &issuer.token(|_| {})).await.unwrap_err(), "oidc: authenticator not initialized");
     // The issuer's certificate is not trusted without its CA.
     let untrusted = Oidc::new(Flags { certificate_authority: None, ..issuer.flags() }.spec().unwrap()).unwrap();
@@ -346,10 +378,15 @@ fn configuration_files_are_validated() {
     ] {
         let parsed =
             parse(&format!("jwt: [{{{issuer}, claimMappings: {{username: {{expression: '{expression}'}}}}}}]"));
-        let error = parsed.err().map(|error| error.to_string().contains("claims.email_verified must be used"));
+        let error = parsed
+            .err()
+            .map(|error| error.to_string().contains("claims.email_verified must be used"));
         assert_eq!(error, (!is_valid).then_some(true), "{expression}");
     }
-    let anonymous = parse("anonymous: {enabled: true, conditions: [{path: /livez}]}").unwrap().anonymous.unwrap();
+    let anonymous = parse("anonymous: {enabled: true, conditions: [{path: /livez}]}")
+        .unwrap()
+        .anonymous
+        .unwrap();
     assert_eq!(anonymous, AnonymousSpec { enabled: true, paths: vec!["/livez".to_owned()] });
     assert!(AuthenticationConfiguration::parse(b"kind: X", &[]).is_err());
 }

@@ -88,7 +88,9 @@ pub async fn validate(
 /// Whether an object's deletion timestamp is older than the leeway. A pod's containers still use its token while they
 /// are stopping.
 fn is_deleted(object: &ObjectInfo, now: i64) -> bool {
-    object.deleted_at.is_some_and(|at| has_passed(at, now.saturating_sub(LEEWAY_SECONDS)))
+    object
+        .deleted_at
+        .is_some_and(|at| has_passed(at, now.saturating_sub(LEEWAY_SECONDS)))
 }
 
 async fn find(
@@ -99,7 +101,9 @@ async fn find(
     dependencies: &mut ObjectDependencies,
 ) -> Result<Option<ObjectInfo>, AuthnError> {
     // A different UID may be stale, if the object was just recreated through another front-end.
-    let object = verifier.look_up(kind, namespace, &reference.name, |o| object_info(o).uid != reference.uid).await?;
+    let object = verifier
+        .look_up(kind, namespace, &reference.name, |o| object_info(o).uid != reference.uid)
+        .await?;
     Ok(object.map(|object| {
         let info = object_info(&object);
         dependencies.add(kind, &object);
@@ -115,7 +119,9 @@ async fn check_bound_object(
     now: i64,
     dependencies: &mut ObjectDependencies,
 ) -> Result<(), AuthnError> {
-    let info = find(verifier, kind, namespace, reference, dependencies).await?.ok_or_else(invalidated)?;
+    let info = find(verifier, kind, namespace, reference, dependencies)
+        .await?
+        .ok_or_else(invalidated)?;
     if info.uid != reference.uid {
         let kind_name = match kind {
             Kind::Pod => "pod",

@@ -114,7 +114,12 @@ impl ExternalSigner {
         let client = ExternalJwtSignerClient::new(channel);
         let now = Instant::now();
         let fetched = Mutex::new(LastFetch { started: now, succeeded: false, next_refresh: now });
-        ExternalSigner { client, keys, fetched, expiration_seconds_max: OnceCell::new() }
+        ExternalSigner {
+            client,
+            keys,
+            fetched,
+            expiration_seconds_max: OnceCell::new(),
+        }
     }
 
     /// Waits for the signer to start and fetches its keys. Returns the maximum token lifetime in seconds.
@@ -129,7 +134,10 @@ impl ExternalSigner {
 
     /// Returns the maximum token lifetime in seconds. Fails until the signer has been reached once.
     pub async fn expiration_seconds_max(&self) -> Result<i64, SignerError> {
-        self.expiration_seconds_max.get_or_try_init(|| self.try_connect()).await.copied()
+        self.expiration_seconds_max
+            .get_or_try_init(|| self.try_connect())
+            .await
+            .copied()
     }
 
     async fn try_connect(&self) -> Result<i64, SignerError> {
@@ -203,7 +211,11 @@ impl ExternalSigner {
                 tracing::error!(%error, "external signer did not return its keys; tokens with unknown keys are rejected");
             });
         }
-        if fetched.succeeded { Ok(()) } else { invalid_response("the signer did not return its keys") }
+        if fetched.succeeded {
+            Ok(())
+        } else {
+            invalid_response("the signer did not return its keys")
+        }
     }
 
     /// Refreshes the keys periodically. Never returns.
@@ -242,7 +254,8 @@ impl ExternalSigner {
         if response.keys.is_empty() {
             return invalid_response("found no keys");
         }
-        self.keys.replace(response.keys.into_iter().map(parse_key).collect::<Result<_, _>>()?);
+        self.keys
+            .replace(response.keys.into_iter().map(parse_key).collect::<Result<_, _>>()?);
         if let Some(proto::Timestamp { seconds, nanos }) = response.data_timestamp {
             gauge!("apiserver_externaljwt_fetch_keys_data_timestamp").set(seconds as f64 + f64::from(nanos) / 1e9);
         }
@@ -274,7 +287,9 @@ fn key_id(header: &str) -> Result<String, SignerError> {
         typ: String,
     }
     let invalid = |reason: String| SignerError::InvalidResponse(format!("while validating header: {reason}"));
-    let json = URL_SAFE_NO_PAD.decode(header).map_err(|e| invalid(format!("while unwrapping header: {e}")))?;
+    let json = URL_SAFE_NO_PAD
+        .decode(header)
+        .map_err(|e| invalid(format!("while unwrapping header: {e}")))?;
     let header: Header =
         serde_json::from_slice(&json).map_err(|e| invalid(format!("while parsing header JSON: {e}")))?;
     if header.typ != "JWT" {

@@ -32,6 +32,11 @@ impl Keys {
 
     /// Returns the keys to publish in OIDC discovery.
     pub fn published(&self) -> Vec<PublicKey> {
-        self.0.load().iter().filter(|key| key.is_published).map(|key| key.key.clone()).collect()
+        self.0
+            .load()
+            .iter()
+            .filter(|key| key.is_published)
+            .map(|key| key.key.clone())
+            .collect()
     }
 }

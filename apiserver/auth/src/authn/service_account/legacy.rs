@@ -88,13 +88,19 @@ async fn look_up(
         let text = STANDARD.decode(data.token).unwrap_or_default();
         crate::authn::constant_time_eq(&text, token.as_bytes())
     };
-    let secret = verifier.look_up(Kind::Secret, namespace, &claims.legacy_secret, |s| !holds_token(s)).await?;
-    let secret = secret.filter(|s| !s.deleting()).ok_or_else(|| AuthnError::invalid("Token has been invalidated"))?;
+    let secret = verifier
+        .look_up(Kind::Secret, namespace, &claims.legacy_secret, |s| !holds_token(s))
+        .await?;
+    let secret = secret
+        .filter(|s| !s.deleting())
+        .ok_or_else(|| AuthnError::invalid("Token has been invalidated"))?;
     if !holds_token(&secret) {
         return Err(AuthnError::invalid("Token does not match server's copy"));
     }
     let uid_matches = |account: &Object| object_info(account).uid == claims.legacy_uid;
-    let account = verifier.look_up(Kind::ServiceAccount, namespace, name, |a| !uid_matches(a)).await?;
+    let account = verifier
+        .look_up(Kind::ServiceAccount, namespace, name, |a| !uid_matches(a))
+        .await?;
     let account = account.ok_or_else(|| AuthnError::invalid(format!("serviceaccounts {name:?} not found")))?;
     if account.deleting() {
         return Err(AuthnError::invalid(format!("ServiceAccount {namespace}/{name} has been deleted")));
@@ -129,7 +135,10 @@ async fn look_up(
 
 /// Returns the warning for the user of a token that got these audit annotations.
 pub(super) fn warning(annotations: &[(&'static str, String)]) -> Option<&'static str> {
-    annotations.iter().any(|(key, _)| *key == GENERATED_ANNOTATION).then_some(GENERATED_WARNING)
+    annotations
+        .iter()
+        .any(|(key, _)| *key == GENERATED_ANNOTATION)
+        .then_some(GENERATED_WARNING)
 }
 
 /// Whether a service account lists the Secret, which marks a token that was generated automatically.
@@ -152,7 +161,10 @@ fn references_secret(account: &Object, secret: &str) -> bool {
 fn record_use(verifier: &Verifier, secret: &Object, now: i64) {
     const DAY_SECONDS: i64 = 24 * 60 * 60;
     let Some(uses) = &verifier.legacy_uses else { return };
-    if [now, now + DAY_SECONDS].iter().any(|day| secret.labels().get(LAST_USED_LABEL) == Some(&format_date(*day))) {
+    if [now, now + DAY_SECONDS]
+        .iter()
+        .any(|day| secret.labels().get(LAST_USED_LABEL) == Some(&format_date(*day)))
+    {
         return;
     }
     // If the queue is full, a later use updates the label.

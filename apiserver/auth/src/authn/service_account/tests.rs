@@ -55,13 +55,19 @@ impl Fixture {
         let json = object.to_string();
         let at = json.find("\"metadata\":{").map_or(1, |at| at + "\"metadata\":{".len());
         let key = format!("/registry/core/{key}");
-        let result = self.store.commit(Txn::new().put(key, value::pack(json.as_bytes(), at as u32)), deadline()).await;
+        let result = self
+            .store
+            .commit(Txn::new().put(key, value::pack(json.as_bytes(), at as u32)), deadline())
+            .await;
         result.unwrap();
         self.store.fence(deadline()).await.unwrap();
     }
 
     async fn remove(&self, key: &str) {
-        self.store.commit(Txn::new().delete(format!("/registry/core/{key}")), deadline()).await.unwrap();
+        self.store
+            .commit(Txn::new().delete(format!("/registry/core/{key}")), deadline())
+            .await
+            .unwrap();
         self.store.fence(deadline()).await.unwrap();
     }
 
@@ -79,7 +85,9 @@ impl Fixture {
 
     async fn verify(&self, token: &str) -> Result<Option<Authenticated>, String> {
         let verified = self.verifier.authenticate(token, &[API.to_owned()], unix_now()).await;
-        verified.map(|verified| verified.map(|v| v.authenticated)).map_err(|e| e.to_string())
+        verified
+            .map(|verified| verified.map(|v| v.authenticated))
+            .map_err(|e| e.to_string())
     }
 
     /// Returns the error with which a token of this spec is rejected.
@@ -118,7 +126,13 @@ async fn a_token_authenticates_its_service_account() {
     assert_eq!(identity.audiences, [API]);
     // During a rotation, the previous key and issuer are also accepted.
     let other = Issuer::new("https://old.example".to_owned(), SigningKey::from_pem(P256).unwrap());
-    assert!(fixture.verify(&other.token(&fixture.spec()).await.unwrap()).await.unwrap().is_some());
+    assert!(
+        fixture
+            .verify(&other.token(&fixture.spec()).await.unwrap())
+            .await
+            .unwrap()
+            .is_some()
+    );
 }
 
 #[tokio::test]
@@ -132,15 +146,29 @@ async fn tokens_for_other_audiences_are_rejected() {
     // A review returns only the requested audiences that the token has.
     let token = fixture
         .issuer
-        .token(&TokenSpec { audiences: vec![API.into(), "vault".into()], ..fixture.spec() })
+        .token(&TokenSpec {
+            audiences: vec![API.into(), "vault".into()],
+            ..fixture.spec()
+        })
         .await
         .unwrap();
     let requested = ["vault".to_owned(), "x".to_owned()];
-    let identity = fixture.verifier.authenticate(&token, &requested, unix_now()).await.unwrap().unwrap();
+    let identity = fixture
+        .verifier
+        .authenticate(&token, &requested, unix_now())
+        .await
+        .unwrap()
+        .unwrap();
     assert_eq!(identity.authenticated.audiences, ["vault"]);
     // A token from another issuer is ignored, whichever key signed it.
     let other_issuer = Issuer::new("https://evil.example".to_owned(), SigningKey::from_pem(RSA).unwrap());
-    assert!(fixture.verify(&other_issuer.token(&fixture.spec()).await.unwrap()).await.unwrap().is_none());
+    assert!(
+        fixture
+            .verify(&other_issuer.token(&fixture.spec()).await.unwrap())
+            .await
+            .unwrap()
+            .is_none()
+    );
     assert!(fixture.verify("not a token").await.unwrap().is_none());
 }
 
@@ -152,11 +180,26 @@ async fn token_times_are_validated() {
         (now - 7200, 3600, "service account token has expired"),
         (now + 3600, 3600, "service account token is not valid yet"),
     ] {
-        assert_eq!(fixture.rejection(&TokenSpec { now, expiration_seconds, ..fixture.spec() }).await, reason);
+        assert_eq!(
+            fixture
+                .rejection(&TokenSpec { now, expiration_seconds, ..fixture.spec() })
+                .await,
+            reason
+        );
     }
-    let spec = TokenSpec { now: now - 120, warn_after_seconds: Some(60), ..fixture.spec() };
-    let identity = fixture.verify(&fixture.issuer.token(&spec).await.unwrap()).await.unwrap().unwrap();
-    let [(key, text)] = identity.annotations.as_slice() else { panic!("one annotation") };
+    let spec = TokenSpec {
+        now: now - 120,
+        warn_after_seconds: Some(60),
+        ..fixture.spec()
+    };
+    let identity = fixture
+        .verify(&fixture.issuer.token(&spec).await.unwrap())
+        .await
+        .unwrap()
+        .unwrap();
+    let [(key, text)] = identity.annotations.as_slice() else {
+        panic!("one annotation")
+    };
     assert_eq!(*key, "authentication.k8s.io/stale-token");
     assert!(text.starts_with("subject: system:serviceaccount:ns:sa, seconds after warning threshold: 6"), "{text}");
 }
@@ -189,14 +232,26 @@ async fn forged_tokens_are_rejected() {
     let forged = format!("{}.{}.{signature}", signed.split('.').next().unwrap(), part(&other));
     assert_eq!(fixture.verify(&forged).await.unwrap_err(), broken);
     // An oversized token is not parsed.
-    assert!(fixture.verify(&format!("{good}{}", "A".repeat(crate::jwt::TOKEN_BYTES_MAX))).await.unwrap().is_none());
+    assert!(
+        fixture
+            .verify(&format!("{good}{}", "A".repeat(crate::jwt::TOKEN_BYTES_MAX)))
+            .await
+            .unwrap()
+            .is_none()
+    );
 }
 
 #[tokio::test]
 async fn deleting_the_service_account_invalidates_the_token() {
     let fixture = Fixture::new().await;
     let spec = fixture.spec();
-    let good = async || fixture.verify(&fixture.issuer.token(&spec).await.unwrap()).await.unwrap().is_some();
+    let good = async || {
+        fixture
+            .verify(&fixture.issuer.token(&spec).await.unwrap())
+            .await
+            .unwrap()
+            .is_some()
+    };
     assert!(good().await);
     fixture.put("serviceaccounts/ns/sa", deleted("sa", "sa-uid", 30)).await;
     assert!(good().await, "clocks may differ by a minute");
@@ -220,9 +275,23 @@ async fn deleting_the_bound_object_invalidates_the_token() {
     ] {
         assert_eq!(fixture.rejection(&spec).await, gone, "{kind}");
         fixture.put(key, object("x", "u1")).await;
-        assert!(fixture.verify(&fixture.issuer.token(&spec).await.unwrap()).await.unwrap().is_some(), "{kind}");
+        assert!(
+            fixture
+                .verify(&fixture.issuer.token(&spec).await.unwrap())
+                .await
+                .unwrap()
+                .is_some(),
+            "{kind}"
+        );
         fixture.put(key, deleted("x", "u1", 30)).await;
-        assert!(fixture.verify(&fixture.issuer.token(&spec).await.unwrap()).await.unwrap().is_some(), "{kind}");
+        assert!(
+            fixture
+                .verify(&fixture.issuer.token(&spec).await.unwrap())
+                .await
+                .unwrap()
+                .is_some(),
+            "{kind}"
+        );
         fixture.put(key, deleted("x", "u1", 90)).await;
         assert_eq!(fixture.rejection(&spec).await, gone, "{kind}");
         fixture.put(key, object("x", "u2")).await;
@@ -236,9 +305,16 @@ async fn a_pods_token_names_pod_and_node() {
     let fixture = Fixture::new().await;
     fixture.put("pods/ns/p", object("p", "p-uid")).await;
     let node = Some(reference("n", "n-uid"));
-    let spec = TokenSpec { bound_to: BoundTo::Pod(reference("p", "p-uid"), node), ..fixture.spec() };
+    let spec = TokenSpec {
+        bound_to: BoundTo::Pod(reference("p", "p-uid"), node),
+        ..fixture.spec()
+    };
     // The node of a pod-bound token need not exist.
-    let identity = fixture.verify(&fixture.issuer.token(&spec).await.unwrap()).await.unwrap().unwrap();
+    let identity = fixture
+        .verify(&fixture.issuer.token(&spec).await.unwrap())
+        .await
+        .unwrap()
+        .unwrap();
     let extra = |key: &str| identity.user.extra[&format!("authentication.kubernetes.io/{key}")].join(",");
     assert_eq!(
         (extra("pod-name"), extra("pod-uid"), extra("node-name"), extra("node-uid")),
@@ -250,8 +326,13 @@ async fn a_pods_token_names_pod_and_node() {
 async fn dependencies_are_current_until_an_object_changes() {
     let fixture = Fixture::new().await;
     let token = fixture.issuer.token(&fixture.spec()).await.unwrap();
-    let dependencies =
-        fixture.verifier.authenticate(&token, &[API.to_owned()], unix_now()).await.unwrap().unwrap().dependencies;
+    let dependencies = fixture
+        .verifier
+        .authenticate(&token, &[API.to_owned()], unix_now())
+        .await
+        .unwrap()
+        .unwrap()
+        .dependencies;
     assert!(dependencies.is_current(&fixture.verifier.objects));
     fixture.put("serviceaccounts/ns/other", object("other", "x")).await;
     assert!(dependencies.is_current(&fixture.verifier.objects));
@@ -266,7 +347,12 @@ async fn dependencies_do_not_keep_their_objects_in_memory() {
     let references = Arc::strong_count(&account);
 
     let token = fixture.issuer.token(&fixture.spec()).await.unwrap();
-    let verified = fixture.verifier.authenticate(&token, &[API.to_owned()], unix_now()).await.unwrap().unwrap();
+    let verified = fixture
+        .verifier
+        .authenticate(&token, &[API.to_owned()], unix_now())
+        .await
+        .unwrap()
+        .unwrap();
 
     assert_eq!(verified.dependencies.0.len(), 1);
     assert_eq!(Arc::strong_count(&account), references);
@@ -297,7 +383,11 @@ async fn a_legacy_token_is_valid_while_its_secret_holds_it() {
     let identity = fixture.verify(&token).await.unwrap().unwrap();
     assert_eq!(identity.user.name, "system:serviceaccount:ns:sa");
     assert_eq!(identity.audiences, [API]);
-    let used = LegacyTokenUse { namespace: "ns".into(), name: "s".into(), uid: "s-uid".into() };
+    let used = LegacyTokenUse {
+        namespace: "ns".into(),
+        name: "s".into(),
+        uid: "s-uid".into(),
+    };
     assert_eq!(recorded.try_recv(), Ok(used));
     legacy(&fixture, json!({(legacy::LAST_USED_LABEL): legacy::format_date(unix_now())})).await;
     fixture.verify(&token).await.unwrap().unwrap();

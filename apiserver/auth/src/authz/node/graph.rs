@@ -55,18 +55,29 @@ struct Pod {
 }
 
 pub(super) fn key(namespace: &str, name: &str) -> Key {
-    if namespace.is_empty() { name.into() } else { [namespace, "/", name].concat().into() }
+    if namespace.is_empty() {
+        name.into()
+    } else {
+        [namespace, "/", name].concat().into()
+    }
 }
 
 impl Graph {
     /// Adds a pod that is bound to a node, or replaces its references.
     pub fn put_pod(&self, namespace: &str, name: &str, node: &str, references: &PodReferences) {
-        let references: Vec<(Referenced, Key)> =
-            references.names().map(|(kind, referred)| (kind, key(namespace, referred))).collect();
+        let references: Vec<(Referenced, Key)> = references
+            .names()
+            .map(|(kind, referred)| (kind, key(namespace, referred)))
+            .collect();
         let mut state = self.state.write();
         state.remove_pod(&key(namespace, name));
         for reference in &references {
-            *state.used_on.entry(reference.clone()).or_default().entry(node.into()).or_default() += 1;
+            *state
+                .used_on
+                .entry(reference.clone())
+                .or_default()
+                .entry(node.into())
+                .or_default() += 1;
         }
         state.pods.insert(key(namespace, name), Pod { node: node.into(), references });
     }
@@ -155,7 +166,9 @@ impl GraphState {
     }
 
     fn volume_has_path(&self, volume: &str, node: &str) -> bool {
-        self.volumes.get(volume).is_some_and(|v| self.is_used_on(Referenced::Claim, v.claim.clone(), node))
+        self.volumes
+            .get(volume)
+            .is_some_and(|v| self.is_used_on(Referenced::Claim, v.claim.clone(), node))
     }
 
     fn remove_pod(&mut self, key: &str) {

@@ -36,7 +36,11 @@ mod tests {
 
     #[test]
     fn a_node_needs_both_name_and_group() {
-        let user = |name: &str, group: &str| User { name: name.into(), groups: vec![group.into()], ..User::default() };
+        let user = |name: &str, group: &str| User {
+            name: name.into(),
+            groups: vec![group.into()],
+            ..User::default()
+        };
         assert_eq!(node_identity(&user("system:node:n1", NODES)), NodeIdentity::Node("n1"));
         assert_eq!(node_identity(&user("system:node:", NODES)), NodeIdentity::Unknown);
         assert_eq!(node_identity(&user("system:node:n1", "nodes")), NodeIdentity::NotANode);

@@ -72,12 +72,24 @@ impl PodReferences {
             references.add(Referenced::Secret, non_empty(secret.name()));
         }
         if may_have_env_references(pod.spec()) {
-            let ephemeral = pod.spec().ephemeral_containers().iter().map(|container| Container::of(container));
-            let containers = pod.spec().init_containers().iter().chain(pod.spec().containers()).chain(ephemeral);
+            let ephemeral = pod
+                .spec()
+                .ephemeral_containers()
+                .iter()
+                .map(|container| Container::of(container));
+            let containers = pod
+                .spec()
+                .init_containers()
+                .iter()
+                .chain(pod.spec().containers())
+                .chain(ephemeral);
             containers.for_each(|container| references.add_container(container));
         }
         let name = pod.metadata().name();
-        pod.spec().volumes().iter().for_each(|volume| references.add_volume(name, volume));
+        pod.spec()
+            .volumes()
+            .iter()
+            .for_each(|volume| references.add_volume(name, volume));
         references.add_resource_claims(pod);
         references
     }
@@ -128,11 +140,16 @@ impl PodReferences {
         let generated: HashMap<&str, Option<&str>> =
             statuses.map(|status| (status.name(), status.resource_claim_name())).collect();
         for claim in pod.spec().resource_claims() {
-            let from_template =
-                claim.resource_claim_template_name().and_then(non_empty).and_then(|_| *generated.get(claim.name())?);
+            let from_template = claim
+                .resource_claim_template_name()
+                .and_then(non_empty)
+                .and_then(|_| *generated.get(claim.name())?);
             self.add(
                 Referenced::ResourceClaim,
-                claim.resource_claim_name().and_then(non_empty).or(from_template.and_then(non_empty)),
+                claim
+                    .resource_claim_name()
+                    .and_then(non_empty)
+                    .or(from_template.and_then(non_empty)),
             );
         }
         self.add(
@@ -146,7 +163,8 @@ impl PodReferences {
 /// containers are most of a Pod, and need not be parsed then.
 fn may_have_env_references(spec: &Value) -> bool {
     const FIELDS: [&str; 3] = ["secretRef", "configMapRef", "KeyRef"];
-    spec.stored_json().is_none_or(|json| FIELDS.iter().any(|name| json.contains(name)))
+    spec.stored_json()
+        .is_none_or(|json| FIELDS.iter().any(|name| json.contains(name)))
 }
 
 /// The objects that a PersistentVolume references.

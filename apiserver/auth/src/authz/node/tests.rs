@@ -7,12 +7,18 @@ use super::*;
 use crate::authz::Selector;
 
 fn node(name: &str) -> User {
-    User { name: format!("system:node:{name}"), groups: vec![NODES.to_owned()], ..User::default() }
+    User {
+        name: format!("system:node:{name}"),
+        groups: vec![NODES.to_owned()],
+        ..User::default()
+    }
 }
 
 fn authorizer() -> NodeAuthorizer {
     let rules = json!({"rules": [{"verbs": ["get", "list"], "apiGroups": [""], "resources": ["services"]}]});
-    let rules = PolicyRule::from_role(&rules).into_iter().map(|rule| (Condition::default(), rule));
+    let rules = PolicyRule::from_role(&rules)
+        .into_iter()
+        .map(|rule| (Condition::default(), rule));
     NodeAuthorizer::new(Arc::default(), Arc::default(), rules.collect())
 }
 
@@ -39,8 +45,13 @@ fn authorize_with_fields(
     fields: Selector<'_>,
 ) -> Result<(), String> {
     let (resource, subresource) = resource.split_once('/').unwrap_or((resource, ""));
-    let attributes =
-        Attributes { subresource, namespace, name, fields, ..Attributes::for_resource(user, verb, group, resource) };
+    let attributes = Attributes {
+        subresource,
+        namespace,
+        name,
+        fields,
+        ..Attributes::for_resource(user, verb, group, resource)
+    };
     match authorizer.authorize(&attributes) {
         MaybeDecision::Ready(Decision::Allow(_)) => Ok(()),
         MaybeDecision::Ready(Decision::NoOpinion(denial)) => Err(denial.reason),
@@ -156,7 +167,9 @@ fn a_claim_grants_access_to_its_volume_and_the_volumes_secrets() {
         },
         "azureFile": {"secretName": "own"},
     }});
-    authorizer.graph.put_volume("pv", VolumeReferences::from_volume(&volume).unwrap());
+    authorizer
+        .graph
+        .put_volume("pv", VolumeReferences::from_volume(&volume).unwrap());
     let allowed = |user: &str, resource: &str, namespace: &str, name: &str| {
         authorize(&authorizer, &node(user), ["get", "", resource, namespace, name]).is_ok()
     };
@@ -260,10 +273,18 @@ fn node_requests_are_authorized_per_resource() {
             );
         }
     }
-    let nobody = User { name: "system:node:".into(), groups: vec![NODES.into()], ..User::default() };
+    let nobody = User {
+        name: "system:node:".into(),
+        groups: vec![NODES.into()],
+        ..User::default()
+    };
     let error = authorize(&authorizer, &nobody, ["get", "", "services", "a", "s"]);
     assert_eq!(error, Err("unknown node for user \"system:node:\"".into()));
-    let bob = User { name: "bob".into(), groups: vec![NODES.into()], ..User::default() };
+    let bob = User {
+        name: "bob".into(),
+        groups: vec![NODES.into()],
+        ..User::default()
+    };
     assert_eq!(authorize(&authorizer, &bob, ["get", "", "services", "a", "s"]), Err(String::new()));
 }
 

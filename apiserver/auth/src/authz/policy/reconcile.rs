@@ -52,7 +52,11 @@ pub fn reconcile(existing: Option<&Value>, desired: &Value) -> Action {
         let missing = uncovered(&rules(existing), &rules(desired));
         add_items(&mut updated, ClusterRole::RULES, &missing.iter().map(PolicyRule::to_json).collect::<Vec<_>>());
     }
-    if updated == *existing { Action::Nothing } else { Action::Update(updated) }
+    if updated == *existing {
+        Action::Nothing
+    } else {
+        Action::Update(updated)
+    }
 }
 
 /// Returns the name of the older object of the same kind from which a default object was split off.
@@ -71,8 +75,11 @@ pub fn inherit(predecessor: &Value, desired: &Value) -> Value {
         return desired.clone();
     }
     let mut object = desired.clone();
-    let grants =
-        if RoleBinding::of(desired).role_ref().is_object() { RoleBinding::SUBJECTS } else { ClusterRole::RULES };
+    let grants = if RoleBinding::of(desired).role_ref().is_object() {
+        RoleBinding::SUBJECTS
+    } else {
+        ClusterRole::RULES
+    };
     object[grants] = predecessor[grants].clone();
     for field in [ObjectMeta::LABELS, ObjectMeta::ANNOTATIONS] {
         object[ClusterRole::METADATA][field] = predecessor[ClusterRole::METADATA][field].clone();
@@ -122,7 +129,9 @@ mod tests {
         let mut customized = role(json!([{"verbs": ["get"], "apiGroups": [""], "resources": ["pods", "secrets"]}]));
         customized["metadata"]["labels"] = json!({"a": "changed", "own": "x"});
         customized["metadata"]["annotations"] = json!({});
-        let Action::Update(updated) = reconcile(Some(&customized), &desired) else { panic!("expected an update") };
+        let Action::Update(updated) = reconcile(Some(&customized), &desired) else {
+            panic!("expected an update")
+        };
         assert_eq!(updated["metadata"]["labels"], json!({"a": "changed", "own": "x"}));
         assert_eq!(updated["metadata"]["annotations"], json!({AUTOUPDATE: "true"}));
         assert_eq!(

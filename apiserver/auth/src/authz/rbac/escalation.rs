@@ -23,8 +23,11 @@ pub fn uncovered(held: &[Arc<PolicyRule>], requested: &[Arc<PolicyRule>]) -> Vec
 }
 
 fn uncovered_within(held: &[Arc<PolicyRule>], requested: &[Arc<PolicyRule>], budget: &Budget) -> Vec<PolicyRule> {
-    let covered =
-        |part: &PolicyRule| held.iter().take_while(|_| !budget.is_spent()).any(|rule| rule.covers(part, budget));
+    let covered = |part: &PolicyRule| {
+        held.iter()
+            .take_while(|_| !budget.is_spent())
+            .any(|rule| rule.covers(part, budget))
+    };
     let mut missing = Vec::new();
     let mut parts_left = PARTS_MAX;
     let mut bytes_left = PARTS_BYTES_MAX;
@@ -47,7 +50,12 @@ fn uncovered_within(held: &[Arc<PolicyRule>], requested: &[Arc<PolicyRule>], bud
 pub fn full_authority() -> Vec<Arc<PolicyRule>> {
     let any = || vec!["*".to_owned()];
     vec![
-        Arc::new(PolicyRule { verbs: any(), groups: any(), resources: any(), ..PolicyRule::default() }),
+        Arc::new(PolicyRule {
+            verbs: any(),
+            groups: any(),
+            resources: any(),
+            ..PolicyRule::default()
+        }),
         Arc::new(PolicyRule { verbs: any(), urls: any(), ..PolicyRule::default() }),
     ]
 }
@@ -137,7 +145,11 @@ mod tests {
 
     #[test]
     fn missing_permissions_are_listed_in_order() {
-        let user = User { name: "alice".into(), groups: vec!["dev".into(), "x".into()], ..User::default() };
+        let user = User {
+            name: "alice".into(),
+            groups: vec!["dev".into(), "x".into()],
+            ..User::default()
+        };
         let held = rules(&[json!({"verbs": ["get", "list"], "apiGroups": [""], "resources": ["pods"]})]);
         let requested = rules(&[
             json!({"verbs": ["get", "patch"], "apiGroups": [""], "resources": ["secrets"], "resourceNames": ["y"]}),

@@ -137,7 +137,9 @@ impl Scope {
             let Some(bindings) = self.groups.get(&**group) else { continue };
             for (name, (binding, subject)) in bindings {
                 let seen = named.is_some_and(|bindings| bindings.contains_key(name))
-                    || user.groups[..i].iter().any(|g| self.groups.get(&**g).is_some_and(|b| b.contains_key(name)));
+                    || user.groups[..i]
+                        .iter()
+                        .any(|g| self.groups.get(&**g).is_some_and(|b| b.contains_key(name)));
                 if !seen && !visitor(binding, *subject) {
                     return false;
                 }
@@ -183,7 +185,10 @@ impl Index {
         self.remove_binding(&binding.namespace.clone(), &binding.name.clone());
         let binding = Arc::new(binding);
         self.scopes.entry(binding.namespace.clone()).or_default().insert(&binding);
-        self.bindings.entry(binding.namespace.clone()).or_default().insert(binding.name.clone(), binding);
+        self.bindings
+            .entry(binding.namespace.clone())
+            .or_default()
+            .insert(binding.name.clone(), binding);
     }
 
     pub fn remove_binding(&mut self, namespace: &str, name: &str) {
@@ -216,8 +221,11 @@ impl Index {
         let roles = self.roles.get(if cluster { "" } else { namespace });
         let kind = if cluster { "clusterrole" } else { "role" };
         // A Role always has a namespace, so a ClusterRoleBinding cannot reference one.
-        let role = roles.filter(|_| cluster || !namespace.is_empty()).and_then(|roles| roles.get(name));
-        role.map(|rules| &**rules).ok_or_else(|| RoleMissing { kind, name: name.to_owned() })
+        let role = roles
+            .filter(|_| cluster || !namespace.is_empty())
+            .and_then(|roles| roles.get(name));
+        role.map(|rules| &**rules)
+            .ok_or_else(|| RoleMissing { kind, name: name.to_owned() })
     }
 
     /// Returns the binding's first subject that is one of the user's groups, if that comes before `subject`.

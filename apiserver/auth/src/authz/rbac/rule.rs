@@ -76,7 +76,11 @@ impl PolicyRule {
             (rbac_v1::PolicyRule::RESOURCES, &self.resources),
             (rbac_v1::PolicyRule::VERBS, &self.verbs),
         ];
-        lists.into_iter().filter(|(_, list)| !list.is_empty()).map(|(field, list)| (field, list.as_slice())).collect()
+        lists
+            .into_iter()
+            .filter(|(_, list)| !list.is_empty())
+            .map(|(field, list)| (field, list.as_slice()))
+            .collect()
     }
 
     /// Parses all rules of a Role or ClusterRole.
@@ -168,7 +172,9 @@ impl PolicyRule {
             })
         });
         let urls = self.urls.iter().flat_map(move |url| {
-            self.verbs.iter().map(move |verb| PolicyRule { urls: one(url), verbs: one(verb), ..PolicyRule::default() })
+            self.verbs
+                .iter()
+                .map(move |verb| PolicyRule { urls: one(url), verbs: one(verb), ..PolicyRule::default() })
         });
         resources.chain(urls)
     }
@@ -277,7 +283,11 @@ mod tests {
             (json!({}), ["get", "", "pods", "", ""], false),
         ];
         for (value, [verb, group, resource, subresource, name], allowed) in table {
-            let attributes = Attributes { subresource, name, ..Attributes::for_resource(&user, verb, group, resource) };
+            let attributes = Attributes {
+                subresource,
+                name,
+                ..Attributes::for_resource(&user, verb, group, resource)
+            };
             assert_eq!(rule(value.clone()).allows(&attributes), allowed, "{value} {attributes:?}");
         }
     }

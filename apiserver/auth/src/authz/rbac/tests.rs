@@ -18,11 +18,18 @@ fn binding(kind: &str, role: &str, subjects: Value) -> Value {
 }
 
 fn user(name: &str, groups: &[&str]) -> User {
-    User { name: name.into(), groups: groups.iter().map(|g| g.to_string()).collect(), ..User::default() }
+    User {
+        name: name.into(),
+        groups: groups.iter().map(|g| g.to_string()).collect(),
+        ..User::default()
+    }
 }
 
 fn decide(rbac: &Rbac, user: &User, namespace: &str, resource: &str) -> Decision {
-    let attributes = Attributes { namespace, ..Attributes::for_resource(user, "get", "", resource) };
+    let attributes = Attributes {
+        namespace,
+        ..Attributes::for_resource(user, "get", "", resource)
+    };
     match rbac.authorize(&attributes) {
         MaybeDecision::Ready(decision) => decision,
         MaybeDecision::Pending(_) => panic!("RBAC never waits"),
@@ -207,7 +214,11 @@ fn the_index_agrees_with_a_linear_scan() {
         } else {
             let subject = ["User", "Group"][next(2) as usize];
             let subjects = json!([{"kind": subject, "name": format!("s{}", next(3))}, {"kind": "ServiceAccount", "name": "sa", "namespace": "a"}]);
-            let role_kind = if namespace.is_empty() || next(2) == 0 { "ClusterRole" } else { "Role" };
+            let role_kind = if namespace.is_empty() || next(2) == 0 {
+                "ClusterRole"
+            } else {
+                "Role"
+            };
             let object = binding(role_kind, &format!("n{}", next(4)), subjects);
             rbac.put(kind, namespace, &name, &object);
             bindings.insert(key, object);
@@ -216,12 +227,20 @@ fn the_index_agrees_with_a_linear_scan() {
             user(["s0", "s1", "system:serviceaccount:a:sa"][next(3) as usize], &[["s0", "s2"][next(2) as usize]]);
         for (namespace, resource) in [("", "pods"), ("a", "secrets"), ("b", "nodes")] {
             let scan = bindings.iter().any(|((bound_in, _), b)| {
-                let applies = b["subjects"].as_array().unwrap().iter().any(|s| match s["kind"].as_str().unwrap() {
-                    "User" => s["name"] == requester.name.as_str(),
-                    "Group" => requester.groups.iter().any(|g| s["name"] == g.as_str()),
-                    _ => requester.name == "system:serviceaccount:a:sa",
-                });
-                let role_namespace = if b["roleRef"]["kind"] == "ClusterRole" { "" } else { bound_in.as_str() };
+                let applies = b["subjects"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .any(|s| match s["kind"].as_str().unwrap() {
+                        "User" => s["name"] == requester.name.as_str(),
+                        "Group" => requester.groups.iter().any(|g| s["name"] == g.as_str()),
+                        _ => requester.name == "system:serviceaccount:a:sa",
+                    });
+                let role_namespace = if b["roleRef"]["kind"] == "ClusterRole" {
+                    ""
+                } else {
+                    bound_in.as_str()
+                };
                 let role = roles.get(&(role_namespace.to_owned(), b["roleRef"]["name"].as_str().unwrap().to_owned()));
                 let in_scope = bound_in.is_empty() || bound_in == namespace;
                 applies && in_scope && role.is_some_and(|r| r["rules"][0]["resources"][0] == resource)

@@ -68,7 +68,12 @@ impl MockWebhook {
 
 fn user() -> User {
     let extra = [("k".to_owned(), vec!["v".to_owned()])].into();
-    User { name: "alice".into(), uid: "1".into(), groups: vec!["dev".into()], extra }
+    User {
+        name: "alice".into(),
+        uid: "1".into(),
+        groups: vec!["dev".into()],
+        extra,
+    }
 }
 
 async fn authorize(webhook: &Webhook, attributes: &Attributes<'_>) -> Decision {
@@ -89,7 +94,9 @@ async fn the_review_has_all_attributes_and_decisions_are_cached() {
         ..Attributes::for_resource(&user, "list", "", "pods")
     };
     for _ in 0..3 {
-        let Decision::Allow(reason) = authorize(&webhook, &pods).await else { panic!("expected Allow") };
+        let Decision::Allow(reason) = authorize(&webhook, &pods).await else {
+            panic!("expected Allow")
+        };
         assert_eq!(reason.to_string(), "fine");
     }
     assert_eq!(hook.request_count(), 1);
@@ -129,7 +136,11 @@ async fn v1beta1_renames_groups_and_a_zero_ttl_disables_caching() {
     hook.respond_with(json!({"allowed": true}));
     let user = user();
     for _ in 0..2 {
-        assert!(authorize(&webhook, &Attributes::for_resource(&user, "get", "", "pods")).await.is_allowed());
+        assert!(
+            authorize(&webhook, &Attributes::for_resource(&user, "get", "", "pods"))
+                .await
+                .is_allowed()
+        );
     }
     assert_eq!(hook.request_count(), 2);
     assert_eq!(hook.requests.lock()[0]["apiVersion"], "authorization.k8s.io/v1beta1");
@@ -160,7 +171,10 @@ async fn match_conditions_select_requests() {
     let hook = MockWebhook::start().await;
     hook.respond_with(json!({"allowed": true}));
     let user = user();
-    let in_namespace = |namespace| Attributes { namespace, ..Attributes::for_resource(&user, "get", "", "pods") };
+    let in_namespace = |namespace| Attributes {
+        namespace,
+        ..Attributes::for_resource(&user, "get", "", "pods")
+    };
     let conditions = [
         "has(request.resourceAttributes)",
         "request.resourceAttributes.namespace == 'a'",
@@ -189,7 +203,9 @@ async fn match_conditions_select_requests() {
 #[tokio::test]
 async fn a_minimal_server_is_understood() {
     let server = TestServer::start_minimal(MockResponses::default()).await;
-    server.responses.set_text("/review", 201, "status: {allowed: true, denied: null, reason: fine}".to_owned());
+    server
+        .responses
+        .set_text("/review", 201, "status: {allowed: true, denied: null, reason: fine}".to_owned());
     let roots = kuorum_certificates::Roots::from_pem(server.ca_pem.as_bytes()).unwrap();
     let client = Client::new(&format!("{}/review/", server.url), Some(roots.into())).unwrap();
     let webhook =

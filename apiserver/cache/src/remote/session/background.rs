@@ -69,13 +69,22 @@ impl BackgroundLoads {
                 Cause::Evicted => self.evicted.pop().filter(Resource::is_uncached),
             };
             let Some(resource) = resource else { continue };
-            let range =
-                v1::RangeRequest { position: position.clone(), ..reader.keyspace.range(&resource.spec().prefix) };
+            let range = v1::RangeRequest {
+                position: position.clone(),
+                ..reader.keyspace.range(&resource.spec().prefix)
+            };
             let reader = Reader { idle_timeout: IDLE_TIMEOUT, ..reader.clone() };
             let task = tokio::spawn(load(reader, range, resource.clone(), store.context.progress.revision()));
             let task = AbortOnDropHandle::new(task);
             let backlog_bytes_max = BACKLOG_BYTES_MAX.min(store.context.memory.shares().transient());
-            self.running.push(Load { resource, cause, task, backlog: Vec::new(), backlog_bytes: 0, backlog_bytes_max });
+            self.running.push(Load {
+                resource,
+                cause,
+                task,
+                backlog: Vec::new(),
+                backlog_bytes: 0,
+                backlog_bytes_max,
+            });
         }
     }
 
@@ -90,7 +99,10 @@ impl BackgroundLoads {
     /// Keeps the events of the resources that are being loaded.
     pub fn record(&mut self, events: &[v1::Event]) {
         for load in &mut self.running {
-            for event in events.iter().filter(|event| event.key.starts_with(load.resource.spec().prefix.as_bytes())) {
+            for event in events
+                .iter()
+                .filter(|event| event.key.starts_with(load.resource.spec().prefix.as_bytes()))
+            {
                 load.backlog_bytes += size_of_val(event) + event.key.len() + event.value.len();
                 load.backlog.push(event.clone());
             }
@@ -178,7 +190,9 @@ async fn list(reader: &Reader, range: v1::RangeRequest, resource: &Resource, sin
     }
     let mut listing = Listing::default();
     let fits = |store: &StoreInner, bytes| store.has_room_to_load(resource, bytes);
-    reader.read(vec![range], std::slice::from_ref(resource), &mut listing, fits).await?;
+    reader
+        .read(vec![range], std::slice::from_ref(resource), &mut listing, fits)
+        .await?;
     if listing.revision < since {
         return Err(Status::unavailable("the member is behind this front-end").into());
     }

@@ -90,13 +90,20 @@ impl Reader {
         listing: &mut Listing,
         fits: impl Fn(&StoreInner, usize) -> bool,
     ) -> Result<(), LoadError> {
-        let by_prefix: Arc<Resources> =
-            Arc::new(resources.iter().map(|resource| (resource.spec().prefix.clone(), resource.clone())).collect());
+        let by_prefix: Arc<Resources> = Arc::new(
+            resources
+                .iter()
+                .map(|resource| (resource.spec().prefix.clone(), resource.clone()))
+                .collect(),
+        );
         let chunks = stream::iter(ranges).flat_map_unordered(CONCURRENT_RANGES, |range| self.chunks(range));
         let mut parts = decode_concurrently(chunks.boxed(), |chunk| self.clone().decode(chunk, by_prefix.clone()));
         while let Some(part) = parts.try_next().await? {
             listing.append(part);
-            let store = self.store.upgrade().ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
+            let store = self
+                .store
+                .upgrade()
+                .ok_or_else(|| Status::cancelled("this front-end is shutting down"))?;
             listing.update_charge(&store);
             if fits(&store, listing.bytes) {
                 continue;
@@ -113,7 +120,11 @@ impl Reader {
 
     /// Counts the objects under `prefix`, until they have `bytes_max` if that is not 0.
     pub async fn count(&self, prefix: &str, bytes_max: usize) -> Result<DataSize, Status> {
-        let range = v1::RangeRequest { count_only: true, bytes_max: bytes_max as u64, ..self.keyspace.range(prefix) };
+        let range = v1::RangeRequest {
+            count_only: true,
+            bytes_max: bytes_max as u64,
+            ..self.keyspace.range(prefix)
+        };
         let counted = self.chunks(range).try_next().await?;
         let counted = counted.ok_or_else(|| Status::unavailable("the member sent no count"))?;
         Ok(DataSize { objects: counted.count, bytes: counted.bytes })
@@ -196,7 +207,10 @@ fn decode_concurrently<'a, F: Future<Output = Listing> + Send + 'static>(
     let permits = Arc::new(Semaphore::new(limit));
     let admitted = chunks.and_then(move |chunk| {
         let weight = 1 + chunk.kvs.iter().map(v1::KeyValue::data_bytes).sum::<usize>() / CHUNK_BYTES;
-        permits.clone().acquire_many_owned(weight.min(limit) as u32).map(|permit| Ok((chunk, permit)))
+        permits
+            .clone()
+            .acquire_many_owned(weight.min(limit) as u32)
+            .map(|permit| Ok((chunk, permit)))
     });
     let tasks = admitted.map_ok(move |(chunk, permit)| {
         let task = tokio::spawn(decode(chunk).inspect(move |_| drop(permit)));
@@ -209,7 +223,11 @@ impl Listing {
     fn append(&mut self, part: Listing) {
         self.revision = part.revision;
         self.history = part.history;
-        self.newest = part.newest.into_iter().chain(self.newest.take()).max_by_key(|kv| kv.mod_revision);
+        self.newest = part
+            .newest
+            .into_iter()
+            .chain(self.newest.take())
+            .max_by_key(|kv| kv.mod_revision);
         self.bytes += part.bytes;
         self.is_incomplete |= part.is_incomplete;
         self.restored_at = self.restored_at.max(part.restored_at);
@@ -219,7 +237,9 @@ impl Listing {
     }
 
     fn update_charge(&mut self, store: &StoreInner) {
-        self.charge.get_or_insert_with(|| store.context.memory.objects.charge()).set(self.bytes);
+        self.charge
+            .get_or_insert_with(|| store.context.memory.objects.charge())
+            .set(self.bytes);
     }
 
     /// Drops the bodies that `resources` can do without, here and in their caches.

@@ -24,7 +24,10 @@ impl Session {
         if !self.writer.is_suspended() {
             return Ok(());
         }
-        let request = v1::RangeRequest { start: self.keyspace.incomplete_key.clone(), ..v1::RangeRequest::default() };
+        let request = v1::RangeRequest {
+            start: self.keyspace.incomplete_key.clone(),
+            ..v1::RangeRequest::default()
+        };
         match client.range(request).await?.into_inner().message().await? {
             Some(found) if !found.kvs.is_empty() => Err(SessionEnd::Incomplete),
             _ => Ok(()),
@@ -35,7 +38,12 @@ impl Session {
     pub(super) async fn reload(&mut self, client: &mut ReadClient) -> Result<(), SessionEnd> {
         let position = match self.position.with_fingerprints() {
             Some(position) => Some(position),
-            None => self.lineage.first(&self.members).await.map_err(SessionEnd::OtherHistory)?.map(start_of),
+            None => self
+                .lineage
+                .first(&self.members)
+                .await
+                .map_err(SessionEnd::OtherHistory)?
+                .map(start_of),
         };
         self.load(client, position).await
     }
@@ -65,7 +73,11 @@ impl Session {
         for resource in resources {
             resource.replace(listing.take(&resource), revision);
         }
-        store.resources().iter().filter(|resource| resource.is_uncached()).for_each(|r| r.start_uncached(revision));
+        store
+            .resources()
+            .iter()
+            .filter(|resource| resource.is_uncached())
+            .for_each(|r| r.start_uncached(revision));
         store.context.progress.advance(revision);
         if self.position.conflicts_with(Some(history)) || is_restored {
             self.writer.fail_pending();
@@ -137,12 +149,20 @@ impl Session {
 
     fn ranges(&self, resources: &[Resource], revision: u64, position: Option<v1::Position>) -> Vec<v1::RangeRequest> {
         let ranges = resources.iter().map(|resource| self.keyspace.range(&resource.spec().prefix));
-        ranges.map(|range| v1::RangeRequest { revision, position: position.clone(), ..range }).collect()
+        ranges
+            .map(|range| v1::RangeRequest { revision, position: position.clone(), ..range })
+            .collect()
     }
 
     pub(super) fn reader(&self, client: &ReadClient) -> Reader {
         let store = self.store.clone();
         let keyspace = self.keyspace.clone();
-        Reader { client: client.clone(), store, keyspace, contact: self.contact.clone(), idle_timeout: IDLE_TIMEOUT }
+        Reader {
+            client: client.clone(),
+            store,
+            keyspace,
+            contact: self.contact.clone(),
+            idle_timeout: IDLE_TIMEOUT,
+        }
     }
 }

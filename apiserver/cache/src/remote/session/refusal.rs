@@ -21,7 +21,9 @@ impl Session {
         {
             return Err(self.report_wrong_prefix(status));
         }
-        let (SessionEnd::Status(status), Some(own)) = (&end, self.position.history()) else { return Err(end) };
+        let (SessionEnd::Status(status), Some(own)) = (&end, self.position.history()) else {
+            return Err(end);
+        };
         if is_rolled_back(status) {
             self.leave_service()?;
             return Err(SessionEnd::OtherHistory(format!(

@@ -36,11 +36,20 @@ struct Failure {
 impl Route {
     pub fn new() -> Self {
         let rotation = Rotation::new(BACKOFF_MIN, BACKOFF_MAX);
-        Self { rotation, failure: None, detour: DETOUR_MIN, is_returning: false }
+        Self {
+            rotation,
+            failure: None,
+            detour: DETOUR_MIN,
+            is_returning: false,
+        }
     }
 
     pub async fn next(&mut self, members: &Members) -> String {
-        if self.failure.as_ref().is_some_and(|failure| Some(&failure.url) == self.entrance(members).as_ref()) {
+        if self
+            .failure
+            .as_ref()
+            .is_some_and(|failure| Some(&failure.url) == self.entrance(members).as_ref())
+        {
             self.rotation.pause(members).await;
         }
         match self.entrance(members) {
@@ -53,9 +62,13 @@ impl Route {
     fn entrance(&self, members: &Members) -> Option<String> {
         let url = members.entrance()?;
         let hint = members.leader().borrow().clone();
-        let is_given_up = self.failure.as_ref().filter(|failure| failure.url == url).is_some_and(|failure| {
-            failure.give_up_at <= Instant::now() || (hint.confirmed && hint.url != url && hint != failure.leader)
-        });
+        let is_given_up = self
+            .failure
+            .as_ref()
+            .filter(|failure| failure.url == url)
+            .is_some_and(|failure| {
+                failure.give_up_at <= Instant::now() || (hint.confirmed && hint.url != url && hint != failure.leader)
+            });
         (!is_given_up).then_some(url)
     }
 
@@ -75,8 +88,11 @@ impl Route {
         self.failure.take_if(|failure| failure.url != url);
         let now = Instant::now();
         let leader = members.leader().borrow().clone();
-        let failure =
-            self.failure.get_or_insert(Failure { url: url.to_owned(), give_up_at: now + ENTRANCE_TIMEOUT, leader });
+        let failure = self.failure.get_or_insert(Failure {
+            url: url.to_owned(),
+            give_up_at: now + ENTRANCE_TIMEOUT,
+            leader,
+        });
         if is_final {
             failure.give_up_at = now;
         }

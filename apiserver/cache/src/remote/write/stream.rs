@@ -42,7 +42,12 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
     loop {
         wait_for_work(&writer, &members).await;
         let url = route.next(&members).await;
-        let mut attempt = Attempt { writer: &writer, members: &members, url: &url, has_worked: false };
+        let mut attempt = Attempt {
+            writer: &writer,
+            members: &members,
+            url: &url,
+            has_worked: false,
+        };
         let end = tokio::select! {
             biased;
             end = attempt.run() => end,
@@ -84,7 +89,9 @@ pub(crate) async fn run(writer: Arc<TxnWriter>, members: Arc<Members>) {
 /// Without transactions, an attempt is made only now and then, and only while there is a session.
 async fn wait_for_work(writer: &TxnWriter, members: &Members) {
     while !writer.has_work() {
-        let is_idle = tokio::time::timeout(PROBE_INTERVAL, writer.work_available.notified()).await.is_err();
+        let is_idle = tokio::time::timeout(PROBE_INTERVAL, writer.work_available.notified())
+            .await
+            .is_err();
         if is_idle && members.entrance().is_some() {
             return;
         }
@@ -146,18 +153,28 @@ impl Attempt<'_> {
         if response.metadata().contains_key(FORWARD_KEY) {
             return self.receive(response.into_inner(), false).await;
         }
-        members.unless_superseded(url, self.receive(response.into_inner(), true)).await.unwrap_or(StreamEnd::Superseded)
+        members
+            .unless_superseded(url, self.receive(response.into_inner(), true))
+            .await
+            .unwrap_or(StreamEnd::Superseded)
     }
 
     async fn open(&self) -> Result<Response<Streaming<v1::WriteResponse>>, StreamEnd> {
-        let channel = self.members.channel(self.url).await.map_err(|error| StreamEnd::Broken(error.to_string()))?;
+        let channel = self
+            .members
+            .channel(self.url)
+            .await
+            .map_err(|error| StreamEnd::Broken(error.to_string()))?;
         let mut request = Request::new(self.writer.open());
         // Any other follower may be in a third zone.
         if self.members.entrance().as_deref() == Some(self.url) {
             request.metadata_mut().insert(FORWARD_KEY, MetadataValue::from(1));
         }
         let mut client = StoreClient::new(channel).max_decoding_message_size(MESSAGE_BYTES_MAX);
-        client.write(request).await.map_err(|status| StreamEnd::Broken(failure_reason(&status)))
+        client
+            .write(request)
+            .await
+            .map_err(|status| StreamEnd::Broken(failure_reason(&status)))
     }
 
     async fn receive(&mut self, mut responses: Streaming<v1::WriteResponse>, mut confirms_leader: bool) -> StreamEnd {

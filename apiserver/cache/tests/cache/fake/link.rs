@@ -22,7 +22,9 @@ impl Link {
     async fn copy(self, mut from: impl AsyncRead + Unpin, mut to: impl AsyncWrite + Unpin) -> std::io::Result<()> {
         let mut buffer = vec![0; 16 << 10];
         while let bytes @ 1.. = from.read(&mut buffer).await? {
-            let sending = self.bytes_per_second.map_or(Duration::ZERO, |rate| Duration::from_secs(bytes as u64) / rate);
+            let sending = self
+                .bytes_per_second
+                .map_or(Duration::ZERO, |rate| Duration::from_secs(bytes as u64) / rate);
             if !(self.delay + sending).is_zero() {
                 tokio::time::sleep(self.delay + sending).await;
             }

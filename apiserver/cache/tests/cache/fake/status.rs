@@ -41,7 +41,9 @@ impl tower::Service<Request<Body>> for StatusService {
             if !request.uri().path().ends_with("/Status") {
                 return Ok(Status::unimplemented("").into_http());
             }
-            Ok(Grpc::new(Codec::<v1::StatusResponse, v1::StatusRequest>::default()).unary(respond, request).await)
+            Ok(Grpc::new(Codec::<v1::StatusResponse, v1::StatusRequest>::default())
+                .unary(respond, request)
+                .await)
         })
     }
 }

@@ -7,7 +7,9 @@ use crate::{Activation, Budget, Error, Program, Rule, Schema, Value};
 
 fn evaluate(source: &str, object: &kuorum_schema::Value, schema: &Schema, units: u64) -> Result<Option<bool>, Error> {
     let program = Program::parse(source).unwrap_or_else(|reason| panic!("{source}: {reason}"));
-    program.evaluate(&[("self", Value::from_json(object, schema))], &Budget::new(units)).map(|value| value.as_bool())
+    program
+        .evaluate(&[("self", Value::from_json(object, schema))], &Budget::new(units))
+        .map(|value| value.as_bool())
 }
 
 /// Returns an expression that applies `step` to `start` repeatedly, with the current value bound to `x`.
@@ -42,7 +44,9 @@ fn work_that_costs_nothing_in_cel_go_is_charged() {
     ] {
         assert_eq!(evaluate(&source, &object, &Schema::dynamic(), 20_000), Err(Error::OverBudget), "{source}");
     }
-    let error = evaluate(&format!("{{}}[{shared}]"), &object, &Schema::dynamic(), 20_000).unwrap_err().to_string();
+    let error = evaluate(&format!("{{}}[{shared}]"), &object, &Schema::dynamic(), 20_000)
+        .unwrap_err()
+        .to_string();
     assert!(error.starts_with("no such key: [[[") && error.len() < 2000, "{error}");
 }
 
@@ -83,7 +87,10 @@ fn value_depth_is_limited() {
 fn types_that_double_are_rejected() {
     let names = || (0..60).map(|n| format!("v{n}"));
     let loops: String = names().map(|name| format!("[].all({name}, ")).collect();
-    let equations: Vec<String> = names().zip(names().skip(1)).map(|(a, b)| format!("{a} == {{{b}: {b}}}")).collect();
+    let equations: Vec<String> = names()
+        .zip(names().skip(1))
+        .map(|(a, b)| format!("{a} == {{{b}: {b}}}"))
+        .collect();
     for source in ["[1]".to_owned() + &".map(x, {x: x})".repeat(60), loops + &equations.join(" && ") + &")".repeat(60)]
     {
         assert!(check(&source, &Scope::default()).unwrap_err().contains("too complex to check"), "{source}");
@@ -136,7 +143,9 @@ fn the_deepest_expressions_fit_the_stack() {
         // A variable is evaluated on top of the expression that reads it.
         let variables = [("v".to_owned(), Program::parse(&source(deepest, "true")).unwrap())];
         let reader = Program::parse(&source(deepest / 3, "variables.v")).unwrap();
-        let result = Activation::new(&[], &variables, &[], Budget::PER_CALL).evaluate(&reader).map(drop);
+        let result = Activation::new(&[], &variables, &[], Budget::PER_CALL)
+            .evaluate(&reader)
+            .map(drop);
         assert_ne!(result, Err(Error::OverBudget), "{open}");
     }
 }

@@ -46,8 +46,15 @@ impl Batch {
         if write.keys().any(|key| self.keys.contains(key)) {
             return Added::Refused(write);
         }
-        let Ok(changes) = write.charge.apply(&self.shared.values) else { return Added::Refused(write) };
-        let compares: Vec<_> = write.compares.iter().filter(|new| !self.compares.contains(new)).cloned().collect();
+        let Ok(changes) = write.charge.apply(&self.shared.values) else {
+            return Added::Refused(write);
+        };
+        let compares: Vec<_> = write
+            .compares
+            .iter()
+            .filter(|new| !self.compares.contains(new))
+            .cloned()
+            .collect();
         let charged = self.originals.len() + changes.iter().filter(|(i, _)| !self.originals.contains_key(i)).count();
         let bytes = self.bytes + write.ops.iter().map(Message::encoded_len).sum::<usize>();
         let entries = charged + (self.compares.len() + compares.len()).max(self.keys.len() + write.ops.len());

@@ -44,7 +44,16 @@ impl Queue {
     ) -> Self {
         let waiting = VecDeque::from([first]);
         let (latest, committed) = Default::default();
-        Queue { queues, store, prefix, arrivals, waiting, expected: Some(0), latest, committed }
+        Queue {
+            queues,
+            store,
+            prefix,
+            arrivals,
+            waiting,
+            expected: Some(0),
+            latest,
+            committed,
+        }
     }
 
     pub async fn run(mut self) {
@@ -99,7 +108,9 @@ impl Queue {
         let (mut batch, _refused) = self.next_batch(if has_own_revisions { usize::MAX } else { 1 });
         self.expected = None;
         let deadline = batch.writes.iter().map(|write| write.deadline).max();
-        let Some((txn, deadline)) = batch.transaction().zip(deadline) else { return };
+        let Some((txn, deadline)) = batch.transaction().zip(deadline) else {
+            return;
+        };
         let started = Instant::now();
         let was_full = !self.waiting.is_empty();
         match self.store.commit(txn, deadline).await {
@@ -164,7 +175,9 @@ impl Queue {
         for write in batch.writes.into_iter().rev() {
             match write.compares.iter().position(|compare| Some(compare) == failed.as_ref()) {
                 Some(index) => {
-                    let _ = write.done.send(Ok(CommitOutcome::Conflict { index, current: current.clone(), revision }));
+                    let _ = write
+                        .done
+                        .send(Ok(CommitOutcome::Conflict { index, current: current.clone(), revision }));
                 }
                 None => self.waiting.push_front(write),
             }

@@ -30,7 +30,9 @@ impl PingProtocol {
             PingProtocol::Spdy => &[0x80, 3, 0, 6, 0, 0, 0, 4],
         };
         // The header is followed by a mask or an ID.
-        bytes.chunks(header.len() + 4).all(|ping| ping.starts_with(header) || header.starts_with(ping))
+        bytes
+            .chunks(header.len() + 4)
+            .all(|ping| ping.starts_with(header) || header.starts_with(ping))
     }
 }
 
@@ -51,7 +53,11 @@ impl HeldPings {
 
     /// Holds a ping. Returns any other chunk, after the pings that came before it.
     pub fn pass(&mut self, chunk: Bytes) -> Option<Bytes> {
-        let input = if self.is_empty() { chunk } else { [self.release(), chunk].concat().into() };
+        let input = if self.is_empty() {
+            chunk
+        } else {
+            [self.release(), chunk].concat().into()
+        };
         if input.len() > HELD_BYTES_MAX || !self.protocol.is_some_and(|protocol| protocol.are_pings(&input)) {
             return Some(input);
         }

@@ -78,6 +78,8 @@ async fn the_connection_stays_open_after_the_output_until_the_client_is_silent()
 fn frames_are_found_in_chunks_of_any_size() {
     let stream = [frame(), vec![0x82, 0], frame()].concat();
     let mut cursor = FrameCursor::default();
-    let starts: Vec<_> = (0..stream.len()).filter(|at| cursor.advance(&stream[*at..=*at]).is_some()).collect();
+    let starts: Vec<_> = (0..stream.len())
+        .filter(|at| cursor.advance(&stream[*at..=*at]).is_some())
+        .collect();
     assert_eq!(starts, [0, 260, 262]);
 }

@@ -43,6 +43,7 @@ impl Account {
     pub fn record_poll(&self, duration: Duration) {
         let average = self.average_nanos.load(Relaxed);
         let sample = duration.as_nanos() as u64;
-        self.average_nanos.store(average - average / AVERAGED_POLLS + sample / AVERAGED_POLLS, Relaxed);
+        self.average_nanos
+            .store(average - average / AVERAGED_POLLS + sample / AVERAGED_POLLS, Relaxed);
     }
 }

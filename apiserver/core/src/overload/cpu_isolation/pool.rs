@@ -65,7 +65,9 @@ impl Pool {
             Some(run) => spawn_blocking(run).await,
             // The job waits in a task of its own. The caller may be a loopback request inside a task that needs a thread
             // to be polled, and would deadlock if it were granted the last one.
-            None => AbortOnDropHandle::new(tokio::spawn(scheduled.then(spawn_blocking))).await.flatten(),
+            None => AbortOnDropHandle::new(tokio::spawn(scheduled.then(spawn_blocking)))
+                .await
+                .flatten(),
         };
         match result.map_err(|error| error.try_into_panic()) {
             Ok(output) => output,

@@ -14,7 +14,9 @@ fn executor() -> Arc<Executor> {
 /// A user who does not share the account of `other`.
 fn user_with_other_account(executor: &Executor, other: &str) -> String {
     let mut names = (0..).map(|number| format!("user-{number}"));
-    names.find(|name| executor.account_for(name).0 != executor.account_for(other).0).unwrap()
+    names
+        .find(|name| executor.account_for(name).0 != executor.account_for(other).0)
+        .unwrap()
 }
 
 async fn request<F>(executor: Arc<Executor>, user: impl Into<String>, work: F) -> F::Output
@@ -68,7 +70,10 @@ async fn large_inputs_stay_on_the_worker_only_within_the_tolerance() {
             thread::current().id() == worker
         })
     });
-    let on_worker = futures_util::future::join_all(requests).await.into_iter().map(|(on_worker, _)| on_worker);
+    let on_worker = futures_util::future::join_all(requests)
+        .await
+        .into_iter()
+        .map(|(on_worker, _)| on_worker);
     assert_eq!(on_worker.collect::<Vec<_>>(), [false, false, false, true, true, false]);
     assert_eq!(executor.tolerance.available_permits(), TOLERATED_MICROS);
 }

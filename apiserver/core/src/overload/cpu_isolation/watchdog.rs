@@ -78,7 +78,10 @@ mod tests {
 
     #[test]
     fn timers_fire_while_a_worker_is_stuck() {
-        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(WORKERS_MIN).enable_all().build();
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(WORKERS_MIN)
+            .enable_all()
+            .build();
         let runtime = runtime.unwrap();
         let _watchdog = Watchdog::start(runtime.handle().clone(), drop).unwrap();
         let (fired, wait) = mpsc::channel();

@@ -53,14 +53,18 @@ fn encode(input: &[u8], buffer: &mut [u8]) -> Option<usize> {
             return None;
         }
     }
-    input[size_of_val(groups)..].iter().for_each(|byte| out.write(codes[usize::from(*byte)]));
+    input[size_of_val(groups)..]
+        .iter()
+        .for_each(|byte| out.write(codes[usize::from(*byte)]));
     Some(write_end(codes, out))
 }
 
 /// Whether a search for repetitions would gain nothing.
 pub fn is_random_base64(input: &[u8]) -> bool {
     // The beginning is often an object's metadata.
-    let Some(sample) = input[input.len() / 2..].first_chunk::<SAMPLE_BYTES>() else { return false };
+    let Some(sample) = input[input.len() / 2..].first_chunk::<SAMPLE_BYTES>() else {
+        return false;
+    };
     let share =
         |is_counted: fn(&u8) -> bool| 100 * sample.iter().filter(|byte| is_counted(byte)).count() / SAMPLE_BYTES;
     let searched = &input[input.len().saturating_sub(SEARCHED_BYTES)..];

@@ -39,7 +39,11 @@ impl Symbol {
     fn new(first_index: usize, value: usize, precision: u32) -> Self {
         let extra_len = (value >> precision | 1).ilog2() as usize;
         let index = first_index + (extra_len << precision) + (value >> extra_len);
-        Symbol { index: index as u16, extra: (value % (1 << extra_len)) as u16, extra_len: extra_len as u8 }
+        Symbol {
+            index: index as u16,
+            extra: (value % (1 << extra_len)) as u16,
+            extra_len: extra_len as u8,
+        }
     }
 
     fn of_length(length: usize) -> Self {
@@ -68,7 +72,11 @@ impl Block {
         let position = self.literals.len() as u32;
         let distance = Symbol::new(0, distance - 1, 1);
         while length > 0 {
-            let part = if length <= LENGTH_MAX { length } else { LENGTH_MAX.min(length - LENGTH_MIN) };
+            let part = if length <= LENGTH_MAX {
+                length
+            } else {
+                LENGTH_MAX.min(length - LENGTH_MIN)
+            };
             self.matches.push(Match { position, length: Symbol::of_length(part), distance });
             length -= part;
         }
@@ -82,7 +90,9 @@ impl Block {
         let (literal_counts, distance_counts) = self.count_symbols();
         let literal_codes = huffman::codes(literal_counts);
         let distance_codes = huffman::codes(distance_counts);
-        let literal_bits: u32 = (0..END_OF_BLOCK).map(|byte| literal_counts[byte] * literal_codes[byte].len).sum();
+        let literal_bits: u32 = (0..END_OF_BLOCK)
+            .map(|byte| literal_counts[byte] * literal_codes[byte].len)
+            .sum();
         let start = output.len();
         output.resize(start + literal_bits as usize / 8 + MATCH_BYTES_MAX * self.matches.len() + FRAMING_BYTES_MAX, 0);
         let len = self.encode(&literal_codes, &distance_codes, BitWriter::new(&mut output[start..]));

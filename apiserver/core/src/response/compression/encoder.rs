@@ -20,7 +20,12 @@ pub struct Encoder {
 
 impl Encoder {
     pub fn new() -> Self {
-        Encoder { output: GZIP_HEAD.into(), matcher: Matcher::new(), block: Block::default(), crc: Crc::new() }
+        Encoder {
+            output: GZIP_HEAD.into(),
+            matcher: Matcher::new(),
+            block: Block::default(),
+            crc: Crc::new(),
+        }
     }
 
     pub fn write(&mut self, input: &[u8]) {
@@ -83,7 +88,10 @@ mod tests {
             // Short matches at all distances.
             2 => noise.iter().map(|byte| byte % 5).collect(),
             // The rarest bytes would get too long a code.
-            3 => noise.iter().flat_map(|byte| [*byte | 0xc0, random.random::<u32>().leading_zeros() as u8]).collect(),
+            3 => noise
+                .iter()
+                .flat_map(|byte| [*byte | 0xc0, random.random::<u32>().leading_zeros() as u8])
+                .collect(),
             // Every byte has a code, and too many others overflow the block.
             4 => BASE64_STANDARD.encode(&noise).bytes().chain(0..=255).collect(),
             _ => [&noise[..len / 2], BASE64_STANDARD.encode(&noise).as_bytes()].concat(),

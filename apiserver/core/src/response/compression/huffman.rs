@@ -24,7 +24,10 @@ impl Code {
     }
 
     pub fn then(self, next: Code) -> Self {
-        Code { bits: self.bits | next.bits << self.len, len: self.len + next.len }
+        Code {
+            bits: self.bits | next.bits << self.len,
+            len: self.len + next.len,
+        }
     }
 }
 
@@ -116,7 +119,10 @@ mod tests {
         for counts in [[0; 30], [7; 30], std::array::from_fn(|symbol| 1 << symbol)] {
             let codes = codes(counts);
             assert!(codes.iter().zip(counts).all(|(code, count)| code.len > 0 || count == 0));
-            let shares = codes.iter().filter(|code| code.len > 0).map(|code| 1 << (CODE_BITS_MAX - code.len));
+            let shares = codes
+                .iter()
+                .filter(|code| code.len > 0)
+                .map(|code| 1 << (CODE_BITS_MAX - code.len));
             assert_eq!(shares.sum::<u32>(), 1 << CODE_BITS_MAX);
         }
     }

@@ -40,7 +40,9 @@ impl Matcher {
         self.window.extend_from_slice(input);
         while let Some((found, distance)) = self.find_match(parsed) {
             let window = &self.window;
-            let preceding = (parsed.max(distance)..found).rev().take_while(|at| window[*at] == window[at - distance]);
+            let preceding = (parsed.max(distance)..found)
+                .rev()
+                .take_while(|at| window[*at] == window[at - distance]);
             let start = found - preceding.count();
             let end = found + common_prefix_len(&window[found..], &window[found - distance..]);
             block.push_literals(&window[parsed..start]);

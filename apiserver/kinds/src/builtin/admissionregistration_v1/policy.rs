@@ -102,7 +102,13 @@ const BINDING_TABLE: TablePrinter<Binding> = TablePrinter::new(
             "string",
             "PolicyName indicates the policy definition which the policy binding binded to",
         ),
-        Column { name: "ParamRef", kind: "string", format: "", doc: PARAM_REF_DOC, priority: 0 },
+        Column {
+            name: "ParamRef",
+            kind: "string",
+            format: "",
+            doc: PARAM_REF_DOC,
+            priority: 0,
+        },
         AGE,
     ],
     |binding, now| {
@@ -117,7 +123,11 @@ const BINDING_TABLE: TablePrinter<Binding> = TablePrinter::new(
 
 fn format_param_kind(policy: &Policy) -> String {
     let kind = policy.spec().param_kind();
-    if kind.is_object() { format!("{}/{}", kind.api_version(), kind.kind()) } else { "<unset>".to_owned() }
+    if kind.is_object() {
+        format!("{}/{}", kind.api_version(), kind.kind())
+    } else {
+        "<unset>".to_owned()
+    }
 }
 
 /// Formats a binding's `paramRef`. The scope of the parameter kind is unknown here, so a missing namespace prints as
@@ -134,7 +144,11 @@ fn format_param_ref(binding: &Binding) -> String {
 
 /// Formats a label selector like Go's generated `LabelSelector.String`.
 fn format_go_selector(selector: &LabelSelector) -> String {
-    let labels: String = selector.match_labels().iter().map(|(key, value)| format!("{key}: {value},")).collect();
+    let labels: String = selector
+        .match_labels()
+        .iter()
+        .map(|(key, value)| format!("{key}: {value},"))
+        .collect();
     let mut expressions = String::new();
     for expression in selector.match_expressions() {
         let values: Vec<&str> = expression.values().iter().collect();
@@ -173,8 +187,14 @@ fn default_match_resources(resources: &mut MatchResources) {
     resources.match_policy_mut().set_default("Equivalent");
     resources.namespace_selector_mut().set_default(json!({}));
     resources.object_selector_mut().set_default(json!({}));
-    resources.resource_rules_mut().items().for_each(|rule| rule.scope_mut().set_default("*"));
-    resources.exclude_resource_rules_mut().items().for_each(|rule| rule.scope_mut().set_default("*"));
+    resources
+        .resource_rules_mut()
+        .items()
+        .for_each(|rule| rule.scope_mut().set_default("*"));
+    resources
+        .exclude_resource_rules_mut()
+        .items()
+        .for_each(|rule| rule.scope_mut().set_default("*"));
 }
 
 #[cfg(test)]

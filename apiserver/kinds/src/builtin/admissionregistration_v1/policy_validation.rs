@@ -68,7 +68,12 @@ pub fn validate_policy(policy: &Policy, old: Option<&Policy>) -> Errors {
     let declared = self::validate_variables(spec.variables(), names, &path.child(PolicySpec::VARIABLES), &mut errors);
     // In a validating policy without variables, `variables` itself is undeclared.
     let declared = (mutating || !spec.variables().is_empty()).then_some(&declared);
-    let scope = Scope { names, typed: variables::typed(true), variables: declared, ..Scope::default() };
+    let scope = Scope {
+        names,
+        typed: variables::typed(true),
+        variables: declared,
+        ..Scope::default()
+    };
     if mutating {
         validate_mutations(
             MutatingSpec::of(spec).mutations(),
@@ -196,7 +201,12 @@ fn validate_variables(list: Items<&Variable>, names: &[&str], path: &Path, error
             let detail = "must be a valid CEL identifier";
             errors.push(FieldError::invalid(path.child(Variable::NAME), &name.into(), detail));
         }
-        let scope = Scope { names, typed: variables::typed(true), variables: Some(&declared), ..Scope::default() };
+        let scope = Scope {
+            names,
+            typed: variables::typed(true),
+            variables: Some(&declared),
+            ..Scope::default()
+        };
         let cel_type = validate_expression_field(variable.expression(), &scope, &[], &path, errors);
         if !variable.expression().trim().is_empty() {
             declared.declare(name, cel_type);
@@ -352,8 +362,11 @@ fn validate_mutations(list: Items<&Mutation>, scope: &Scope, path: &Path, errors
         let patch = JSONPatch::of(&mutation[field]);
         let field_path = path.child(field);
         if patch.is_object() {
-            let expected =
-                if *field == Mutation::JSON_PATCH { Type::List(Box::new(Type::Patch)) } else { Type::Object };
+            let expected = if *field == Mutation::JSON_PATCH {
+                Type::List(Box::new(Type::Patch))
+            } else {
+                Type::Object
+            };
             match patch.expression().trim() {
                 "" => errors.push(FieldError::required(field_path.child(JSONPatch::EXPRESSION), "")),
                 source => {

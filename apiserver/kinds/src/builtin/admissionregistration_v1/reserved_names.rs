@@ -28,7 +28,10 @@ pub fn reject(object: &Value, context: &Context, mut errors: Errors) -> Errors {
 
 /// Warns about an object with a reserved name that exists already, or that is created while the gate is off.
 pub fn warnings(object: &Value) -> Vec<String> {
-    problem(object).map(|detail| format!("metadata.name: {detail}")).into_iter().collect()
+    problem(object)
+        .map(|detail| format!("metadata.name: {detail}"))
+        .into_iter()
+        .collect()
 }
 
 #[cfg(test)]

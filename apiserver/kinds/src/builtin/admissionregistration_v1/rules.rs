@@ -120,7 +120,11 @@ pub fn validate_match_conditions(list: Items<&MatchCondition>, has_params: bool,
     if list.len() > CONDITIONS_MAX {
         errors.push(FieldError::too_many(path, list.len(), CONDITIONS_MAX));
     }
-    let scope = Scope { names: variables::untyped(has_params), typed: variables::typed(true), ..Scope::default() };
+    let scope = Scope {
+        names: variables::untyped(has_params),
+        typed: variables::typed(true),
+        ..Scope::default()
+    };
     let mut seen = HashSet::new();
     for (i, condition) in list.iter().enumerate() {
         let path = path.index(i);

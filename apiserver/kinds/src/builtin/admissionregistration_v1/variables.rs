@@ -7,7 +7,11 @@ use kuorum_cel::check::Type;
 
 /// Returns the dynamically typed variables. `params` is included only for a policy that has a `paramKind`.
 pub fn untyped(has_params: bool) -> &'static [&'static str] {
-    if has_params { &["object", "oldObject", "params"] } else { &["object", "oldObject"] }
+    if has_params {
+        &["object", "oldObject", "params"]
+    } else {
+        &["object", "oldObject"]
+    }
 }
 
 /// Returns the statically typed variables. Message expressions cannot use `authorizer`, which is the last entry.
@@ -134,7 +138,11 @@ mod tests {
             ("request.kind == 'Pod'", true, "(kubernetes.GroupVersionKind, string)"),
             ("params.on == true", true, "undeclared reference to 'params'"),
         ] {
-            let scope = Scope { names: untyped(false), typed: typed(with_authorizer), ..Scope::default() };
+            let scope = Scope {
+                names: untyped(false),
+                typed: typed(with_authorizer),
+                ..Scope::default()
+            };
             let actual = check_type(source, &scope, &[Type::Bool]).err().unwrap_or_default();
             assert_eq!(actual.is_empty(), msg.is_empty(), "{source}: {actual}");
             assert!(actual.contains(msg), "{source}: {actual}");

@@ -51,7 +51,9 @@ fn review_warnings(configuration: &Configuration) -> Vec<String> {
         for (j, rule) in webhook.rules().iter().enumerate() {
             let groups = rule.api_groups();
             let resources = rule.resources();
-            let named = reviews.clone().filter(|kind| groups.contains(kind.group) && resources.contains(kind.plural));
+            let named = reviews
+                .clone()
+                .filter(|kind| groups.contains(kind.group) && resources.contains(kind.plural));
             warnings.extend(named.map(|kind| {
                 format!(
                     "webhooks[{i}].rules[{j}]: {}.{} is excluded from admission webhooks; this rule will have no effect",
@@ -97,7 +99,11 @@ fn default_webhook(webhook: &mut MutatingWebhook) {
     webhook.namespace_selector_mut().set_default(json!({}));
     webhook.object_selector_mut().set_default(json!({}));
     webhook.timeout_seconds_mut().set_default(10);
-    if let Some(service) = webhook.client_config_mut().existing().and_then(|client| client.service_mut().existing()) {
+    if let Some(service) = webhook
+        .client_config_mut()
+        .existing()
+        .and_then(|client| client.service_mut().existing())
+    {
         service.port_mut().set_default(443);
     }
     webhook.rules_mut().items().for_each(|rule| rule.scope_mut().set_default("*"));
@@ -112,18 +118,23 @@ const V1BETA1_SIDE_EFFECTS: [&str; 4] = ["None", "NoneOnDryRun", "Some", "Unknow
 /// v1beta1 allowed side effects, repeated names and any value in a selector. An imported configuration whose `old`
 /// webhooks have them may keep them.
 fn validate(config: &Configuration, old: Items<&MutatingWebhook>) -> Errors {
-    let had_side_effects =
-        old.iter().any(|webhook| !SIDE_EFFECTS.contains(&webhook.side_effects().unwrap_or_default()));
+    let had_side_effects = old
+        .iter()
+        .any(|webhook| !SIDE_EFFECTS.contains(&webhook.side_effects().unwrap_or_default()));
     let side_effects: &[&str] = if had_side_effects { &V1BETA1_SIDE_EFFECTS } else { &SIDE_EFFECTS };
-    let mut selectors = old.iter().flat_map(|webhook| [webhook.namespace_selector(), webhook.object_selector()]);
+    let mut selectors = old
+        .iter()
+        .flat_map(|webhook| [webhook.namespace_selector(), webhook.object_selector()]);
     let any_value = selectors.any(label_selector::has_invalid_value);
     let had_unique_names = old.iter().map(MutatingWebhook::name).collect::<HashSet<_>>().len() == old.len();
     let mut errors = Errors::new();
     let list = Path::root(Configuration::WEBHOOKS);
     let webhooks = config.webhooks();
     // Stored conditions may have been written by a release with other CEL libraries.
-    let keeps_conditions =
-        webhooks.iter().map(MutatingWebhook::match_conditions).eq(old.iter().map(MutatingWebhook::match_conditions));
+    let keeps_conditions = webhooks
+        .iter()
+        .map(MutatingWebhook::match_conditions)
+        .eq(old.iter().map(MutatingWebhook::match_conditions));
     let mut seen = HashSet::new();
     for (i, webhook) in webhooks.iter().enumerate() {
         let path = list.index(i);

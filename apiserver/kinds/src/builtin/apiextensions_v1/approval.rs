@@ -18,8 +18,11 @@ pub enum Approval {
 
 /// Returns whether CRDs in `group` need approval. Upstream: `IsProtectedCommunityGroup`.
 pub fn is_protected(group: &str) -> bool {
-    let is_in_domain =
-        |domain: &str| group.strip_suffix(domain).is_some_and(|start| start.is_empty() || start.ends_with('.'));
+    let is_in_domain = |domain: &str| {
+        group
+            .strip_suffix(domain)
+            .is_some_and(|start| start.is_empty() || start.ends_with('.'))
+    };
     is_in_domain("k8s.io") || is_in_domain("kubernetes.io")
 }
 

@@ -74,8 +74,18 @@ pub fn validate(schema: &Props, features: Features, path: &Path, schema_errors: 
     let mut error_paths: Vec<&str> = schema_errors.iter().map(|error| error.field.as_str()).collect();
     error_paths.sort_unstable();
     let bounds_names = features.has(Change::BOUNDED_NAMES_IN_CEL_COST);
-    let derive_types = if bounds_names { Schema::with_bounded_names } else { Schema::from_openapi };
-    let mut checker = RuleChecker { derive_types, error_paths, errors, total: 0, expensive: Vec::new() };
+    let derive_types = if bounds_names {
+        Schema::with_bounded_names
+    } else {
+        Schema::from_openapi
+    };
+    let mut checker = RuleChecker {
+        derive_types,
+        error_paths,
+        errors,
+        total: 0,
+        expensive: Vec::new(),
+    };
     checker.check_schema(
         schema,
         path,
@@ -175,9 +185,10 @@ impl RuleChecker<'_> {
         }
         let list = path.child(RULES);
         match types {
-            Types::Derived(types) => {
-                rules.iter().enumerate().for_each(|(i, rule)| self.check_rule(rule, &types, &list.index(i), context))
-            }
+            Types::Derived(types) => rules
+                .iter()
+                .enumerate()
+                .for_each(|(i, rule)| self.check_rule(rule, &types, &list.index(i), context)),
             Types::Missing(cause) => self.errors.push(FieldError::internal(list, cause)),
             Types::Underived => {}
         }
@@ -188,8 +199,10 @@ impl RuleChecker<'_> {
     }
 
     fn check_subschemas(&mut self, schema: &Props, types: &Types, path: &Path, context: &CelContext) {
-        let max_cardinality =
-            context.max_cardinality.zip(max_elements(schema)).map(|(count, each)| count.saturating_mul(each));
+        let max_cardinality = context
+            .max_cardinality
+            .zip(max_elements(schema))
+            .map(|(count, each)| count.saturating_mul(each));
         let child = |types: Types, is_correlatable: bool| CelContext {
             root: false,
             max_cardinality,
@@ -207,9 +220,10 @@ impl RuleChecker<'_> {
         let has_known_map_type = matches!(schema.x_kubernetes_map_type(), None | Some("granular" | "atomic"));
         for (name, property) in schema.properties().iter() {
             let types = match types {
-                Types::Derived(types) => {
-                    types.field(name).cloned().map_or_else(|| self.derive(property, false), Types::Derived)
-                }
+                Types::Derived(types) => types
+                    .field(name)
+                    .cloned()
+                    .map_or_else(|| self.derive(property, false), Types::Derived),
                 inherited => inherited.clone(),
             };
             self.check_schema(property, &properties.key(name), &child(types, has_known_map_type));
@@ -252,7 +266,8 @@ impl RuleChecker<'_> {
             (true, Correlation::Uncorrelatable(list)) => {
                 let detail =
                     format!("oldSelf cannot be used on the uncorrelatable portion of the schema within {list}");
-                self.errors.push(FieldError::invalid(path.child(ValidationRule::RULE), &source.into(), &detail));
+                self.errors
+                    .push(FieldError::invalid(path.child(ValidationRule::RULE), &source.into(), &detail));
             }
             (false, _) if rule.optional_old_self().is_some() => {
                 let detail = "may not be set if oldSelf is not used in rule";
@@ -293,7 +308,8 @@ impl RuleChecker<'_> {
 
     fn record_cost(&mut self, subject: &str, cost: u64, path: &Path) {
         if cost > RULE_COST_MAX {
-            self.errors.push(FieldError::forbidden(path, &cost_error_message(subject, cost, RULE_COST_MAX)));
+            self.errors
+                .push(FieldError::forbidden(path, &cost_error_message(subject, cost, RULE_COST_MAX)));
         }
         self.total = self.total.saturating_add(cost);
         if cost >= REPORTED_COST_MIN {

@@ -61,9 +61,13 @@ const EARLIER_HOOKS: Hooks<Crd> = Hooks {
 const EARLIEST_HOOKS: Hooks<Crd> = Hooks {
     warnings: Some(|new, old| {
         new_warnings(new, old, |schema| {
-            let too_new =
-                schema.format().starts_with("k8s").then(|| format!("unrecognized format {:?}", schema.format()));
-            too_new.or_else(|| format_warning(schema)).filter(|_| schema.r#type() == "string")
+            let too_new = schema
+                .format()
+                .starts_with("k8s")
+                .then(|| format!("unrecognized format {:?}", schema.format()));
+            too_new
+                .or_else(|| format_warning(schema))
+                .filter(|_| schema.r#type() == "string")
         })
     }),
     ..Hooks::NONE
@@ -91,7 +95,11 @@ fn cells(crd: &Crd) -> Vec<Value> {
         .map(|version| format!("{}{}", version.name(), if version.storage() { "(storage)" } else { "" }))
         .collect();
     versions.sort_unstable();
-    let established = crd.status().conditions().iter().any(|c| c.r#type() == "Established" && c.status() == "True");
+    let established = crd
+        .status()
+        .conditions()
+        .iter()
+        .any(|c| c.r#type() == "Established" && c.status() == "True");
     vec![
         crd.metadata().name().into(),
         spec.scope().into(),
@@ -117,13 +125,17 @@ fn default(crd: &mut Crd) {
         names.list_kind_mut().set_default(format!("{kind}List"));
     }
     // Only an absent `conversion` is defaulted. An empty one keeps its missing strategy.
-    spec.conversion_mut().set_default(object!(CustomResourceConversion { STRATEGY: "None" }));
+    spec.conversion_mut()
+        .set_default(object!(CustomResourceConversion { STRATEGY: "None" }));
     let conversion = spec.conversion_mut().or_insert();
     // The internal type has only the fields of `webhook`, so an empty one gets lost.
     if !conversion.webhook().is_set() {
         conversion.webhook_mut().remove();
     }
-    let client = conversion.webhook_mut().existing().and_then(|webhook| webhook.client_config_mut().existing());
+    let client = conversion
+        .webhook_mut()
+        .existing()
+        .and_then(|webhook| webhook.client_config_mut().existing());
     if let Some(service) = client.and_then(|client| client.service_mut().existing()) {
         service.port_mut().set_default(443);
     }
@@ -146,7 +158,10 @@ fn new_warnings(new: &Crd, old: Option<&Crd>, check: SchemaCheck) -> Vec<String>
         }
         found
     };
-    warnings(new).difference(&old.map(warnings).unwrap_or_default()).cloned().collect()
+    warnings(new)
+        .difference(&old.map(warnings).unwrap_or_default())
+        .cloned()
+        .collect()
 }
 
 fn collect_warnings(schema: &Props, check: SchemaCheck, found: &mut BTreeSet<String>) {
@@ -183,7 +198,9 @@ fn prepare_update(new: &mut Crd, _: &Crd, context: &Context) {
 }
 
 fn add_stored_version(crd: &mut Crd) {
-    let Some(storage) = crd.spec().versions().iter().find(|version| version.storage()) else { return };
+    let Some(storage) = crd.spec().versions().iter().find(|version| version.storage()) else {
+        return;
+    };
     let name = Value::from(storage.name());
     let mut stored = crd.status().stored_versions().as_slice().to_vec();
     if !stored.contains(&name) {
@@ -194,8 +211,10 @@ fn add_stored_version(crd: &mut Crd) {
 
 fn prune_defaults(crd: &mut Crd) {
     for version in crd.spec_mut().or_insert().versions_mut().items() {
-        if let Some(schema) =
-            version.schema_mut().existing().and_then(|schema| schema.open_apiv3_schema_mut().existing())
+        if let Some(schema) = version
+            .schema_mut()
+            .existing()
+            .and_then(|schema| schema.open_apiv3_schema_mut().existing())
         {
             defaults::prune_metadata(schema);
         }

@@ -65,7 +65,11 @@ pub fn validate(schema: &Props, with_status: bool, features: Features, path: &Pa
         errors.push(FieldError::forbidden(path.child(Props::NULLABLE), "nullable cannot be true at the root"));
     }
     let conversion_error = structural::conversion_error(schema);
-    let mut schema_errors = if conversion_error.is_none() { structural::validate(schema, path) } else { Errors::new() };
+    let mut schema_errors = if conversion_error.is_none() {
+        structural::validate(schema, path)
+    } else {
+        Errors::new()
+    };
     if conversion_error.is_none() && schema_errors.is_empty() {
         defaults::validate(schema, features, path, &mut schema_errors);
     }
@@ -116,7 +120,9 @@ impl SchemaPosition {
 pub fn validate_root_with_status(schema: &Props, path: &Path, errors: &mut Errors) {
     let kind = schema.r#type();
     // Only the first offending keyword is reported.
-    let precedes_type = [Props::ID, Props::SCHEMA_, Props::REF_].into_iter().any(|key| is_specified(schema, key));
+    let precedes_type = [Props::ID, Props::SCHEMA_, Props::REF_]
+        .into_iter()
+        .any(|key| is_specified(schema, key));
     if !kind.is_empty() && kind != "object" && !precedes_type {
         let detail =
             "only \"object\" is allowed as the type at the root of the schema if the status subresource is enabled";

@@ -112,7 +112,10 @@ fn validate_spec(crd: &Crd, old: Option<&Crd>, context: &Context, errors: &mut E
 }
 
 fn is_established(crd: &Crd) -> bool {
-    crd.status().conditions().iter().any(|c| c.r#type() == "Established" && c.status() == "True")
+    crd.status()
+        .conditions()
+        .iter()
+        .any(|c| c.r#type() == "Established" && c.status() == "True")
 }
 
 /// Upstream: `validateEnumStrings`.
@@ -180,7 +183,13 @@ fn validate_ca_bundle(
     errors: &mut Errors,
 ) {
     let [bundle, old_bundle] = [new, old].map(|conversion| conversion.webhook().client_config().ca_bundle());
-    let bundle_error = |bundle: &str| if bundle.is_empty() { None } else { ca_bundle::no_certificate(bundle) };
+    let bundle_error = |bundle: &str| {
+        if bundle.is_empty() {
+            None
+        } else {
+            ca_bundle::no_certificate(bundle)
+        }
+    };
     if let (Some(cause), None) = (bundle_error(bundle), bundle_error(old_bundle)) {
         let detail = format!("unable to load root certificates: {cause}");
         let field_path = path.child("caBundle");
@@ -198,7 +207,11 @@ fn validate_names(given: &Names, path: &Path, errors: &mut Errors) {
         let mixed = key == Names::KIND || key == Names::LIST_KIND;
         let messages = names::validate_dns1035_label(&if mixed { name.to_lowercase() } else { name.to_owned() });
         if !messages.is_empty() {
-            let start = if mixed { "may have mixed case, but should otherwise match: " } else { "" };
+            let start = if mixed {
+                "may have mixed case, but should otherwise match: "
+            } else {
+                ""
+            };
             let detail = format!("{start}{}", messages.join(","));
             errors.push(FieldError::invalid(path.child(key), &name.into(), &detail));
         }
@@ -235,8 +248,11 @@ fn validate_stored_versions(crd: &Crd, errors: &mut Errors) {
     }
     // Each version accounts for its entry once, so a second one of the same name finds none.
     let mut unclaimed: HashMap<&str, usize> = stored.iter().zip(0..).collect();
-    let unlisted =
-        crd.spec().versions().iter().filter(|version| unclaimed.remove(version.name()).is_none() && version.storage());
+    let unlisted = crd
+        .spec()
+        .versions()
+        .iter()
+        .filter(|version| unclaimed.remove(version.name()).is_none() && version.storage());
     errors.extend(unlisted.map(|version| {
         let detail = format!("must have the storage version {}", version.name());
         FieldError::invalid(path, stored.raw(), &detail)

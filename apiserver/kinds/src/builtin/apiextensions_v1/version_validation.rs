@@ -47,13 +47,24 @@ impl<'a> Versions<'a> {
         let list = spec.versions();
         let is_shared = |key: &Name| list.iter().zip(list.iter().skip(1)).all(|(a, b)| equal_field(a, b, *key));
         let old = old.filter(|old| spec.preserve_unknown_fields() || !old.preserve_unknown_fields());
-        let accepted = old.into_iter().flat_map(CrdSpec::versions).map(|version| (version.name(), version)).collect();
-        Versions { spec, shared: PARTS.into_iter().filter(is_shared).collect(), accepted, features }
+        let accepted = old
+            .into_iter()
+            .flat_map(CrdSpec::versions)
+            .map(|version| (version.name(), version))
+            .collect();
+        Versions {
+            spec,
+            shared: PARTS.into_iter().filter(is_shared).collect(),
+            accepted,
+            features,
+        }
     }
 
     /// A stored schema stays valid, even if it is from v1beta1 or a later release would reject it.
     fn has_accepted_schema(&self, version: &Version) -> bool {
-        self.accepted.get(version.name()).is_some_and(|old| old.schema() == version.schema())
+        self.accepted
+            .get(version.name())
+            .is_some_and(|old| old.schema() == version.schema())
     }
 
     pub fn require_schemas(&self, errors: &mut Errors) {
@@ -133,7 +144,11 @@ impl<'a> Versions<'a> {
         for version in list.as_array_mut().into_iter().flatten() {
             self.shared.iter().for_each(|part| version.set_member(*part, Value::Null));
         }
-        if list.is_set() { internal::render_list("CustomResourceDefinitionVersion", &list) } else { list.to_string() }
+        if list.is_set() {
+            internal::render_list("CustomResourceDefinitionVersion", &list)
+        } else {
+            list.to_string()
+        }
     }
 }
 
@@ -150,7 +165,9 @@ fn validate_deprecation_warning(version: &Version, path: &Path, errors: &mut Err
     if !version.deprecated() {
         return add_error("can only be set for deprecated versions");
     }
-    let unprintable = warning.char_indices().find(|(_, c)| c.is_control() || (c.is_whitespace() && *c != ' '));
+    let unprintable = warning
+        .char_indices()
+        .find(|(_, c)| c.is_control() || (c.is_whitespace() && *c != ' '));
     let messages = [
         (warning.len() > WARNING_MAX).then(|| format!("must be <= {WARNING_MAX} characters long")),
         warning.is_empty().then(|| "must not be an empty string".to_owned()),

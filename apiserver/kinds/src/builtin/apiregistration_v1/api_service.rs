@@ -27,17 +27,23 @@ pub const HOOKS: Hooks<APIService> = Hooks {
         }
     }),
     validate_create: Some(|service, _| validate(service)),
-    validate_update: Some(
-        |new, _, context| {
-            if context.subresource.is_empty() { validate(new) } else { validate_status(new) }
-        },
-    ),
+    validate_update: Some(|new, _, context| {
+        if context.subresource.is_empty() {
+            validate(new)
+        } else {
+            validate_status(new)
+        }
+    }),
     table: Some(TABLE),
     // The rule for the name depends on the spec, so `validate_first` applies it.
     validate_name: |_, _| Vec::new(),
-    validate_first: Some(
-        |new, _, context| if context.subresource.is_empty() { validate_name(new) } else { Errors::new() },
-    ),
+    validate_first: Some(|new, _, context| {
+        if context.subresource.is_empty() {
+            validate_name(new)
+        } else {
+            Errors::new()
+        }
+    }),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
     allow_any_finalizer: true,
     ..Hooks::NONE
@@ -221,8 +227,13 @@ mod tests {
         ] {
             let mut service = json!({"metadata": {"name": name}, "spec": {
                 "group": "a.io", "version": "v1", "groupPriorityMinimum": 1, "versionPriority": 1}});
-            service["spec"].as_object_mut().unwrap().extend(change.as_object().unwrap().clone());
-            let errors = [validate_name, validate].into_iter().flat_map(|check| check(APIService::of(&service)));
+            service["spec"]
+                .as_object_mut()
+                .unwrap()
+                .extend(change.as_object().unwrap().clone());
+            let errors = [validate_name, validate]
+                .into_iter()
+                .flat_map(|check| check(APIService::of(&service)));
             let actual: Vec<String> = errors.map(|error| error.full_message()).collect();
             assert_eq!(actual.len(), messages.len(), "{name} {change}: {actual:?}");
             assert!(
@@ -237,7 +248,10 @@ mod tests {
         let with = |state: &str| json!({"status": {"conditions": [{"type": "Available", "status": state}]}});
         assert!(validate_status(APIService::of(&with("Unknown"))).is_empty());
         assert_eq!(
-            validate_status(APIService::of(&with("Yes"))).first().map(FieldError::full_message).unwrap_or_default(),
+            validate_status(APIService::of(&with("Yes")))
+                .first()
+                .map(FieldError::full_message)
+                .unwrap_or_default(),
             "status.conditions[0].status: Unsupported value: \"Yes\": supported values: \"True\", \"False\", \"Unknown\""
         );
     }

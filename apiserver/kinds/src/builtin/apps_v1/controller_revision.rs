@@ -36,7 +36,12 @@ const TABLE: TablePrinter<ControllerRevision> = TablePrinter::new(
 
 /// Formats the controlling owner, for example `statefulset.apps/db`.
 fn format_controller(object: &ControllerRevision) -> String {
-    let Some(owner) = object.metadata().owner_references().iter().find(|o| o.controller() == Some(true)) else {
+    let Some(owner) = object
+        .metadata()
+        .owner_references()
+        .iter()
+        .find(|o| o.controller() == Some(true))
+    else {
         return "<none>".to_owned();
     };
     let kind = owner.kind().to_lowercase();

@@ -99,7 +99,11 @@ fn template_generation(daemon_set: &DaemonSet) -> i64 {
 }
 
 fn set_template_generation(daemon_set: &mut DaemonSet, generation: i64) {
-    daemon_set.metadata_mut().or_insert().annotations_mut().insert(TEMPLATE_GENERATION, generation.to_string());
+    daemon_set
+        .metadata_mut()
+        .or_insert()
+        .annotations_mut()
+        .insert(TEMPLATE_GENERATION, generation.to_string());
 }
 
 fn prepare_create(daemon_set: &mut DaemonSet, _: &Context) {

@@ -60,7 +60,10 @@ const TABLE: TablePrinter<Deployment> = TablePrinter::new(
             table::age(deployment, now),
             names,
             images,
-            table::valid_selector(deployment.spec().selector()).as_deref().unwrap_or("<invalid>").into(),
+            table::valid_selector(deployment.spec().selector())
+                .as_deref()
+                .unwrap_or("<invalid>")
+                .into(),
         ]
     },
 );

@@ -273,7 +273,12 @@ fn effective_pod_template(set: &StatefulSetSpec) -> Value {
                 })
             })
             .collect();
-        volumes.extend(spec.volumes().iter().filter(|volume| !claimed.contains(volume.name())).map(Volume::to_value));
+        volumes.extend(
+            spec.volumes()
+                .iter()
+                .filter(|volume| !claimed.contains(volume.name()))
+                .map(Volume::to_value),
+        );
         spec.volumes_mut().set(volumes);
     }
     template

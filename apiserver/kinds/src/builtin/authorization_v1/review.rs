@@ -40,8 +40,17 @@ pub fn validate(kind: &str, review: &Value, metadata: impl FnOnce() -> String) -
     let local = kind == "LocalSubjectAccessReview";
     let meta = review.metadata();
     let allowed = |key: &Key| *key == ObjectMeta::MANAGED_FIELDS || (local && *key == ObjectMeta::NAMESPACE);
-    if meta.as_object().into_iter().flatten().any(|(key, value)| !allowed(key) && value.is_set()) {
-        let detail = if local { "must be empty except for namespace" } else { "must be empty" };
+    if meta
+        .as_object()
+        .into_iter()
+        .flatten()
+        .any(|(key, value)| !allowed(key) && value.is_set())
+    {
+        let detail = if local {
+            "must be empty except for namespace"
+        } else {
+            "must be empty"
+        };
         errors.push(FieldError::invalid_rendered(Path::root(SubjectAccessReview::METADATA), &metadata(), detail));
     }
     if local && !resource.is_null() && resource.namespace() != meta.namespace() {

@@ -68,19 +68,31 @@ fn source_to_v1(field: Name, source: &Value, part: Name) -> Value {
     put("target", object.described_object());
     put(&named("AverageUtilization"), &metric_value[MetricTarget::AVERAGE_UTILIZATION]);
     put(&named("Value"), &metric_value[MetricTarget::VALUE]);
-    let average = if field == MetricSpec::OBJECT { "averageValue".to_owned() } else { named("AverageValue") };
+    let average = if field == MetricSpec::OBJECT {
+        "averageValue".to_owned()
+    } else {
+        named("AverageValue")
+    };
     put(&average, &metric_value[MetricTarget::AVERAGE_VALUE]);
     body.into()
 }
 
 /// Returns the v1 name of a source's selector.
 fn selector_key(field: Name) -> &'static str {
-    if field == MetricSpec::EXTERNAL { "metricSelector" } else { "selector" }
+    if field == MetricSpec::EXTERNAL {
+        "metricSelector"
+    } else {
+        "selector"
+    }
 }
 
 fn source_to_v2(field: Name, source: &Value, part: Name) -> Value {
     let prefixed = |name: &str| source[format!("{part}{name}")].clone();
-    let average = if field == MetricSpec::OBJECT { source["averageValue"].clone() } else { prefixed("AverageValue") };
+    let average = if field == MetricSpec::OBJECT {
+        source["averageValue"].clone()
+    } else {
+        prefixed("AverageValue")
+    };
     let plain = prefixed("Value");
     // The target of a v1 object metric always has a value, even if only the average applies.
     let is_average = part == name::TARGET && field == MetricSpec::OBJECT && !average.is_null();
@@ -138,7 +150,11 @@ pub fn behavior_to_text(behavior: &HorizontalPodAutoscalerBehavior) -> String {
             "{{\"StabilizationWindowSeconds\":{},\"SelectPolicy\":{},\"Policies\":{},\"Tolerance\":{}}}",
             rules[HPAScalingRules::STABILIZATION_WINDOW_SECONDS],
             rules[HPAScalingRules::SELECT_POLICY],
-            if rules.policies().raw().is_array() { format!("[{}]", policies.join(",")) } else { "null".to_owned() },
+            if rules.policies().raw().is_array() {
+                format!("[{}]", policies.join(","))
+            } else {
+                "null".to_owned()
+            },
             rules[HPAScalingRules::TOLERANCE],
         )
     };

@@ -151,7 +151,9 @@ fn decode_value(value: &Value, go_type: &GoType) -> Option<Option<Value>> {
         (GoType::Quantity, Value::Number(number)) => Quantity::print(&number.to_string()).ok()?.into(),
         (GoType::Time, Value::String(text)) => Timestamp::parse(text).ok()?.to_rfc3339().into(),
         (GoType::List(items), Value::Array(list)) => {
-            let items = list.iter().map(|item| Some(decode_value(item, items)?.unwrap_or_else(|| zero(items))));
+            let items = list
+                .iter()
+                .map(|item| Some(decode_value(item, items)?.unwrap_or_else(|| zero(items))));
             Value::Array(items.collect::<Option<_>>()?)
         }
         (GoType::Labels, Value::Object(labels)) => {
@@ -211,7 +213,11 @@ fn write(value: &Value, go_type: &GoType, out: &mut Vec<u8>) {
                 }
                 codec::print(&(*name).into(), out);
                 out.push(b':');
-                if value.is_null() { write(&zero(go_type), go_type, out) } else { write(value, go_type, out) }
+                if value.is_null() {
+                    write(&zero(go_type), go_type, out)
+                } else {
+                    write(value, go_type, out)
+                }
             }
             out.push(b'}');
         }

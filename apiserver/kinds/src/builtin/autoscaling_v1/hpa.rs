@@ -72,7 +72,9 @@ fn restore_stored(new: &mut Value, old: &Value, written: Option<Written<'_>>) {
         && let (true, Some(percent), Some("0")) =
             (is_cpu(metric), current.average_utilization(), current.average_value())
     {
-        status.current_metrics_mut().set(vec![annotations::cpu_metric(name::CURRENT, &percent.into())]);
+        status
+            .current_metrics_mut()
+            .set(vec![annotations::cpu_metric(name::CURRENT, &percent.into())]);
     }
 }
 
@@ -131,7 +133,9 @@ fn from_v2(hpa: &mut Value) {
             let utilization = |metric: &Value| MetricSpec::of(metric).resource().target().average_utilization();
             let has_field = |metric: &&Value| is_cpu(metric) && utilization(metric).is_some();
             if let Some(metric) = metrics.iter().find(has_field) {
-                V1Spec::of_mut(spec).target_cpu_utilization_percentage_mut().set(utilization(metric));
+                V1Spec::of_mut(spec)
+                    .target_cpu_utilization_percentage_mut()
+                    .set(utilization(metric));
             }
             let others = metrics.iter().filter(|metric| !has_field(metric));
             let others: Vec<Value> = others.map(|metric| annotations::metric_to_v1(metric, name::TARGET)).collect();
@@ -153,8 +157,10 @@ fn from_v2(hpa: &mut Value) {
             }
             // CPU is included, because the v1 field holds the utilization but not the raw value.
             if !metrics.is_empty() {
-                let all: Value =
-                    metrics.iter().map(|metric| annotations::metric_to_v1(metric, name::CURRENT)).collect();
+                let all: Value = metrics
+                    .iter()
+                    .map(|metric| annotations::metric_to_v1(metric, name::CURRENT))
+                    .collect();
                 annotation_values
                     .push((annotations::CURRENT_METRICS, go_json::encode(&all, &go_json::METRIC_STATUSES)));
             }
@@ -183,8 +189,10 @@ pub fn convert_to_v2(hpa: &mut Value) {
         if let Some(Value::Array(others)) = decode_annotation(annotations::METRICS, &go_json::METRIC_SPECS) {
             metrics.extend(others.iter().map(|m| annotations::metric_to_v2(m, name::TARGET)));
         }
-        if let Some(percent) =
-            V1Spec::of_mut(spec).target_cpu_utilization_percentage_mut().remove().filter(|p| !p.is_null())
+        if let Some(percent) = V1Spec::of_mut(spec)
+            .target_cpu_utilization_percentage_mut()
+            .remove()
+            .filter(|p| !p.is_null())
         {
             metrics.push(annotations::cpu_metric(name::TARGET, &percent));
         }
@@ -199,16 +207,24 @@ pub fn convert_to_v2(hpa: &mut Value) {
         }
     }
     // A status without counters may consist of its annotations alone.
-    if [annotations::CURRENT_METRICS, annotations::CONDITIONS].iter().any(|key| annotation_values.get(*key).is_some()) {
+    if [annotations::CURRENT_METRICS, annotations::CONDITIONS]
+        .iter()
+        .any(|key| annotation_values.get(*key).is_some())
+    {
         hpa.status_mut().or_insert();
     }
     if let Some(status) = hpa.status_mut().existing() {
-        let percent =
-            V1Status::of_mut(status).current_cpu_utilization_percentage_mut().remove().filter(|p| !p.is_null());
+        let percent = V1Status::of_mut(status)
+            .current_cpu_utilization_percentage_mut()
+            .remove()
+            .filter(|p| !p.is_null());
         // The annotation is complete, so it takes precedence over the field.
         let metrics: Vec<Value> = match decode_annotation(annotations::CURRENT_METRICS, &go_json::METRIC_STATUSES) {
             Some(Value::Array(all)) => all.iter().map(|m| annotations::metric_to_v2(m, name::CURRENT)).collect(),
-            _ => percent.iter().map(|percent| annotations::cpu_metric(name::CURRENT, percent)).collect(),
+            _ => percent
+                .iter()
+                .map(|percent| annotations::cpu_metric(name::CURRENT, percent))
+                .collect(),
         };
         if !metrics.is_empty() {
             status.current_metrics_mut().set(metrics);

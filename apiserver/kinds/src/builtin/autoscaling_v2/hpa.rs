@@ -50,7 +50,10 @@ const TABLE: TablePrinter<Hpa> = TablePrinter::new(COLUMNS, cells);
 /// Upstream: `printHorizontalPodAutoscaler`.
 fn cells(hpa: &Hpa, now: i64) -> Vec<Value> {
     let reference = format!("{}/{}", hpa.spec().scale_target_ref().kind(), hpa.spec().scale_target_ref().name());
-    let min_replicas = hpa.spec().min_replicas().map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
+    let min_replicas = hpa
+        .spec()
+        .min_replicas()
+        .map_or_else(|| "<unset>".to_owned(), |n| n.to_string());
     vec![
         table::name(hpa),
         reference.into(),
@@ -106,12 +109,26 @@ fn format_metric(spec: &MetricSpec, status: &MetricStatus) -> String {
         }
         _ => return "<unknown type>".to_owned(),
     };
-    let format_value = |value: &Value| if value.is_null() { "<nil>".to_owned() } else { table::quantity(value) };
+    let format_value = |value: &Value| {
+        if value.is_null() {
+            "<nil>".to_owned()
+        } else {
+            table::quantity(value)
+        }
+    };
     let average = target.average_value().is_some() || spec.r#type() == "Pods";
     let is_marked = average && matches!(spec.r#type(), "External" | "Object");
-    let key = if average { MetricTarget::AVERAGE_VALUE } else { MetricTarget::VALUE };
+    let key = if average {
+        MetricTarget::AVERAGE_VALUE
+    } else {
+        MetricTarget::VALUE
+    };
     let is_unknown = !is_reported(spec, status) || is_marked && current[key].is_null();
-    let measured = if is_unknown { "<unknown>".to_owned() } else { format_value(&current[key]) };
+    let measured = if is_unknown {
+        "<unknown>".to_owned()
+    } else {
+        format_value(&current[key])
+    };
     let values = format!("{measured}/{}", format_value(&target[key]));
     match name {
         Some(name) if average => format!("{name}: {values}"),

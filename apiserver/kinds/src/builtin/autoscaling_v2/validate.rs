@@ -165,8 +165,11 @@ fn validate_metric_spec(metric: &MetricSpec, group: ApiGroupRule, path: &Path, e
     if !METRIC_TYPES.contains(&kind) {
         errors.push(unknown());
     }
-    let present: Vec<Name> =
-        METRIC_SOURCES.iter().map(|(_, field)| *field).filter(|field| metric[field].is_object()).collect();
+    let present: Vec<Name> = METRIC_SOURCES
+        .iter()
+        .map(|(_, field)| *field)
+        .filter(|field| metric[field].is_object())
+        .collect();
     if let Some(first) = present.first() {
         validate_source(&metric[first], *first, group, &path.child(first), errors);
     }

@@ -46,7 +46,10 @@ const TABLE: TablePrinter<CronJob> = TablePrinter::new(
     |cron, now| {
         let job = cron.spec().job_template().spec();
         let [names, images] = table::containers(job.template());
-        let last = cron.status().last_schedule_time().map_or("<none>".into(), |time| table::since(time, now).into());
+        let last = cron
+            .status()
+            .last_schedule_time()
+            .map_or("<none>".into(), |time| table::since(time, now).into());
         vec![
             table::name(cron),
             cron.spec().schedule().into(),

@@ -23,7 +23,9 @@ pub fn count(text: &str, completions: i64) -> Result<i64, String> {
 /// Returns an index that is in both lists. Malformed intervals are skipped, because [`count`] reports them.
 pub fn find_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
     let intervals = |text: &str| -> Vec<(i64, i64)> {
-        text.split(',').filter_map(|part| parse_interval(part, completions).ok()).collect()
+        text.split(',')
+            .filter_map(|part| parse_interval(part, completions).ok())
+            .collect()
     };
     let one = intervals(one);
     let other = intervals(other);
@@ -41,9 +43,14 @@ pub fn find_overlap(one: &str, other: &str, completions: i64) -> Option<i64> {
 /// Parses `3` or `2-4` into its first and last index. Upstream: `parseIndexInterval`.
 fn parse_interval(text: &str, completions: i64) -> Result<(i64, i64), String> {
     let index = |text: &str| -> Result<i64, String> {
-        let number: i64 =
-            text.parse().map_err(|_| format!("cannot convert string to integer for index: {}", quote(text)))?;
-        if number >= completions { Err(format!("too large index: {}", quote(text))) } else { Ok(number) }
+        let number: i64 = text
+            .parse()
+            .map_err(|_| format!("cannot convert string to integer for index: {}", quote(text)))?;
+        if number >= completions {
+            Err(format!("too large index: {}", quote(text)))
+        } else {
+            Ok(number)
+        }
     };
     match text.split_once('-') {
         None => index(text).map(|only| (only, only)),
@@ -54,7 +61,11 @@ fn parse_interval(text: &str, completions: i64) -> Result<(i64, i64), String> {
         Some((first, last)) => {
             let first = index(first)?;
             let last = index(last)?;
-            if first >= last { Err(not_increasing(first, last)) } else { Ok((first, last)) }
+            if first >= last {
+                Err(not_increasing(first, last))
+            } else {
+                Ok((first, last))
+            }
         }
     }
 }

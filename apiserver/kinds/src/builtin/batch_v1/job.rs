@@ -32,8 +32,10 @@ pub const HOOKS: Hooks<Job> = Hooks {
     ..Hooks::NONE
 };
 
-pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "status.successful", value: |job| Job::of(job).status().succeeded().to_string() }];
+pub const FIELDS: &[SelectableField] = &[SelectableField {
+    name: "status.successful",
+    value: |job| Job::of(job).status().succeeded().to_string(),
+}];
 
 const TABLE: TablePrinter<Job> = TablePrinter::new(
     &[
@@ -63,7 +65,11 @@ const TABLE: TablePrinter<Job> = TablePrinter::new(
 
 fn format_status(job: &Job) -> &'static str {
     let has = |kind: &str| {
-        job.status().conditions().iter().find(|c| c.r#type() == kind).is_some_and(|c| c.status() == "True")
+        job.status()
+            .conditions()
+            .iter()
+            .find(|c| c.r#type() == kind)
+            .is_some_and(|c| c.status() == "True")
     };
     match () {
         () if has("Complete") => "Complete",
@@ -86,7 +92,9 @@ fn format_completions(job: &Job) -> String {
 }
 
 fn format_duration(job: &Job, now: i64) -> String {
-    let Some(start) = job.status().start_time().and_then(unix_seconds) else { return String::new() };
+    let Some(start) = job.status().start_time().and_then(unix_seconds) else {
+        return String::new();
+    };
     let end = job.status().completion_time().and_then(unix_seconds).unwrap_or(now);
     kuorum_schema::time::human_duration(end - start)
 }
@@ -114,7 +122,8 @@ fn default_spec(job: &mut Job) {
     spec.suspend_mut().set_default(false);
     spec.manual_selector_mut().set_default(false);
     let failure_policy = spec.pod_failure_policy().is_object();
-    spec.pod_replacement_policy_mut().set_default(if failure_policy { "Failed" } else { "TerminatingOrFailed" });
+    spec.pod_replacement_policy_mut()
+        .set_default(if failure_policy { "Failed" } else { "TerminatingOrFailed" });
     default_template_spec(spec);
 }
 
@@ -136,8 +145,10 @@ fn prepare_create(job: &mut Job, context: &Context) {
     let uid = job.metadata().uid().to_owned();
     let name = job.metadata().name().to_owned();
     let add = |meta: &mut ObjectMeta| {
-        for (label, value) in
-            NAME_LABELS.map(|label| (label, &name)).into_iter().chain(UID_LABELS.map(|label| (label, &uid)))
+        for (label, value) in NAME_LABELS
+            .map(|label| (label, &name))
+            .into_iter()
+            .chain(UID_LABELS.map(|label| (label, &uid)))
         {
             if !meta.labels().contains_key(label) {
                 meta.labels_mut().insert(label, value.as_str());
@@ -146,7 +157,12 @@ fn prepare_create(job: &mut Job, context: &Context) {
     };
     // A Job without its own labels inherits those of its template, including the generated ones.
     // If the template has none either, upstream adds them after validation, so a bad name is not reported for them.
-    let is_validated = job.spec().template().as_sent(Job::METADATA).as_sent(ObjectMeta::LABELS).is_object();
+    let is_validated = job
+        .spec()
+        .template()
+        .as_sent(Job::METADATA)
+        .as_sent(ObjectMeta::LABELS)
+        .is_object();
     if !context.had_labels && (is_validated || names::validate_label_value(&name).is_empty()) {
         add(job.metadata_mut().or_insert());
     }
@@ -256,7 +272,12 @@ mod tests {
             crate::hooks::untyped!(HOOKS).apply_defaults(&mut job);
             prepare_create(Job::of_mut(&mut job), &Context { had_labels: labels.is_some(), ..Context::default() });
             assert_eq!(job["metadata"]["labels"].as_object().map(|labels| labels.len()), Some(expected), "{job}");
-            assert_eq!(job["spec"]["template"]["metadata"]["labels"].as_object().map(|labels| labels.len()), Some(5));
+            assert_eq!(
+                job["spec"]["template"]["metadata"]["labels"]
+                    .as_object()
+                    .map(|labels| labels.len()),
+                Some(5)
+            );
         }
     }
 }

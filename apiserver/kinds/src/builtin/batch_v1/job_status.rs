@@ -39,7 +39,10 @@ pub fn is_condition_true(job: &Job, condition: &str) -> bool {
 }
 
 fn has_condition(job: &Job, condition: &str, status: &str) -> bool {
-    job.status().conditions().iter().any(|c| c.r#type() == condition && c.status() == status)
+    job.status()
+        .conditions()
+        .iter()
+        .any(|c| c.r#type() == condition && c.status() == status)
 }
 
 fn is_finished(job: &Job) -> bool {
@@ -163,8 +166,11 @@ impl StatusUpdate<'_> {
                 && let Err(cause) = indexes::count(text, completions)
             {
                 let detail = format!("error parsing {key}: {cause}");
-                let invalid =
-                    if key == JobStatus::FAILED_INDEXES { FieldError::invalid_named } else { FieldError::invalid };
+                let invalid = if key == JobStatus::FAILED_INDEXES {
+                    FieldError::invalid_named
+                } else {
+                    FieldError::invalid
+                };
                 errors.push(invalid(Path::STATUS.child(key), &text.into(), &detail));
             }
         };

@@ -58,8 +58,11 @@ pub fn validate_job_spec(spec: &JobSpec, options: &Options, path: &Path, errors:
     }
     policies::validate_pod_failure_policy(spec, path, errors);
     policies::validate_success_policy(spec, path, errors);
-    let replacements: &[&str] =
-        if spec.pod_failure_policy().is_object() { &["Failed"] } else { &["Failed", "TerminatingOrFailed"] };
+    let replacements: &[&str] = if spec.pod_failure_policy().is_object() {
+        &["Failed"]
+    } else {
+        &["Failed", "TerminatingOrFailed"]
+    };
     optional_one_of(spec, JobSpec::POD_REPLACEMENT_POLICY, replacements, path, errors);
     job_scheduling::validate(spec, path, errors);
     let template_path = path.child(JobSpec::TEMPLATE);

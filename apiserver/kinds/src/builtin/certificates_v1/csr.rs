@@ -27,8 +27,10 @@ pub const HOOKS: Hooks<Csr> = Hooks {
     ..Hooks::NONE
 };
 
-pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "spec.signerName", value: |csr| Csr::of(csr).spec().signer_name().to_owned() }];
+pub const FIELDS: &[SelectableField] = &[SelectableField {
+    name: "spec.signerName",
+    value: |csr| Csr::of(csr).spec().signer_name().to_owned(),
+}];
 
 /// kube-apiserver's printer still uses the description of the v1beta1 type, which is no longer published.
 const SIGNER_NAME: Column = table::column(
@@ -114,7 +116,12 @@ fn prepare_update(new: &mut Csr, old: &Csr, context: &Context) {
 fn preserve_decisions(new: &mut Csr, old: &Csr) {
     for decision in ["Approved", "Denied"] {
         let of_kind = |csr: &Csr| -> Vec<Value> {
-            csr.status().conditions().iter().filter(|c| c.r#type() == decision).map(ToValue::to_value).collect()
+            csr.status()
+                .conditions()
+                .iter()
+                .filter(|c| c.r#type() == decision)
+                .map(ToValue::to_value)
+                .collect()
         };
         let before = of_kind(old);
         if before.len() != of_kind(new).len() {
@@ -134,7 +141,9 @@ fn populate_condition_timestamps(new: &mut Csr, old: &Csr, now: &str) {
     let times: HashMap<_, _> = before.map(|c| ((c.r#type(), c.status()), c.last_transition_time())).collect();
     let status = new.status_mut().or_insert();
     for condition in status.conditions_mut().items() {
-        let kept = times.get(&(condition.r#type(), condition.status())).filter(|time| !time.is_empty());
+        let kept = times
+            .get(&(condition.r#type(), condition.status()))
+            .filter(|time| !time.is_empty());
         let transition_time = Value::from(*kept.unwrap_or(&now));
         condition.last_update_time_mut().set_default(now);
         condition.last_transition_time_mut().set_default(transition_time);

@@ -34,9 +34,18 @@ pub const HOOKS: Hooks<Request> = Hooks {
 };
 
 pub const FIELDS: &[SelectableField] = &[
-    SelectableField { name: "spec.signerName", value: |request| Request::of(request).spec().signer_name().to_owned() },
-    SelectableField { name: "spec.podName", value: |request| Request::of(request).spec().pod_name().to_owned() },
-    SelectableField { name: "spec.nodeName", value: |request| Request::of(request).spec().node_name().to_owned() },
+    SelectableField {
+        name: "spec.signerName",
+        value: |request| Request::of(request).spec().signer_name().to_owned(),
+    },
+    SelectableField {
+        name: "spec.podName",
+        value: |request| Request::of(request).spec().pod_name().to_owned(),
+    },
+    SelectableField {
+        name: "spec.nodeName",
+        value: |request| Request::of(request).spec().node_name().to_owned(),
+    },
 ];
 
 const TABLE: TablePrinter<Request> = TablePrinter::new(
@@ -65,7 +74,12 @@ const TABLE: TablePrinter<Request> = TablePrinter::new(
 
 /// Returns the type of the request's final condition, or `None` while it is pending.
 fn outcome(request: &Request) -> Option<&str> {
-    request.status().conditions().iter().map(|condition| condition.r#type()).find(|kind| OUTCOMES.contains(kind))
+    request
+        .status()
+        .conditions()
+        .iter()
+        .map(|condition| condition.r#type())
+        .find(|kind| OUTCOMES.contains(kind))
 }
 
 /// Upstream: `ValidatePodCertificateRequestUpdate`, `ValidatePodCertificateRequestStatusUpdate`.

@@ -43,7 +43,11 @@ const TABLE: TablePrinter<ClusterTrustBundle> = TablePrinter::new(
 fn validate_name(bundle: &ClusterTrustBundle, _: Option<&ClusterTrustBundle>, _: &Context) -> Errors {
     let meta = bundle.metadata();
     let signer = bundle.spec().signer_name();
-    let prefix = if signer.is_empty() { String::new() } else { signer.replace('/', ":") + ":" };
+    let prefix = if signer.is_empty() {
+        String::new()
+    } else {
+        signer.replace('/', ":") + ":"
+    };
     let mut errors = Errors::new();
     for (field, name, is_prefix) in
         [("metadata.generateName", meta.generate_name(), true), ("metadata.name", meta.name(), false)]

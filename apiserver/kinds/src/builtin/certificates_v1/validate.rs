@@ -98,7 +98,10 @@ fn validate_status(csr: &Csr, old: &Csr) -> Errors {
 /// Upstream: `validateCSR`.
 fn validate_request(encoded: &str) -> Result<(), String> {
     let text = pem::decoded(encoded);
-    let block = pem::blocks(&text).into_iter().next().filter(|block| block.label == "CERTIFICATE REQUEST");
+    let block = pem::blocks(&text)
+        .into_iter()
+        .next()
+        .filter(|block| block.label == "CERTIFICATE REQUEST");
     let block = block.ok_or("PEM block type must be CERTIFICATE REQUEST")?;
     // PEM parsers differ in which malformed blocks they skip, so a signer could otherwise use a different request than
     // admission checked.
@@ -126,7 +129,11 @@ fn validate_certificate(encoded: &str) -> Result<(), String> {
         }
         kuorum_certificates::check_syntax(&block.bytes).map_err(|_| "x509: malformed certificate")?;
     }
-    if blocks.is_empty() { Err("must contain at least one CERTIFICATE PEM block".to_owned()) } else { Ok(()) }
+    if blocks.is_empty() {
+        Err("must contain at least one CERTIFICATE PEM block".to_owned())
+    } else {
+        Ok(())
+    }
 }
 
 fn validate_usages(usages: Items<&str>, path: &Path, errors: &mut Errors) {
@@ -158,7 +165,11 @@ fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
         if kind.is_empty() && !stored.contains("") {
             errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::TYPE), ""));
         }
-        let allowed: &[&str] = if DECISIONS.contains(&kind) { &["True"] } else { &["False", "True", "Unknown"] };
+        let allowed: &[&str] = if DECISIONS.contains(&kind) {
+            &["True"]
+        } else {
+            &["False", "True", "Unknown"]
+        };
         if status.is_empty() {
             errors.push(FieldError::required(path.child(CertificateSigningRequestCondition::STATUS), ""));
         } else if !allowed.contains(&status) {
@@ -184,8 +195,13 @@ fn validate_conditions(csr: &Csr, old: &Csr, errors: &mut Errors) {
 pub fn update(new: &Csr, old: &Csr, context: &Context) -> Errors {
     // An update cannot change the spec, which may have the legacy signer or the usages that v1beta1 allowed.
     let mut errors = validate_status(new, old);
-    let count =
-        |csr: &Csr, kind: &str| csr.status().conditions().iter().filter(|condition| condition.r#type() == kind).count();
+    let count = |csr: &Csr, kind: &str| {
+        csr.status()
+            .conditions()
+            .iter()
+            .filter(|condition| condition.r#type() == kind)
+            .count()
+    };
     let mut forbid = |verb: &str, kind: &str| {
         let detail = format!("updates may not {verb} a condition of type {kind:?}");
         errors.push(FieldError::forbidden("status.conditions", &detail));

@@ -18,7 +18,11 @@ const TABLE: TablePrinter<ComponentStatus> = TablePrinter::new(
     |component, _| {
         let mut cells: Vec<Value> = vec![table::name(component), "Unknown".into(), "".into(), "".into()];
         for condition in component.conditions().iter().filter(|c| c.r#type() == "Healthy") {
-            cells[1] = if condition.status() == "True" { "Healthy".into() } else { "Unhealthy".into() };
+            cells[1] = if condition.status() == "True" {
+                "Healthy".into()
+            } else {
+                "Unhealthy".into()
+            };
             cells[2] = condition.message().into();
             cells[3] = condition.error().into();
         }

@@ -20,7 +20,11 @@ pub const HOOKS: Hooks<Endpoints> = Hooks {
     validate_create: Some(|endpoints, context| validate(endpoints, context.features)),
     validate_update: Some(|new, old, context| {
         // Stored addresses may predate strict validation.
-        if equal_field(new, old, Endpoints::SUBSETS) { Errors::new() } else { validate(new, context.features) }
+        if equal_field(new, old, Endpoints::SUBSETS) {
+            Errors::new()
+        } else {
+            validate(new, context.features)
+        }
     }),
     table: Some(TABLE),
     update_passes: &[Pass::MetadataUpdate, Pass::MetadataCreate],
@@ -48,9 +52,13 @@ fn format_endpoints(endpoints: &Endpoints) -> String {
         }
         for port in subset.ports() {
             let number = port.port();
-            all.extend(
-                ips().map(|ip| if ip.contains(':') { format!("[{ip}]:{number}") } else { format!("{ip}:{number}") }),
-            );
+            all.extend(ips().map(|ip| {
+                if ip.contains(':') {
+                    format!("[{ip}]:{number}")
+                } else {
+                    format!("{ip}:{number}")
+                }
+            }));
         }
     }
     if endpoints.subsets().is_empty() {

@@ -36,7 +36,13 @@ const COLUMNS: &[Column] = &[
     table::field("Message", "string", EVENT, "message"),
     table::field("First Seen", "string", EVENT, "firstTimestamp").wide(),
     table::field("Count", "string", EVENT, "count").wide(),
-    Column { name: "Name", kind: "string", format: "name", doc: NAME_DOC, priority: 1 },
+    Column {
+        name: "Name",
+        kind: "string",
+        format: "name",
+        doc: NAME_DOC,
+        priority: 1,
+    },
 ];
 const NAME_DOC: Doc = NAME.doc;
 
@@ -46,8 +52,11 @@ const TABLE: TablePrinter<Event> = TablePrinter::new(COLUMNS, cells);
 fn cells(event: &Event, now: i64) -> Vec<Value> {
     let first = or(event.first_timestamp(), event.event_time());
     let first = table::since(first, now);
-    let mut last =
-        if !event.last_timestamp().is_empty() { table::since(event.last_timestamp(), now) } else { first.clone() };
+    let mut last = if !event.last_timestamp().is_empty() {
+        table::since(event.last_timestamp(), now)
+    } else {
+        first.clone()
+    };
     let mut count = event.count();
     if event.series().is_object() {
         last = table::since(event.series().last_observed_time(), now);
@@ -86,7 +95,10 @@ fn format_source(event: &Event) -> String {
 
 /// Returns the involved object of an event in either API version. The watch cache holds the storage version.
 fn involved_object(event: &Value) -> &ObjectReference {
-    events_v1::Event::of(event).regarding().present().unwrap_or_else(|| Event::of(event).involved_object())
+    events_v1::Event::of(event)
+        .regarding()
+        .present()
+        .unwrap_or_else(|| Event::of(event).involved_object())
 }
 
 fn reporter(event: &Event) -> &str {
@@ -117,10 +129,14 @@ macro_rules! selectable_fields {
     };
 }
 
-const REPORTER: SelectableField =
-    SelectableField { name: "reportingComponent", value: |e| reporter(Event::of(e)).into() };
-const SOURCE: SelectableField =
-    SelectableField { name: "source", value: |e| or(Event::of(e).source().component(), reporter(Event::of(e))).into() };
+const REPORTER: SelectableField = SelectableField {
+    name: "reportingComponent",
+    value: |e| reporter(Event::of(e)).into(),
+};
+const SOURCE: SelectableField = SelectableField {
+    name: "source",
+    value: |e| or(Event::of(e).source().component(), reporter(Event::of(e))).into(),
+};
 
 pub const FIELDS: &[SelectableField] = selectable_fields!("involvedObject", REPORTER, SOURCE);
 /// The selectable fields of events.k8s.io.
@@ -242,7 +258,11 @@ pub fn validate_events_v1_update(new: &Event, old: &Event) -> Errors {
             continue;
         }
         let after = &new[key];
-        let reported_field = if key == Event::REPORTING_COMPONENT { "reportingController" } else { key.as_str() };
+        let reported_field = if key == Event::REPORTING_COMPONENT {
+            "reportingController"
+        } else {
+            key.as_str()
+        };
         let rendered = match key {
             // These two are no pointers, so Go prints their zero values.
             Event::INVOLVED_OBJECT => internal::render_struct("ObjectReference", after),
@@ -276,8 +296,10 @@ mod tests {
         let mut old = event();
         old["source"]["host"] = "h".into();
         old["count"] = 1.into();
-        let fields: Vec<String> =
-            validate_events_v1_create(Event::of(&old)).into_iter().map(|error| error.field).collect();
+        let fields: Vec<String> = validate_events_v1_create(Event::of(&old))
+            .into_iter()
+            .map(|error| error.field)
+            .collect();
         assert_eq!(fields, ["count", "source"]);
     }
 

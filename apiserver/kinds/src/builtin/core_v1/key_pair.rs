@@ -96,7 +96,9 @@ fn public_key(certificate: &[u8]) -> Option<Option<Key<'_>>> {
     let (info, _) = element(rest, SEQUENCE)?;
     let (identifier, rest) = element(info, SEQUENCE)?;
     let key = bits(rest)?;
-    let Some(algorithm) = algorithm(identifier) else { return Some(None) };
+    let Some(algorithm) = algorithm(identifier) else {
+        return Some(None);
+    };
     let public = match algorithm {
         // The modulus, without the exponent.
         Algorithm::Rsa => element(element(key, SEQUENCE)?.0, INTEGER)?.0,
@@ -109,7 +111,9 @@ fn private_key(der: &[u8]) -> Option<Key<'_>> {
     let (fields, _) = element(der, SEQUENCE)?;
     let (_version, rest) = element(fields, INTEGER)?;
     // PKCS #8 names the algorithm and wraps the key. PKCS #1 and SEC 1 keys are unwrapped.
-    let Some((identifier, rest)) = element(rest, SEQUENCE) else { return bare_key(rest) };
+    let Some((identifier, rest)) = element(rest, SEQUENCE) else {
+        return bare_key(rest);
+    };
     let (wrapped, _) = element(rest, OCTET_STRING)?;
     match algorithm(identifier)? {
         Algorithm::Ed25519 => Some(Key { algorithm: Algorithm::Ed25519, public: None }),
@@ -201,8 +205,20 @@ mod tests {
     fn skipped_pem_block_types_are_reported() {
         let a = pem("A", &[1]);
         let b = pem("B", &[1]);
-        assert!(check(&format!("{a}{b}"), "").unwrap_err().ends_with("of the following types: [A B]"));
-        assert!(check(&pem("PRIVATE KEY", &[1]), "").unwrap_err().ends_with("PEM inputs may have been switched"));
-        assert!(check(&rsa_certificate(7), &a).unwrap_err().ends_with("of the following types: [A]"));
+        assert!(
+            check(&format!("{a}{b}"), "")
+                .unwrap_err()
+                .ends_with("of the following types: [A B]")
+        );
+        assert!(
+            check(&pem("PRIVATE KEY", &[1]), "")
+                .unwrap_err()
+                .ends_with("PEM inputs may have been switched")
+        );
+        assert!(
+            check(&rsa_certificate(7), &a)
+                .unwrap_err()
+                .ends_with("of the following types: [A]")
+        );
     }
 }

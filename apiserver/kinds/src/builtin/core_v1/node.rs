@@ -39,8 +39,10 @@ pub const HOOKS: Hooks<Node> = Hooks {
     ..Hooks::NONE
 };
 
-pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "spec.unschedulable", value: |node| Node::of(node).spec().unschedulable().to_string() }];
+pub const FIELDS: &[SelectableField] = &[SelectableField {
+    name: "spec.unschedulable",
+    value: |node| Node::of(node).spec().unschedulable().to_string(),
+}];
 
 const INFO: &str = "io.k8s.api.core.v1.NodeSystemInfo";
 const STATUS: &str = "io.k8s.api.core.v1.NodeStatus";
@@ -74,7 +76,13 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
 /// Upstream: `printNode`.
 fn cells(node: &Node, architecture: &str, now: i64) -> Vec<Value> {
     let info = node.status().node_info();
-    let or_unknown = |value: &str| if value.is_empty() { "<unknown>".to_owned() } else { value.to_owned() };
+    let or_unknown = |value: &str| {
+        if value.is_empty() {
+            "<unknown>".to_owned()
+        } else {
+            value.to_owned()
+        }
+    };
     let mut kernel = or_unknown(info.kernel_version());
     if !architecture.is_empty() {
         kernel = format!("{kernel} ({architecture})");
@@ -184,7 +192,11 @@ fn warnings(node: &Node, _: Option<&Node>) -> Vec<String> {
         warnings.push("spec.externalID: this field is deprecated, and is unused by Kubernetes".to_owned());
     }
     for (i, cidr) in node.spec().pod_cidrs().iter().enumerate() {
-        warnings.extend(names::cidr_warnings(cidr).into_iter().map(|warning| format!("spec.podCIDRs[{i}]: {warning}")));
+        warnings.extend(
+            names::cidr_warnings(cidr)
+                .into_iter()
+                .map(|warning| format!("spec.podCIDRs[{i}]: {warning}")),
+        );
     }
     warnings
 }
@@ -254,7 +266,13 @@ fn validate_update(new: &Node, old: &Node, context: &Context) -> Errors {
     validate_declared_features(new, &mut errors);
     let list = Path::new("status.addresses");
     let mut seen: HashSet<&Value> = HashSet::new();
-    for (i, address) in new.status().addresses().iter().enumerate().filter(|(_, address)| !seen.insert(address)) {
+    for (i, address) in new
+        .status()
+        .addresses()
+        .iter()
+        .enumerate()
+        .filter(|(_, address)| !seen.insert(address))
+    {
         errors.push(FieldError::duplicate_rendered(list.index(i), &internal::render("NodeAddress", address)));
     }
     validate_set_once_fields(new, old, &mut errors);
@@ -275,7 +293,13 @@ fn validate_set_once_fields(new: &Node, old: &Node, errors: &mut Errors) {
     if !before.is_empty() && after.len() != before.len() {
         errors.push(cidr_changed());
     } else {
-        errors.extend(before.iter().zip(after).filter(|(before, after)| before != after).map(|_| cidr_changed()));
+        errors.extend(
+            before
+                .iter()
+                .zip(after)
+                .filter(|(before, after)| before != after)
+                .map(|_| cidr_changed()),
+        );
     }
     let provider = old.spec().provider_id();
     if !provider.is_empty() && provider != new.spec().provider_id() {
@@ -329,7 +353,10 @@ fn validate_pod_cidrs(node: &Node, features: Features, errors: &mut Errors) {
     if cidrs.len() < 2 {
         return;
     }
-    let malformed = cidrs.iter().enumerate().find(|(_, cidr)| names::ip::parse_cidr_sloppy(cidr).is_none());
+    let malformed = cidrs
+        .iter()
+        .enumerate()
+        .find(|(_, cidr)| names::ip::parse_cidr_sloppy(cidr).is_none());
     if let Some((i, text)) = malformed {
         let detail = format!(
             "invalid PodCIDRs. failed to check with dual stack with error:invalid CIDR[{i}]: <nil> (invalid CIDR address: {text})"
@@ -354,8 +381,10 @@ mod tests {
         let node = |owner: &str| json!({"spec": {"podPreemptionPolicy": {"disableResizePreemption": [owner]}}});
         for (enabled, owner, count) in [(true, "b", 0), (true, "b c", 1), (false, "a", 0), (false, "b", 1)] {
             let gate = Gate::InPlacePodVerticalScalingSchedulerPreemption;
-            let context =
-                Context { features: Features::defaults(Release::LATEST).with(gate, enabled), ..Context::default() };
+            let context = Context {
+                features: Features::defaults(Release::LATEST).with(gate, enabled),
+                ..Context::default()
+            };
             let errors = validate_update(Node::of(&node(owner)), Node::of(&node("a")), &context);
             assert_eq!(errors.len(), count, "{enabled} {owner}");
         }

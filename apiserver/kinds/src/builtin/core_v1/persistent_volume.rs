@@ -52,8 +52,16 @@ const TABLE: TablePrinter<PersistentVolume> = TablePrinter::new(
 /// Upstream: `printPersistentVolume`.
 fn cells(volume: &PersistentVolume, now: i64) -> Vec<Value> {
     let claim = volume.spec().claim_ref();
-    let claim = if claim.is_object() { format!("{}/{}", claim.namespace(), claim.name()) } else { String::new() };
-    let phase = if volume.metadata().deletion_timestamp().is_some() { "Terminating" } else { volume.status().phase() };
+    let claim = if claim.is_object() {
+        format!("{}/{}", claim.namespace(), claim.name())
+    } else {
+        String::new()
+    };
+    let phase = if volume.metadata().deletion_timestamp().is_some() {
+        "Terminating"
+    } else {
+        volume.status().phase()
+    };
     vec![
         table::name(volume),
         table::quantity(&volume.spec().capacity().raw()["storage"]).into(),
@@ -96,7 +104,9 @@ fn prepare_create(volume: &mut PersistentVolume, context: &Context) {
 fn prepare_update(new: &mut PersistentVolume, old: &PersistentVolume, context: &Context) {
     let before = old.status();
     let same_phase = new.status().phase() == old.status().phase();
-    let Some(status) = new.status_mut().existing().filter(|_| context.subresource == "status") else { return };
+    let Some(status) = new.status_mut().existing().filter(|_| context.subresource == "status") else {
+        return;
+    };
     let given = status.last_phase_transition_time();
     if same_phase && given.is_none() {
         status.last_phase_transition_time_mut().copy_from(before);

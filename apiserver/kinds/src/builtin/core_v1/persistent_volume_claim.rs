@@ -52,14 +52,22 @@ const TABLE: TablePrinter<PersistentVolumeClaim> = TablePrinter::new(
 /// Upstream: `printPersistentVolumeClaim`.
 fn cells(claim: &PersistentVolumeClaim, now: i64) -> Vec<Value> {
     let bound = !claim.spec().volume_name().is_empty();
-    let phase = if claim.metadata().deletion_timestamp().is_some() { "Terminating" } else { claim.status().phase() };
+    let phase = if claim.metadata().deletion_timestamp().is_some() {
+        "Terminating"
+    } else {
+        claim.status().phase()
+    };
     let capacity = &claim.status().capacity().raw()["storage"];
     vec![
         table::name(claim),
         phase.into(),
         claim.spec().volume_name().into(),
         if bound { table::quantity(capacity).into() } else { "".into() },
-        if bound { storage::format_access_modes(claim.status().access_modes()).into() } else { "".into() },
+        if bound {
+            storage::format_access_modes(claim.status().access_modes()).into()
+        } else {
+            "".into()
+        },
         storage::class(claim).into(),
         claim.spec().volume_attributes_class_name().unwrap_or("<unset>").into(),
         table::age(claim, now),
@@ -85,7 +93,9 @@ pub fn default(claim: &mut PersistentVolumeClaim) {
 }
 
 fn prepare_create(claim: &mut PersistentVolumeClaim, context: &Context) {
-    claim.status_mut().set(object!(PersistentVolumeClaimStatus { PHASE: "Pending" }));
+    claim
+        .status_mut()
+        .set(object!(PersistentVolumeClaimStatus { PHASE: "Pending" }));
     let Some(spec) = claim.spec_mut().existing() else { return };
     drop_cross_namespace_source(spec, context.features);
     drop_unsupported_source(spec, PersistentVolumeClaimSpec::of(&Value::Null));

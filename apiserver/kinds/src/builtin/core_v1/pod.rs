@@ -41,15 +41,30 @@ pub const FIELDS: &[SelectableField] = &[
     SelectableField { name: "spec.nodeName", value: node_name },
     // A legacy alias that clients still send.
     SelectableField { name: "spec.host", value: node_name },
-    SelectableField { name: "spec.restartPolicy", value: |pod| Pod::of(pod).spec().restart_policy().to_owned() },
-    SelectableField { name: "spec.schedulerName", value: |pod| Pod::of(pod).spec().scheduler_name().to_owned() },
+    SelectableField {
+        name: "spec.restartPolicy",
+        value: |pod| Pod::of(pod).spec().restart_policy().to_owned(),
+    },
+    SelectableField {
+        name: "spec.schedulerName",
+        value: |pod| Pod::of(pod).spec().scheduler_name().to_owned(),
+    },
     SelectableField {
         name: "spec.serviceAccountName",
         value: |pod| Pod::of(pod).spec().service_account_name().to_owned(),
     },
-    SelectableField { name: "spec.hostNetwork", value: |pod| Pod::of(pod).spec().host_network().to_string() },
-    SelectableField { name: "status.phase", value: |pod| Pod::of(pod).status().phase().to_owned() },
-    SelectableField { name: "status.podIP", value: |pod| Pod::of(pod).status().pod_ip().to_owned() },
+    SelectableField {
+        name: "spec.hostNetwork",
+        value: |pod| Pod::of(pod).spec().host_network().to_string(),
+    },
+    SelectableField {
+        name: "status.phase",
+        value: |pod| Pod::of(pod).status().phase().to_owned(),
+    },
+    SelectableField {
+        name: "status.podIP",
+        value: |pod| Pod::of(pod).status().pod_ip().to_owned(),
+    },
     // Accepted in selectors, but always empty in kube-apiserver.
     SelectableField { name: "status.podIPs", value: |_| String::new() },
     SelectableField {
@@ -123,8 +138,15 @@ fn default_status(pod: &mut Pod) {
     for list in
         [PodStatus::INIT_CONTAINER_STATUSES, PodStatus::CONTAINER_STATUSES, PodStatus::EPHEMERAL_CONTAINER_STATUSES]
     {
-        let changed = status.get_mut(list).filter(|list| !list.is_stored()).and_then(Value::as_array_mut);
-        changed.into_iter().flatten().map(ContainerStatus::of_mut).for_each(round_resources);
+        let changed = status
+            .get_mut(list)
+            .filter(|list| !list.is_stored())
+            .and_then(Value::as_array_mut);
+        changed
+            .into_iter()
+            .flatten()
+            .map(ContainerStatus::of_mut)
+            .for_each(round_resources);
     }
 }
 
@@ -133,7 +155,11 @@ fn round_resources(status: &mut ContainerStatus) {
         return;
     }
     resources::round_up(status.allocated_resources_mut().raw());
-    if let Some(requirements) = status.resources_mut().existing().filter(|requirements| !requirements.is_stored()) {
+    if let Some(requirements) = status
+        .resources_mut()
+        .existing()
+        .filter(|requirements| !requirements.is_stored())
+    {
         defaults::default_requirements(requirements);
     }
 }

@@ -97,7 +97,9 @@ fn validate_update(new: &ReplicationController, old: &ReplicationController, con
 /// Annotations name the fields that were lost when the controller was converted from a ReplicaSet.
 fn validate_non_convertible(new: &ReplicationController, old: &ReplicationController, errors: &mut Errors) {
     for (key, value) in old.metadata().annotations().iter() {
-        let Some((_, field)) = key.strip_prefix("non-convertible.kubernetes.io").and_then(|rest| rest.split_once('/'))
+        let Some((_, field)) = key
+            .strip_prefix("non-convertible.kubernetes.io")
+            .and_then(|rest| rest.split_once('/'))
         else {
             continue;
         };

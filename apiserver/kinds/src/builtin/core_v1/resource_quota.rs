@@ -45,7 +45,11 @@ const TABLE: TablePrinter<ResourceQuota> = TablePrinter::new(
         for (name, hard) in quota.status().hard().raw().as_object().into_iter().flatten() {
             let used = &quota.status().used().raw()[name];
             let line = format!("{name}: {}/{}", table::quantity(used), table::quantity(hard));
-            if name.starts_with("limits.") { limits.push(line) } else { requests.push(line) }
+            if name.starts_with("limits.") {
+                limits.push(line)
+            } else {
+                requests.push(line)
+            }
         }
         vec![table::name(quota), requests.join(", ").into(), limits.join(", ").into(), table::age(quota, now)]
     },
@@ -101,16 +105,27 @@ fn is_valid_for_scope(scope: &str, resource: &str) -> bool {
 /// the quota names it.
 fn invalid_resource_counts(spec: &ResourceQuotaSpec) -> impl Fn(&str) -> usize {
     let count = |scope: &str| {
-        spec.hard().keys().filter(|name| is_quota_resource(name) && !is_valid_for_scope(scope, name)).count()
+        spec.hard()
+            .keys()
+            .filter(|name| is_quota_resource(name) && !is_valid_for_scope(scope, name))
+            .count()
     };
     let counts = SCOPES.map(count);
-    move |scope| SCOPES.iter().position(|candidate| *candidate == scope).map_or(0, |index| counts[index])
+    move |scope| {
+        SCOPES
+            .iter()
+            .position(|candidate| *candidate == scope)
+            .map_or(0, |index| counts[index])
+    }
 }
 
 /// Counts the mutually exclusive pairs in `scopes`.
 fn count_conflicts(scopes: &[&str]) -> usize {
     let pairs = [["BestEffort", "NotBestEffort"], ["Terminating", "NotTerminating"]];
-    pairs.iter().filter(|pair| pair.iter().all(|scope| scopes.contains(scope))).count()
+    pairs
+        .iter()
+        .filter(|pair| pair.iter().all(|scope| scopes.contains(scope)))
+        .count()
 }
 
 /// Upstream: `ValidateResourceQuotaSpec`.
@@ -166,7 +181,9 @@ fn validate_scopes(spec: &ResourceQuotaSpec, path: &Path, errors: &mut Errors) {
     let invalid_count = invalid_resource_counts(spec);
     let details = list.iter().flat_map(|scope| {
         let unknown = (!SCOPES.contains(scope)).then_some("unsupported scope");
-        unknown.into_iter().chain(repeat_n("unsupported scope applied to resource", invalid_count(scope)))
+        unknown
+            .into_iter()
+            .chain(repeat_n("unsupported scope applied to resource", invalid_count(scope)))
     });
     let details = details.chain(repeat_n("conflicting scopes", count_conflicts(&list)));
     errors.extend(details.map(|detail| FieldError::invalid(field_path, spec.scopes().raw(), detail)));
@@ -226,8 +243,12 @@ fn validate_scope_selector(spec: &ResourceQuotaSpec, path: &Path, errors: &mut E
             }
         }
     }
-    let scopes: Vec<&str> =
-        spec.scope_selector().match_expressions().iter().map(|requirement| requirement.scope_name()).collect();
+    let scopes: Vec<&str> = spec
+        .scope_selector()
+        .match_expressions()
+        .iter()
+        .map(|requirement| requirement.scope_name())
+        .collect();
     for _ in 0..count_conflicts(&scopes) {
         errors.push(FieldError::invalid(field_path, spec.as_sent(ResourceQuotaSpec::SCOPES), "conflicting scopes"));
     }

@@ -24,8 +24,10 @@ pub const HOOKS: Hooks<Secret> = Hooks {
     ..Hooks::NONE
 };
 
-pub const FIELDS: &[SelectableField] =
-    &[SelectableField { name: "type", value: |secret| Secret::of(secret).r#type().to_owned() }];
+pub const FIELDS: &[SelectableField] = &[SelectableField {
+    name: "type",
+    value: |secret| Secret::of(secret).r#type().to_owned(),
+}];
 
 const TABLE: TablePrinter<Secret> = TablePrinter::new(
     &[

@@ -34,8 +34,14 @@ pub const HOOKS: Hooks<Service> = Hooks {
 };
 
 pub const FIELDS: &[SelectableField] = &[
-    SelectableField { name: "spec.clusterIP", value: |service| Service::of(service).spec().cluster_ip().to_owned() },
-    SelectableField { name: "spec.type", value: |service| Service::of(service).spec().r#type().to_owned() },
+    SelectableField {
+        name: "spec.clusterIP",
+        value: |service| Service::of(service).spec().cluster_ip().to_owned(),
+    },
+    SelectableField {
+        name: "spec.type",
+        value: |service| Service::of(service).spec().r#type().to_owned(),
+    },
 ];
 
 pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
@@ -72,8 +78,10 @@ fn is_externally_accessible(service: &Service) -> bool {
 /// Defaults `ipMode` in the status. It depends on the spec's type, so it runs on every write.
 fn default_ip_modes(service: &mut Service) {
     if service.spec().r#type() == "LoadBalancer"
-        && let Some(load_balancer) =
-            service.status_mut().existing().and_then(|status| status.load_balancer_mut().existing())
+        && let Some(load_balancer) = service
+            .status_mut()
+            .existing()
+            .and_then(|status| status.load_balancer_mut().existing())
     {
         for ingress in load_balancer.ingress_mut().items() {
             if !ingress.ip().is_empty() {
@@ -155,7 +163,11 @@ pub fn with_unused_traffic_policy(live: &Value, applied: &Value) -> Option<Value
         return None;
     }
     let mut live = live.clone();
-    Service::of_mut(&mut live).spec_mut().or_insert().internal_traffic_policy_mut().set(policy);
+    Service::of_mut(&mut live)
+        .spec_mut()
+        .or_insert()
+        .internal_traffic_policy_mut()
+        .set(policy);
     Some(live)
 }
 
@@ -181,11 +193,18 @@ fn drop_type_dependent_fields(new: &mut Service, old: &Service) {
     }
     if old.spec().r#type() == "LoadBalancer" && new.spec().r#type() != "LoadBalancer" {
         drop.extend(
-            [ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS, ServiceSpec::LOAD_BALANCER_CLASS].into_iter().filter(same),
+            [ServiceSpec::ALLOCATE_LOAD_BALANCER_NODE_PORTS, ServiceSpec::LOAD_BALANCER_CLASS]
+                .into_iter()
+                .filter(same),
         );
     }
     let node_ports = |s: &Service| -> HashSet<i64> {
-        s.spec().ports().iter().map(ServicePort::node_port).filter(|port| *port != 0).collect()
+        s.spec()
+            .ports()
+            .iter()
+            .map(ServicePort::node_port)
+            .filter(|port| *port != 0)
+            .collect()
     };
     // Ports may be added, removed or changed, as long as no node port is new.
     let drop_node_ports =
@@ -231,7 +250,9 @@ fn warnings(service: &Service, _: Option<&Service>) -> Vec<String> {
             warn("spec.SessionAffinity is ignored for headless services");
         }
     }
-    ip_warnings("externalIPs", spec.external_ips()).iter().for_each(|text| warn(text));
+    ip_warnings("externalIPs", spec.external_ips())
+        .iter()
+        .for_each(|text| warn(text));
     if !spec.external_ips().is_empty() && !headless && !external_name {
         warn("spec.externalIPs is deprecated and may no longer be implemented in some clusters");
     }

@@ -21,7 +21,12 @@ pub const CLASS_ANNOTATION: &str = "volume.beta.kubernetes.io/storage-class";
 /// Returns the storage class of a volume or a claim. The beta annotation takes precedence over the field.
 pub fn class(object: &Value) -> &str {
     let claim = PersistentVolumeClaim::of(object);
-    claim.metadata().annotations().get(CLASS_ANNOTATION).or(claim.spec().storage_class_name()).unwrap_or_default()
+    claim
+        .metadata()
+        .annotations()
+        .get(CLASS_ANNOTATION)
+        .or(claim.spec().storage_class_name())
+        .unwrap_or_default()
 }
 
 /// Warns about the beta annotation that preceded `storageClassName`.

@@ -272,8 +272,11 @@ mod tests {
     #[test]
     fn table_rows_are_sorted_by_matching_precedence() {
         let registry = crate::registry::Registry::builtin().unwrap();
-        let ranked: Vec<&str> =
-            registry.iter().filter(|kind| kind.row_sort_key().is_some()).map(|kind| kind.descriptor.plural).collect();
+        let ranked: Vec<&str> = registry
+            .iter()
+            .filter(|kind| kind.row_sort_key().is_some())
+            .map(|kind| kind.descriptor.plural)
+            .collect();
         assert_eq!(ranked, ["flowschemas"]);
         let schemas = registry.resource("flowcontrol.apiserver.k8s.io", "v1", "flowschemas").unwrap();
         let rank =

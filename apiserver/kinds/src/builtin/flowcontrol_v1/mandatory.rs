@@ -56,12 +56,16 @@ static LEVELS: LazyLock<[(&str, Value); 2]> = LazyLock::new(|| {
 });
 
 fn mandatory_spec<'a>(all: &'a [(&str, Value)], name: &str) -> Option<&'a Value> {
-    all.iter().find(|(mandatory_name, _)| *mandatory_name == name).map(|(_, spec)| spec)
+    all.iter()
+        .find(|(mandatory_name, _)| *mandatory_name == name)
+        .map(|(_, spec)| spec)
 }
 
 /// Requires a mandatory FlowSchema to have its fixed spec.
 pub fn validate_flow_schema(schema: &FlowSchema, errors: &mut Errors) {
-    let Some(fixed) = mandatory_spec(&*SCHEMAS, schema.metadata().name()) else { return };
+    let Some(fixed) = mandatory_spec(&*SCHEMAS, schema.metadata().name()) else {
+        return;
+    };
     let spec = schema.spec();
     if !equal(spec, FlowSchemaSpec::of(fixed)) {
         let detail = format!("spec of '{}' must equal the fixed value", schema.metadata().name());
@@ -76,7 +80,9 @@ pub fn validate_flow_schema(schema: &FlowSchema, errors: &mut Errors) {
 /// Requires a mandatory PriorityLevelConfiguration to have its fixed spec, except for `spec.exempt`. Upstream:
 /// `ValidateIfMandatoryPriorityLevelConfigurationObject`.
 pub fn validate_priority_level(level: &PriorityLevelConfiguration, errors: &mut Errors) {
-    let Some(fixed) = mandatory_spec(&*LEVELS, level.metadata().name()) else { return };
+    let Some(fixed) = mandatory_spec(&*LEVELS, level.metadata().name()) else {
+        return;
+    };
     let spec = level.spec();
     let name = level.metadata().name();
     let mut compared = spec.to_value();

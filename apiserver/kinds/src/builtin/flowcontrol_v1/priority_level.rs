@@ -73,8 +73,10 @@ fn default(level: &mut PriorityLevelConfiguration) {
     if let Some(limited) = spec.limited_mut().existing() {
         limited.nominal_concurrency_shares_mut().set_default(30);
         limited.lendable_percent_mut().set_default(0);
-        if let Some(queuing) =
-            limited.limit_response_mut().existing().and_then(|response| response.queuing_mut().existing())
+        if let Some(queuing) = limited
+            .limit_response_mut()
+            .existing()
+            .and_then(|response| response.queuing_mut().existing())
         {
             queuing.queues_mut().set_default(64);
             queuing.hand_size_mut().set_default(8);

@@ -39,7 +39,10 @@ pub fn validate_update(new: &Value, old: &Value, context: &Context) -> Errors {
 
 /// Returns the condition that has ended an eviction or a request.
 pub fn outcome(status: &Value) -> Option<&Condition> {
-    OUTCOMES.iter().filter_map(|kind| find(status, kind)).find(|condition| condition.status() == "True")
+    OUTCOMES
+        .iter()
+        .filter_map(|kind| find(status, kind))
+        .find(|condition| condition.status() == "True")
 }
 
 fn conditions_of(status: &Value) -> Items<'_, &Condition> {

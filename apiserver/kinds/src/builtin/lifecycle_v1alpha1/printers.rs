@@ -73,9 +73,13 @@ fn common_cells(object: &Value) -> Vec<Value> {
 fn eviction_cells(eviction: &Value, now: i64) -> Vec<Value> {
     let status = &eviction[STATUS];
     let all = responders::of(&eviction[STATUS]);
-    let started =
-        || all.iter().filter(|responder| state(responder) == ACTIVE || FINAL_STATES.contains(&state(responder)));
-    let current = started().rfind(|responder| state(responder) == ACTIVE).or_else(|| started().next_back());
+    let started = || {
+        all.iter()
+            .filter(|responder| state(responder) == ACTIVE || FINAL_STATES.contains(&state(responder)))
+    };
+    let current = started()
+        .rfind(|responder| state(responder) == ACTIVE)
+        .or_else(|| started().next_back());
     let turn = format!("{} ({}/{})", current.map_or(UNSET, name), started().count(), all.len());
     let reported = current.and_then(|responder| Some((state(responder), Report::find(status, name(responder))?)));
     let (state, report) = reported.unwrap_or((UNSET, Report::default()));

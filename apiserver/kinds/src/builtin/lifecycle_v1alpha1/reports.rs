@@ -63,7 +63,9 @@ pub fn validate(status: &Value, old: &Value, now: i64, errors: &mut Errors) {
         return;
     }
     for (i, item) in reports.iter().enumerate() {
-        let is_active = targets.iter().any(|target| name(target) == name(item) && responders::state(target) == ACTIVE);
+        let is_active = targets
+            .iter()
+            .any(|target| name(target) == name(item) && responders::state(target) == ACTIVE);
         let new = Report::of(item);
         let old = Report::find(old, name(item));
         let path = path.index(i);
@@ -77,7 +79,11 @@ pub fn validate(status: &Value, old: &Value, now: i64, errors: &mut Errors) {
         }
         let update = Update { item, new, old: old.unwrap_or_default(), now, path };
         errors.extend(update.start(is_active));
-        errors.extend([update.heartbeat(), update.expected_completion(), update.completion()].into_iter().flatten());
+        errors.extend(
+            [update.heartbeat(), update.expected_completion(), update.completion()]
+                .into_iter()
+                .flatten(),
+        );
     }
 }
 
@@ -115,15 +121,18 @@ impl Update<'_> {
             (Some(old), Some(time)) if time < old && self.new.start.is_some() => {
                 Some(self.invalid(HEARTBEAT_TIME, "cannot be decreased"))
             }
-            (_, Some(time)) => {
-                self.before_start(HEARTBEAT_TIME, time).or_else(|| self.not_present(HEARTBEAT_TIME, time))
-            }
+            (_, Some(time)) => self
+                .before_start(HEARTBEAT_TIME, time)
+                .or_else(|| self.not_present(HEARTBEAT_TIME, time)),
         }
     }
 
     fn expected_completion(&self) -> Option<FieldError> {
         let field = EXPECTED_COMPLETION_TIME;
-        let time = self.new.expected_completion.filter(|time| self.old.expected_completion != Some(*time))?;
+        let time = self
+            .new
+            .expected_completion
+            .filter(|time| self.old.expected_completion != Some(*time))?;
         self.before_start(field, time).or_else(|| match time - self.now {
             left if left <= -CLOCK_SKEW_SECONDS => Some(self.invalid(field, "cannot be set to the past time")),
             left if left > DURATION_SECONDS_MAX => Some(self.invalid(field, "must complete within 10 years")),
@@ -133,9 +142,9 @@ impl Update<'_> {
 
     fn completion(&self) -> Option<FieldError> {
         match (self.old.completion, self.new.completion?) {
-            (None, time) => {
-                self.before_start(COMPLETION_TIME, time).or_else(|| self.not_present(COMPLETION_TIME, time))
-            }
+            (None, time) => self
+                .before_start(COMPLETION_TIME, time)
+                .or_else(|| self.not_present(COMPLETION_TIME, time)),
             (Some(old), time) if old == time => self.before_start(COMPLETION_TIME, time),
             _ => None,
         }

@@ -14,7 +14,9 @@ use crate::validators::reserved_domain_problem;
 pub fn validate_requester(request: &Value) -> Errors {
     let requester = &request[SPEC][REQUESTER];
     let problem = requester.as_str().and_then(reserved_domain_problem);
-    problem.map(|detail| FieldError::invalid("spec.requester", requester, detail).into()).unwrap_or_default()
+    problem
+        .map(|detail| FieldError::invalid("spec.requester", requester, detail).into())
+        .unwrap_or_default()
 }
 
 /// Upstream: `ValidateEvictionRequestStatus`.

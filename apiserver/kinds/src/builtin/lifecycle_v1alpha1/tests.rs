@@ -39,8 +39,10 @@ fn with_outcome(mut eviction: Value) -> Value {
 #[track_caller]
 fn check(old: &Value, new: &Value, expected: &str) {
     let context = Context { subresource: "status", now: NOW, ..Context::default() };
-    let actual: Vec<String> =
-        eviction::validate_update(new, old, &context).iter().map(FieldError::full_message).collect();
+    let actual: Vec<String> = eviction::validate_update(new, old, &context)
+        .iter()
+        .map(FieldError::full_message)
+        .collect();
     assert!(
         actual.len() == usize::from(!expected.is_empty()) && actual.concat().contains(expected),
         "{new}: {actual:?}"

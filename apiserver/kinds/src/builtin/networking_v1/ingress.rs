@@ -51,7 +51,11 @@ const TABLE: TablePrinter<Ingress> = TablePrinter::new(
             table::or_none(ingress.spec().ingress_class_name().unwrap_or_default()),
             format_hosts(ingress.spec().rules()).into(),
             format_load_balancer(LoadBalancerStatus::of(ingress.status().load_balancer())).into(),
-            if !ingress.spec().tls().is_empty() { "80, 443".into() } else { "80".into() },
+            if !ingress.spec().tls().is_empty() {
+                "80, 443".into()
+            } else {
+                "80".into()
+            },
             table::age(ingress, now),
         ]
     },
@@ -59,7 +63,11 @@ const TABLE: TablePrinter<Ingress> = TablePrinter::new(
 
 /// Formats the first hosts. A later rule without a host still counts toward "more". Upstream: `formatHosts`.
 fn format_hosts(rules: Items<&IngressRule>) -> String {
-    let named = rules.iter().map(|rule| rule.host()).enumerate().filter(|(_, host)| !host.is_empty());
+    let named = rules
+        .iter()
+        .map(|rule| rule.host())
+        .enumerate()
+        .filter(|(_, host)| !host.is_empty());
     let named: Vec<(usize, &str)> = named.take(TABLE_HOSTS_MAX).collect();
     let rendered = table::join(named.iter().map(|(_, host)| *host));
     match named.last() {
@@ -76,7 +84,12 @@ const CLASS_ANNOTATION: &str = "kubernetes.io/ingress.class";
 
 /// Returns the Ingress's class. The legacy annotation takes precedence over the field.
 pub fn class(ingress: &Ingress) -> &str {
-    ingress.metadata().annotations().get(CLASS_ANNOTATION).or(ingress.spec().ingress_class_name()).unwrap_or_default()
+    ingress
+        .metadata()
+        .annotations()
+        .get(CLASS_ANNOTATION)
+        .or(ingress.spec().ingress_class_name())
+        .unwrap_or_default()
 }
 
 fn warnings(ingress: &Ingress, old: Option<&Ingress>) -> Vec<String> {
@@ -123,7 +136,11 @@ fn service_name_format(old: &Ingress, features: Features) -> NameFormat {
     let mut backends = paths.map(HTTPIngressPath::backend).chain([old.spec().default_backend()]);
     let is_relaxed = features.enabled(Gate::RelaxedServiceNameValidation)
         || backends.any(|backend| backend.service().name().starts_with(|c: char| c.is_ascii_digit()));
-    if is_relaxed { names::validate_dns1123_label } else { names::validate_dns1035_label }
+    if is_relaxed {
+        names::validate_dns1123_label
+    } else {
+        names::validate_dns1035_label
+    }
 }
 
 /// Secret names and the paths of wildcard hosts were once unchecked, and stay so if `old` has invalid ones. Upstream:

@@ -38,7 +38,10 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
     if features.has(Change::DEFAULT_INGRESS_CLASS_MARK) {
         descriptor.hooks.table = Some(TablePrinter::new(TABLE.columns, |class, now| {
             let class = IngressClass::of(class);
-            let annotation = class.metadata().annotations().get("ingressclass.kubernetes.io/is-default-class");
+            let annotation = class
+                .metadata()
+                .annotations()
+                .get("ingressclass.kubernetes.io/is-default-class");
             cells(class, annotation == Some("true"), now)
         }));
     }

@@ -50,10 +50,20 @@ fn default(policy: &mut NetworkPolicy) {
     policy.spec_mut().set_default(sent);
     let spec = policy.spec_mut().or_insert();
     let default_port = |port: &mut NetworkPolicyPort| port.protocol_mut().set_default("TCP");
-    spec.ingress_mut().items().flat_map(|rule| rule.ports_mut().items()).for_each(default_port);
-    spec.egress_mut().items().flat_map(|rule| rule.ports_mut().items()).for_each(default_port);
+    spec.ingress_mut()
+        .items()
+        .flat_map(|rule| rule.ports_mut().items())
+        .for_each(default_port);
+    spec.egress_mut()
+        .items()
+        .flat_map(|rule| rule.ports_mut().items())
+        .for_each(default_port);
     if spec.policy_types().is_empty() {
-        let types = if !spec.egress().is_empty() { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) };
+        let types = if !spec.egress().is_empty() {
+            json!(["Ingress", "Egress"])
+        } else {
+            json!(["Ingress"])
+        };
         spec.policy_types_mut().set(types);
     }
 }

@@ -60,10 +60,15 @@ const TABLE: TablePrinter<PodDisruptionBudget> = TablePrinter::new(
 fn drop_legacy_requirements(budget: &mut PodDisruptionBudget) {
     const LABEL: &str = "pdb.kubernetes.io/deprecated-v1beta1-empty-selector-match";
     if let Some(selector) = budget.spec_mut().existing().and_then(|spec| spec.selector_mut().existing())
-        && selector.match_expressions().iter().any(|requirement| requirement.key() == LABEL)
+        && selector
+            .match_expressions()
+            .iter()
+            .any(|requirement| requirement.key() == LABEL)
         && label_selector::to_string(selector) != LABEL
     {
-        selector.match_expressions_mut().retain(|requirement| requirement.key() != LABEL);
+        selector
+            .match_expressions_mut()
+            .retain(|requirement| requirement.key() != LABEL);
     }
 }
 

@@ -18,17 +18,28 @@ const LISTS: [Name; 4] =
 
 /// Returns a field. A list that was sent empty counts as set, unless its gate is off and so drops it.
 fn sent(attribute: &Value, field: Name, features: Features) -> &Value {
-    if features.enabled(Gate::DRAListTypeAttributes) { attribute.as_sent(field) } else { &attribute[field] }
+    if features.enabled(Gate::DRAListTypeAttributes) {
+        attribute.as_sent(field)
+    } else {
+        &attribute[field]
+    }
 }
 
 pub fn has_list(device: &Device) -> bool {
-    device.attributes().iter().any(|(_, attribute)| LISTS.iter().any(|list| !attribute[list].is_null()))
+    device
+        .attributes()
+        .iter()
+        .any(|(_, attribute)| LISTS.iter().any(|list| !attribute[list].is_null()))
 }
 
 /// Counts each scalar, and each item of a list.
 pub fn count_values(device: &Device) -> usize {
     let items = |attribute: &Value| LISTS.iter().filter_map(|list| attribute[list].as_array()).map(Vec::len).sum();
-    device.attributes().iter().map(|(_, attribute)| usize::max(items(attribute), 1)).sum()
+    device
+        .attributes()
+        .iter()
+        .map(|(_, attribute)| usize::max(items(attribute), 1))
+        .sum()
 }
 
 /// Upstream: `validateDeviceAttribute`.
@@ -37,7 +48,9 @@ pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, er
         validate_value(field, &attribute[field], path.child(field), errors);
     }
     for (list, field) in LISTS.into_iter().zip(SCALARS) {
-        let Some(items) = sent(attribute, list, features).as_array() else { continue };
+        let Some(items) = sent(attribute, list, features).as_array() else {
+            continue;
+        };
         let path = path.child(list);
         if items.is_empty() {
             errors.push(FieldError::invalid(path, &json!([]), "must not be empty if specified"));
@@ -47,7 +60,12 @@ pub fn validate(attribute: &DeviceAttribute, features: Features, path: &Path, er
         }
     }
     let detail = "exactly one value must be specified";
-    match SCALARS.iter().chain(&LISTS).filter(|field| !sent(attribute, **field, features).is_null()).count() {
+    match SCALARS
+        .iter()
+        .chain(&LISTS)
+        .filter(|field| !sent(attribute, **field, features).is_null())
+        .count()
+    {
         0 => errors.push(FieldError::invalid(path, &"".into(), detail)),
         1 => {}
         _ => errors.push(FieldError::invalid_rendered(path, &internal::render("DeviceAttribute", attribute), detail)),
@@ -72,11 +90,15 @@ fn is_semantic_version(text: &str) -> bool {
     };
     let word = |part: &str| !part.is_empty() && part.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-');
     let (text, build) = text.split_once('+').map_or((text, None), |(text, build)| (text, Some(build)));
-    let (text, release) = text.split_once('-').map_or((text, None), |(text, release)| (text, Some(release)));
+    let (text, release) = text
+        .split_once('-')
+        .map_or((text, None), |(text, release)| (text, Some(release)));
     text.split('.').count() == 3
         && text.split('.').all(number)
         && release.is_none_or(|release| {
-            release.split('.').all(|part| word(part) && (number(part) || !part.bytes().all(|b| b.is_ascii_digit())))
+            release
+                .split('.')
+                .all(|part| word(part) && (number(part) || !part.bytes().all(|b| b.is_ascii_digit())))
         })
         && build.is_none_or(|build| build.split('.').all(word))
 }
@@ -84,7 +106,12 @@ fn is_semantic_version(text: &str) -> bool {
 /// Every device that consumes counters must name its type of partition. Upstream: `validatePartitionTypeAttribute`.
 pub fn validate_partition_type(spec: &ResourceSliceSpec, features: Features, path: &Path, errors: &mut Errors) {
     let Some(name) = spec.partition_type_attribute() else { return };
-    let partitions = || spec.devices().iter().enumerate().filter(|(_, device)| !device.consumes_counters().is_empty());
+    let partitions = || {
+        spec.devices()
+            .iter()
+            .enumerate()
+            .filter(|(_, device)| !device.consumes_counters().is_empty())
+    };
     if partitions().next().is_none() {
         let detail = "may only be set on a slice which declares devices that consume counters";
         return errors.push(FieldError::invalid(
@@ -101,9 +128,19 @@ pub fn validate_partition_type(spec: &ResourceSliceSpec, features: Features, pat
     }
     let in_own_domain = name.strip_prefix(spec.driver()).and_then(|rest| rest.strip_prefix('/'));
     for (i, device) in partitions() {
-        let field =
-            || String::from(path.child(ResourceSliceSpec::DEVICES).index(i).child(Device::ATTRIBUTES).key(name));
-        match device.attributes().get(name).or_else(|| device.attributes().get(in_own_domain?)) {
+        let field = || {
+            String::from(
+                path.child(ResourceSliceSpec::DEVICES)
+                    .index(i)
+                    .child(Device::ATTRIBUTES)
+                    .key(name),
+            )
+        };
+        match device
+            .attributes()
+            .get(name)
+            .or_else(|| device.attributes().get(in_own_domain?))
+        {
             None => {
                 let detail =
                     "device consumes counters and `partitionTypeAttribute` names this attribute, so it must be set";

@@ -80,7 +80,11 @@ fn validate_valid_values(
     if candidates.len() > VALUES_MAX {
         errors.push(FieldError::too_many(path, candidates.len(), VALUES_MAX));
     } else {
-        for (i, candidate) in candidates.iter().enumerate().filter(|(_, candidate)| *candidate > capacity_value) {
+        for (i, candidate) in candidates
+            .iter()
+            .enumerate()
+            .filter(|(_, candidate)| *candidate > capacity_value)
+        {
             let detail = format!("option is larger than capacity value: {capacity_value}");
             errors.push(invalid(path.index(i), candidate, &detail));
         }
@@ -117,7 +121,11 @@ fn validate_range(
         return;
     };
     let default_path = |bound: Name| {
-        path.child(if features.has(Change::STRICT_DEVICE_VALIDATION) { CapacityRequestPolicy::DEFAULT } else { bound })
+        path.child(if features.has(Change::STRICT_DEVICE_VALIDATION) {
+            CapacityRequestPolicy::DEFAULT
+        } else {
+            bound
+        })
     };
     let over = |bound_name: &str| format!("{bound_name} is larger than capacity value: {capacity_value}");
     if min > *capacity_value {
@@ -143,8 +151,12 @@ fn validate_range(
     }
     let step = bound(Range::STEP);
     let named = [("default", Some(*default)), ("min", Some(min)), ("max", max), ("step", step)];
-    let Some(scale) = step_scale(&named, features, path, errors) else { return };
-    let (Some(step), path) = (step, path.child(Range::STEP)) else { return };
+    let Some(scale) = step_scale(&named, features, path, errors) else {
+        return;
+    };
+    let (Some(step), path) = (step, path.child(Range::STEP)) else {
+        return;
+    };
     // Earlier releases accept a negative step, and divide by a zero one.
     if step.is_zero() || (step.sign() < 0 && features.has(Change::BOUNDED_CAPACITY_RANGES)) {
         return errors.push(invalid(path, &step, "must be greater than zero"));

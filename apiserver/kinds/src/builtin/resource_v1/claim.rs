@@ -68,7 +68,10 @@ fn drop_allocation_timestamp(new: &mut ResourceClaim, old: &ResourceClaim, featu
     if !features.has(Change::CLAIM_FIELD_GATES)
         && !features.enabled(Gate::DRADeviceBindingConditions)
         && old.status().allocation().allocation_timestamp().is_none()
-        && let Some(allocation) = new.status_mut().existing().and_then(|status| status.allocation_mut().existing())
+        && let Some(allocation) = new
+            .status_mut()
+            .existing()
+            .and_then(|status| status.allocation_mut().existing())
     {
         allocation.allocation_timestamp_mut().remove();
     }
@@ -81,7 +84,10 @@ fn validate_admin_access(spec: &ResourceClaimSpec, context: &Context) -> Errors 
     let list = Path::new("spec.devices.requests");
     let wants_admin_access = |request: &DeviceRequest| request.exactly().admin_access().unwrap_or(false);
     let first = spec.devices().requests().iter().position(wants_admin_access);
-    first.and_then(|i| admin_access_error(&list.index(i), context)).into_iter().collect()
+    first
+        .and_then(|i| admin_access_error(&list.index(i), context))
+        .into_iter()
+        .collect()
 }
 
 /// Returns an error for `adminAccess` under `path`, unless the namespace permits it.
@@ -124,9 +130,18 @@ fn default_claim(claim: &mut ResourceClaim) {
 }
 
 fn default_status(claim: &mut ResourceClaim) {
-    let allocation = claim.status_mut().existing().and_then(|status| status.allocation_mut().existing());
-    let Some(devices) = allocation.and_then(|allocation| allocation.devices_mut().existing()) else { return };
-    for toleration in devices.results_mut().items().flat_map(|result| result.tolerations_mut().items()) {
+    let allocation = claim
+        .status_mut()
+        .existing()
+        .and_then(|status| status.allocation_mut().existing());
+    let Some(devices) = allocation.and_then(|allocation| allocation.devices_mut().existing()) else {
+        return;
+    };
+    for toleration in devices
+        .results_mut()
+        .items()
+        .flat_map(|result| result.tolerations_mut().items())
+    {
         toleration.operator_mut().set_default("Equal");
     }
 }
@@ -245,7 +260,11 @@ mod tests {
             (claims, given(&[false]), Some(given(&[])), "status", None),
         ] {
             for permitted in [false, true] {
-                let context = Context { subresource, namespace_permits: permitted, ..Context::default() };
+                let context = Context {
+                    subresource,
+                    namespace_permits: permitted,
+                    ..Context::default()
+                };
                 let actual = hooks.validate_first.unwrap()(&new, old.as_ref(), &context);
                 let fields: Vec<&str> = actual.iter().map(|error| error.field.as_str()).collect();
                 assert_eq!(fields, Vec::from_iter(rejected.filter(|_| !permitted)), "{new} {old:?} {subresource}");

@@ -62,7 +62,9 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
     if !reserved.is_empty() && !allocation.is_object() {
         errors.push(FieldError::forbidden(field_path, "may not be specified when `allocated` is not set"));
     } else if new.metadata().deletion_timestamp().is_some()
-        && reserved.iter().any(|consumer| !old.status().reserved_for().as_slice().contains(consumer))
+        && reserved
+            .iter()
+            .any(|consumer| !old.status().reserved_for().as_slice().contains(consumer))
     {
         let detail = "new entries may not be added while `deallocationRequested` or `deletionTimestamp` are set";
         errors.push(FieldError::forbidden(field_path, detail));
@@ -90,11 +92,20 @@ pub fn validate(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> 
 /// Checks the namespace when an allocation first grants admin access. Existing grants are not rechecked.
 pub fn validate_admin_access(new: &ResourceClaim, old: &ResourceClaim, context: &Context) -> Errors {
     let allocated = |claim: &ResourceClaim| {
-        claim.status().allocation().devices().results().iter().position(|result| result.admin_access().unwrap_or(false))
+        claim
+            .status()
+            .allocation()
+            .devices()
+            .results()
+            .iter()
+            .position(|result| result.admin_access().unwrap_or(false))
     };
     let first = allocated(new).filter(|_| context.subresource == "status" && allocated(old).is_none());
     let list = Path::new("status.allocation.devices.results");
-    first.and_then(|i| admin_access_error(&list.index(i), context)).into_iter().collect()
+    first
+        .and_then(|i| admin_access_error(&list.index(i), context))
+        .into_iter()
+        .collect()
 }
 
 /// Returns the fields that identify a device. Allocation results have the same ones.
@@ -106,7 +117,9 @@ fn device_id(device: &AllocatedDeviceStatus) -> [&str; 4] {
 pub fn drop_deallocated_devices(new: &mut ResourceClaim, old: &ResourceClaim) {
     let allocated = |claim: &ResourceClaim| -> HashSet<[String; 4]> {
         let results = claim.status().allocation().devices().results().iter();
-        results.map(|result| device_id(AllocatedDeviceStatus::of(result)).map(str::to_owned)).collect()
+        results
+            .map(|result| device_id(AllocatedDeviceStatus::of(result)).map(str::to_owned))
+            .collect()
     };
     let before = allocated(old);
     let now = allocated(new);

@@ -63,7 +63,13 @@ impl<'a> Derivations<'a> {
         if errors.is_full() {
             return;
         }
-        if !name.is_empty() && !self.claim.constraints().iter().any(|constraint| compares(constraint, name, request)) {
+        if !name.is_empty()
+            && !self
+                .claim
+                .constraints()
+                .iter()
+                .any(|constraint| compares(constraint, name, request))
+        {
             let detail = "must be referenced by at least one matchAttribute or distinctAttribute constraint targeting this request";
             errors.push(FieldError::invalid_named(path.child(DeviceDerivedAttribute::NAME), &name.into(), detail));
         }

@@ -43,7 +43,11 @@ pub fn validate(
     errors: &mut Errors,
 ) {
     let devices = spec.devices();
-    let max = if devices.iter().any(is_advanced) { ADVANCED_DEVICES_MAX } else { DEVICES_MAX };
+    let max = if devices.iter().any(is_advanced) {
+        ADVANCED_DEVICES_MAX
+    } else {
+        DEVICES_MAX
+    };
     validate_set(devices, max, by_name, path, errors, |device, path, errors| {
         let old = old.and_then(|old| old.devices().iter().find(|stored| stored.name() == device.name()));
         validate_device(device, old, spec, features, path, errors);
@@ -140,7 +144,11 @@ fn validate_properties<'a, T: FromValue<'a>>(
     for (key, value) in properties.iter() {
         let short_key = shorten(key);
         let entry = path.key(&short_key);
-        let key_path = if features.has(Change::DEVICE_MAP_VALIDATION) { path } else { &entry };
+        let key_path = if features.has(Change::DEVICE_MAP_VALIDATION) {
+            path
+        } else {
+            &entry
+        };
         names::validate_qualified_name(key, features, key_path, errors);
         rule(value, &entry, errors);
     }
@@ -238,7 +246,11 @@ fn validate_counters(counters: Entries<&Counter>, features: Features, path: &Pat
         _ => {
             for name in counters.keys() {
                 let entry = field_path.key(name);
-                let key_path = if features.has(Change::DEVICE_MAP_VALIDATION) { field_path } else { entry };
+                let key_path = if features.has(Change::DEVICE_MAP_VALIDATION) {
+                    field_path
+                } else {
+                    entry
+                };
                 invalid_each(key_path, name, validate_dns1123_label(name), errors);
             }
         }

@@ -20,7 +20,11 @@ pub fn validate_device(device: &Device, spec: &ResourceSliceSpec, path: &Path, e
             errors.push(FieldError::invalid(path.child(Consumption::COUNTER_SET), &name.into(), detail));
             continue;
         };
-        for unknown in consumed.counters().keys().filter(|counter| set.counters().get(counter).is_none()) {
+        for unknown in consumed
+            .counters()
+            .keys()
+            .filter(|counter| set.counters().get(counter).is_none())
+        {
             let detail = "must reference a counter defined in the ResourceSlice sharedCounters";
             errors.push(FieldError::invalid(path.child(Consumption::COUNTERS), &unknown.into(), detail));
         }
@@ -35,7 +39,11 @@ pub fn validate_totals(spec: &ResourceSliceSpec, path: &Path, errors: &mut Error
 }
 
 fn consumed_count(device: &Device) -> usize {
-    device.consumes_counters().iter().map(|consumed| consumed.counters().len()).sum()
+    device
+        .consumes_counters()
+        .iter()
+        .map(|consumed| consumed.counters().len())
+        .sum()
 }
 
 fn limit(count: usize, max: usize, what: &str, path: &Path, errors: &mut Errors) {

@@ -32,10 +32,14 @@ pub const NODE_NAME: SelectableField = SelectableField {
     name: "spec.nodeName",
     value: |slice| ResourceSlice::of(slice).spec().node_name().unwrap_or_default().to_owned(),
 };
-pub const DRIVER: SelectableField =
-    SelectableField { name: "spec.driver", value: |slice| ResourceSlice::of(slice).spec().driver().to_owned() };
-pub const POOL_NAME: SelectableField =
-    SelectableField { name: "spec.pool.name", value: |slice| ResourceSlice::of(slice).spec().pool().name().to_owned() };
+pub const DRIVER: SelectableField = SelectableField {
+    name: "spec.driver",
+    value: |slice| ResourceSlice::of(slice).spec().driver().to_owned(),
+};
+pub const POOL_NAME: SelectableField = SelectableField {
+    name: "spec.pool.name",
+    value: |slice| ResourceSlice::of(slice).spec().pool().name().to_owned(),
+};
 
 const SPEC: &str = "io.k8s.api.resource.v1.ResourceSliceSpec";
 
@@ -231,7 +235,10 @@ mod tests {
         let features = Features::defaults(Release::LATEST);
         let rejected = |new: &Value| -> Vec<String> {
             let errors = validate(ResourceSlice::of(new), Some(ResourceSlice::of(&old)), features);
-            errors.iter().map(|error| error.field.as_str().replace("spec.devices", "")).collect()
+            errors
+                .iter()
+                .map(|error| error.field.as_str().replace("spec.devices", ""))
+                .collect()
         };
         let mut new = slice(json!([{"name": "b", "allNodes": true}, stored]));
         assert_eq!(rejected(&new), [""; 0]);

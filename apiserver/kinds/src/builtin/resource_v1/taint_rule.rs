@@ -50,7 +50,11 @@ const TABLE: TablePrinter<DeviceTaintRule> = TablePrinter::new(
             taint.key().into(),
             taint.value().into(),
             taint.effect().into(),
-            taint.time_added().map(|added| table::since(added, now)).unwrap_or_default().into(),
+            taint
+                .time_added()
+                .map(|added| table::since(added, now))
+                .unwrap_or_default()
+                .into(),
             table::age(rule, now),
         ]
     },
@@ -96,7 +100,9 @@ fn validate_spec(rule: &DeviceTaintRule, old: Option<&DeviceTaintRule>, features
         validate_selectors(Items::of(&selector[SELECTORS]), features, &path, &mut errors);
     }
     // Unknown effects are tolerated since the release that first added one.
-    let old = old.filter(|_| features.has(Change::TAINT_EFFECT_NONE)).map(|old| old.spec().taint());
+    let old = old
+        .filter(|_| features.has(Change::TAINT_EFFECT_NONE))
+        .map(|old| old.spec().taint());
     validate_taint(rule.spec().taint(), old, effects(features), &Path::new("spec.taint"), &mut errors);
     errors
 }

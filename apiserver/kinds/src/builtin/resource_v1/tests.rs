@@ -9,8 +9,10 @@ use crate::hooks::Context;
 use crate::kind::Kind;
 
 fn features(minor: u8, gate: Gate, is_on: bool) -> Features {
-    let required =
-        gate.requires().iter().fold(Features::defaults(Release::new(minor)), |all, gate| all.with(*gate, true));
+    let required = gate
+        .requires()
+        .iter()
+        .fold(Features::defaults(Release::new(minor)), |all, gate| all.with(*gate, true));
     required.with(gate, is_on)
 }
 
@@ -24,7 +26,10 @@ fn create(descriptor: ResourceDescriptor, spec: &Value, features: Features) -> V
     let mut object = json!({"metadata": {"name": "a"}, "spec": spec});
     kind.default(&mut object);
     kind.prepare_create(&mut object, &context);
-    kind.descriptor.hooks.validate_create.unwrap()(&object, &context).iter().map(FieldError::full_message).collect()
+    kind.descriptor.hooks.validate_create.unwrap()(&object, &context)
+        .iter()
+        .map(FieldError::full_message)
+        .collect()
 }
 
 #[track_caller]
@@ -79,7 +84,11 @@ fn node_allocatable_resources_follow_the_release() {
         (37, json!({"cpu": {"mapping": {}}}), &["must specify one of: `capacityKey`, `deviceMultiplier`"]),
         (37, json!({"memory": {"overhead": {"perPod": "-1"}}}), &["must be non-negative"]),
     ] {
-        let field = if minor == 36 { "nodeAllocatableResourceMappings" } else { "nodeAllocatableResources" };
+        let field = if minor == 36 {
+            "nodeAllocatableResourceMappings"
+        } else {
+            "nodeAllocatableResources"
+        };
         check(SLICE, minor, Gate::DRANodeAllocatableResources, slice(json!({field: resources})), expected);
     }
 }

@@ -232,7 +232,11 @@ pub const EFFECTS: [&str; 3] = ["NoExecute", "NoSchedule", "None"];
 
 /// Returns the effects that the served release knows.
 pub fn effects(features: Features) -> &'static [&'static str] {
-    if features.has(Change::TAINT_EFFECT_NONE) { &EFFECTS } else { &["NoExecute", "NoSchedule"] }
+    if features.has(Change::TAINT_EFFECT_NONE) {
+        &EFFECTS
+    } else {
+        &["NoExecute", "NoSchedule"]
+    }
 }
 
 /// Upstream: `validateDeviceToleration`.
@@ -242,7 +246,11 @@ pub fn validate_tolerations(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let max = if features.has(Change::STRICT_DEVICE_VALIDATION) { TOLERATIONS_MAX } else { usize::MAX };
+    let max = if features.has(Change::STRICT_DEVICE_VALIDATION) {
+        TOLERATIONS_MAX
+    } else {
+        usize::MAX
+    };
     validate_list(tolerations, max, &path.child("tolerations"), errors, |item, path, errors| {
         let key = item.key();
         let value = item.value();

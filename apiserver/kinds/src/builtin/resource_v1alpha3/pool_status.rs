@@ -58,7 +58,9 @@ fn validate_status(new: &Value, old: &Value, context: &Context) -> Errors {
 
 fn has_same_status(new: &Value, old: &Value) -> bool {
     let (group, version, kind) = POOL_STATUS_REQUEST.storage_kind();
-    catalog().kind(group, version, kind).is_some_and(|schema| equal_member(&schema, new, old, STATUS))
+    catalog()
+        .kind(group, version, kind)
+        .is_some_and(|schema| equal_member(&schema, new, old, STATUS))
 }
 
 fn cells(request: &Value, now: i64) -> Vec<Value> {
@@ -73,7 +75,11 @@ fn cells(request: &Value, now: i64) -> Vec<Value> {
         }
         other => (other.map_or("Pending", Condition::r#type).to_owned(), "<none>".to_owned()),
     };
-    let totals = if status.is_null() || state == "Failed" { ["-"; 5].map(str::to_owned) } else { totals(pools) };
+    let totals = if status.is_null() || state == "Failed" {
+        ["-"; 5].map(str::to_owned)
+    } else {
+        totals(pools)
+    };
     let mut cells = vec![table::name(request), request[SPEC][DRIVER].as_str().unwrap_or_default().into()];
     cells.extend(totals.map(Value::from));
     cells.extend([count.into(), state.into(), completed.into()]);
@@ -81,7 +87,11 @@ fn cells(request: &Value, now: i64) -> Vec<Value> {
 }
 
 fn format_complete(listed: usize, count: i64) -> String {
-    if count > listed as i64 { format!("Complete ({listed}/{count} pools)") } else { "Complete".to_owned() }
+    if count > listed as i64 {
+        format!("Complete ({listed}/{count} pools)")
+    } else {
+        "Complete".to_owned()
+    }
 }
 
 fn totals(pools: Items<&Value>) -> [String; 5] {

@@ -39,7 +39,12 @@ const TABLE: TablePrinter = TablePrinter::new(
     |group, now| {
         vec![
             table::name(group),
-            if group[SPEC][SCHEDULING_POLICY][GANG].is_null() { "Basic" } else { "Gang" }.into(),
+            if group[SPEC][SCHEDULING_POLICY][GANG].is_null() {
+                "Basic"
+            } else {
+                "Gang"
+            }
+            .into(),
             table::or_none(group[SPEC][WORKLOAD_REF][WORKLOAD_NAME].as_str().unwrap_or_default()),
             state(Items::of(&group[STATUS][CONDITIONS])).into(),
             table::age(group, now),
@@ -62,7 +67,10 @@ fn state<'a>(conditions: Items<'a, &'a Condition>) -> &'a str {
 fn validate_parent(spec: &Value) -> Errors {
     let lacks_workload = !spec[PARENT_COMPOSITE_POD_GROUP_NAME].is_null() && spec[WORKLOAD_REF].is_null();
     let detail = "must be set when parentCompositePodGroupName is set";
-    lacks_workload.then(|| FieldError::required(Path::SPEC.child(WORKLOAD_REF), detail)).into_iter().collect()
+    lacks_workload
+        .then(|| FieldError::required(Path::SPEC.child(WORKLOAD_REF), detail))
+        .into_iter()
+        .collect()
 }
 
 /// Upstream: `ValidatePodGroupStatusUpdate`.
@@ -75,11 +83,16 @@ fn validate_status(group: &Value, context: &Context) -> Errors {
         context.features,
         &mut errors,
     );
-    let names = |list| Items::<&Value>::of(list).iter().map(|item| item[name::NAME].as_str().unwrap_or_default());
+    let names = |list| {
+        Items::<&Value>::of(list)
+            .iter()
+            .map(|item| item[name::NAME].as_str().unwrap_or_default())
+    };
     let claims: HashSet<&str> = names(&group[SPEC][RESOURCE_CLAIMS]).collect();
     let path = Path::STATUS.child(RESOURCE_CLAIM_STATUSES);
-    for (index, claim) in
-        names(&status[RESOURCE_CLAIM_STATUSES]).enumerate().filter(|(_, claim)| !claims.contains(claim))
+    for (index, claim) in names(&status[RESOURCE_CLAIM_STATUSES])
+        .enumerate()
+        .filter(|(_, claim)| !claims.contains(claim))
     {
         let detail = "must match the name of an entry in `spec.resourceClaims`";
         errors.push(FieldError::invalid(path.index(index).child(name::NAME), &claim.into(), detail));

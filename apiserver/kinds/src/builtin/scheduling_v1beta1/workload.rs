@@ -39,7 +39,10 @@ fn validate(spec: &Value) -> Errors {
     let mut errors = Errors::new();
     let path = Path::SPEC.child(COMPOSITES);
     validate_names(spec, &Path::SPEC, &mut HashSet::new(), &mut errors);
-    for (index, composite) in children(spec, COMPOSITES).iter().enumerate().filter(|(_, root)| depth(root) >= DEPTH_MAX)
+    for (index, composite) in children(spec, COMPOSITES)
+        .iter()
+        .enumerate()
+        .filter(|(_, root)| depth(root) >= DEPTH_MAX)
     {
         let detail = format!("maximum template hierarchy depth is {DEPTH_MAX}");
         errors.push(FieldError::invalid(path.index(index), &composite[COMPOSITES], &detail));
@@ -84,8 +87,15 @@ fn priority(template: &Value) -> Priority<'_> {
 }
 
 fn collect_priorities<'a>(parent: &'a Value, found: &mut HashSet<Priority<'a>>) {
-    found.extend(children(parent, LEAVES).iter().chain(children(parent, COMPOSITES)).map(priority));
-    children(parent, COMPOSITES).iter().for_each(|composite| collect_priorities(composite, found));
+    found.extend(
+        children(parent, LEAVES)
+            .iter()
+            .chain(children(parent, COMPOSITES))
+            .map(priority),
+    );
+    children(parent, COMPOSITES)
+        .iter()
+        .for_each(|composite| collect_priorities(composite, found));
 }
 
 fn validate_not_empty(parent: &Value, path: &Path, errors: &mut Errors) {

@@ -43,7 +43,11 @@ const TABLE: TablePrinter<CSIDriver> = TablePrinter::new(
         let spec = driver.spec();
         let modes = table::join(spec.volume_lifecycle_modes().iter());
         let audiences = table::join(spec.token_requests().iter().map(|t| t.audience()));
-        let audiences: Value = if spec.token_requests().is_empty() { "<unset>".into() } else { audiences.into() };
+        let audiences: Value = if spec.token_requests().is_empty() {
+            "<unset>".into()
+        } else {
+            audiences.into()
+        };
         vec![
             table::name(driver),
             spec.attach_required().unwrap_or(true).into(),
@@ -74,7 +78,11 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
         descriptor.hooks.default = Some(|driver| {
             let driver = CSIDriver::of_mut(driver);
             default(driver);
-            driver.spec_mut().or_insert().prevent_pod_scheduling_if_missing_mut().set_default(false);
+            driver
+                .spec_mut()
+                .or_insert()
+                .prevent_pod_scheduling_if_missing_mut()
+                .set_default(false);
         });
     }
 }
@@ -83,7 +91,9 @@ pub fn adapt(descriptor: &mut ResourceDescriptor, features: Features) {
 fn desired_state_changed(new: &CSIDriver, old: &CSIDriver) -> bool {
     let [new, old] = [new, old].map(|driver| {
         let mut spec = driver.spec().to_value();
-        CSIDriverSpec::of_mut(&mut spec).prevent_pod_scheduling_if_missing_mut().set_default(false);
+        CSIDriverSpec::of_mut(&mut spec)
+            .prevent_pod_scheduling_if_missing_mut()
+            .set_default(false);
         spec
     });
     !equal(CSIDriverSpec::of(&new), CSIDriverSpec::of(&old))

@@ -128,7 +128,9 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
                 errors.push(FieldError::duplicate(path.child(TopologySelectorLabelRequirement::KEY), &key.into()));
             }
         }
-        let labels = requirements.iter().map(|label| (label.key(), BTreeSet::from_iter(label.values())));
+        let labels = requirements
+            .iter()
+            .map(|label| (label.key(), BTreeSet::from_iter(label.values())));
         let earlier = counts.entry(labels.collect()).or_default();
         errors.extend((0..*earlier).map(|_| FieldError::duplicate(expressions_path, &"".into())));
         *earlier += 1;
@@ -137,7 +139,11 @@ fn validate_allowed_topologies(class: &StorageClass, errors: &mut Errors) {
 
 /// Upstream: `ValidateStorageClassUpdate`.
 fn validate_update(new: &StorageClass, old: &StorageClass, features: Features) -> Errors {
-    let is_unchanged = if features.has(Change::EMPTY_STORAGE_CLASS_PARAMETERS) { equal_field } else { identical_field };
+    let is_unchanged = if features.has(Change::EMPTY_STORAGE_CLASS_PARAMETERS) {
+        equal_field
+    } else {
+        identical_field
+    };
     let mut errors = Errors::new();
     for key in [
         StorageClass::PARAMETERS,

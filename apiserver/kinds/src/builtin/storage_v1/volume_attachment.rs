@@ -45,7 +45,13 @@ const SPEC: &str = "io.k8s.api.storage.v1.VolumeAttachmentSpec";
 const TABLE: TablePrinter<VolumeAttachment> = TablePrinter::new(
     &[
         NAME,
-        Column { name: "Attacher", kind: "string", format: "name", doc: Doc::Field(SPEC, "attacher"), priority: 0 },
+        Column {
+            name: "Attacher",
+            kind: "string",
+            format: "name",
+            doc: Doc::Field(SPEC, "attacher"),
+            priority: 0,
+        },
         table::field("PV", "string", "io.k8s.api.storage.v1.VolumeAttachmentSource", "persistentVolumeName"),
         table::field("Node", "string", SPEC, "nodeName"),
         table::field("Attached", "boolean", "io.k8s.api.storage.v1.VolumeAttachmentStatus", "attached"),
@@ -138,7 +144,11 @@ const MESSAGE_BYTES_MAX: usize = 1024;
 
 /// Upstream: `validateVolumeAttachmentStatus`.
 fn validate_status(status: &VolumeAttachmentStatus, errors: &mut Errors) {
-    let bytes: usize = status.attachment_metadata().iter().map(|(key, value)| key.len() + value.len()).sum();
+    let bytes: usize = status
+        .attachment_metadata()
+        .iter()
+        .map(|(key, value)| key.len() + value.len())
+        .sum();
     if bytes > METADATA_BYTES_MAX {
         errors.push(FieldError::too_long("status.attachmentMetadata", METADATA_BYTES_MAX));
     }

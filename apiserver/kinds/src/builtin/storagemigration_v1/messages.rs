@@ -23,7 +23,11 @@ impl<'a> Running<'a> {
         let (counts, rest) = message.strip_prefix(RUNNING[0])?.split_once(RUNNING[1])?;
         let (remaining, total) = counts.split_once('/')?;
         let error = rest.strip_prefix(TRANSIENT);
-        Some(Running { remaining: remaining.parse().ok()?, total: total.parse().ok()?, error })
+        Some(Running {
+            remaining: remaining.parse().ok()?,
+            total: total.parse().ok()?,
+            error,
+        })
     }
 }
 

@@ -32,8 +32,14 @@ const TABLE: TablePrinter<Migration> = TablePrinter::new(
     ],
     |object, _| {
         let migration = object;
-        let holding = migration.status().conditions().iter().filter(|condition| condition.status() == "True");
-        let state = holding.map(Condition::r#type).rfind(|state| [RUNNING, SUCCEEDED, FAILED].contains(state));
+        let holding = migration
+            .status()
+            .conditions()
+            .iter()
+            .filter(|condition| condition.status() == "True");
+        let state = holding
+            .map(Condition::r#type)
+            .rfind(|state| [RUNNING, SUCCEEDED, FAILED].contains(state));
         vec![table::name(object), qualified_resource(migration).into(), state.unwrap_or("Unknown").into()]
     },
 );
@@ -49,7 +55,11 @@ pub fn qualified_resource(migration: &Migration) -> String {
 
 /// Returns the condition of type `state` if it is true.
 pub fn condition<'a>(migration: &'a Migration, state: &str) -> Option<&'a Condition> {
-    let found = migration.status().conditions().iter().find(|condition| condition.r#type() == state);
+    let found = migration
+        .status()
+        .conditions()
+        .iter()
+        .find(|condition| condition.r#type() == state);
     found.filter(|condition| condition.status() == "True")
 }
 

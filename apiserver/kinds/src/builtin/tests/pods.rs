@@ -128,7 +128,10 @@ fn quantities_in_a_status_and_in_claim_templates_are_rounded() {
 #[test]
 fn conditions_of_one_type_keep_their_own_generations() {
     let conditions = |generations: [i64; 2]| {
-        let list: Value = generations.iter().map(|n| json!({"type": "A", "observedGeneration": *n})).collect();
+        let list: Value = generations
+            .iter()
+            .map(|n| json!({"type": "A", "observedGeneration": *n}))
+            .collect();
         json!({"conditions": list})
     };
     let old = with_status(&created(json!({})).unwrap(), conditions([3, 4])).unwrap();

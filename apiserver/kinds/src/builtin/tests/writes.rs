@@ -26,7 +26,9 @@ fn writes_have_the_outcome_of_upstream() {
 }
 
 fn run(case: &Value) -> Result<(), String> {
-    let release = case["release"].as_i64().map_or(Release::BASELINE, |minor| Release::new(minor as u8));
+    let release = case["release"]
+        .as_i64()
+        .map_or(Release::BASELINE, |minor| Release::new(minor as u8));
     let features = Features::defaults(release);
     let subresource = case["subresource"].as_str().unwrap_or_default();
     let (api_version, kind) = case["kind"].as_str().unwrap().split_once(' ').unwrap();
@@ -46,7 +48,11 @@ fn run(case: &Value) -> Result<(), String> {
     let errors = prepare_and_validate(&kind, &mut new, old, &context);
     check_messages(&errors.iter().map(FieldError::full_message).collect::<Vec<_>>(), &case["errors"])?;
     check_messages(&kind.warnings(&new, old, subresource, &errors), &case["warnings"])?;
-    if case.get("result").is_none_or(|fields| has_fields(&new, fields)) { Ok(()) } else { Err(new.to_string()) }
+    if case.get("result").is_none_or(|fields| has_fields(&new, fields)) {
+        Ok(())
+    } else {
+        Err(new.to_string())
+    }
 }
 
 fn merge(document: &mut Value, patch: &Value) {

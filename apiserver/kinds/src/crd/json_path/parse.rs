@@ -62,7 +62,11 @@ fn parse_field<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> &'t str {
         plain && ends_name(c)
     });
     let (name, rest) = text.split_at(end.unwrap_or(text.len()));
-    steps.push(if name == "*" { PathStep::All } else { PathStep::Field(name.replace('\\', "")) });
+    steps.push(if name == "*" {
+        PathStep::All
+    } else {
+        PathStep::Field(name.replace('\\', ""))
+    });
     rest
 }
 
@@ -78,7 +82,9 @@ fn parse_identifier<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> &'t str {
 
 fn parse_number<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> Result<&'t str, String> {
     let sign = usize::from(text.starts_with(['+', '-']));
-    let length = text[sign..].find(|c: char| c != '.' && !c.is_ascii_digit()).unwrap_or(text.len() - sign);
+    let length = text[sign..]
+        .find(|c: char| c != '.' && !c.is_ascii_digit())
+        .unwrap_or(text.len() - sign);
     let (number, rest) = text.split_at(sign + length);
     let integer = number.parse::<i64>().ok().map(Value::from);
     let float = || Some(Value::Number(Number::from_f64(number.parse().ok()?)?));
@@ -111,13 +117,19 @@ fn parse_quoted<'t>(text: &'t str, quote: char, steps: &mut Vec<PathStep>) -> Re
 
 /// Parses the contents of brackets, after the `[`: `*`, a quoted name, an index, a slice or a union.
 fn parse_brackets<'t>(text: &'t str, steps: &mut Vec<PathStep>) -> Result<&'t str, String> {
-    let (inner, rest) = text.split_once(']').filter(|(inner, _)| !inner.contains('\n')).ok_or("unterminated array")?;
+    let (inner, rest) = text
+        .split_once(']')
+        .filter(|(inner, _)| !inner.contains('\n'))
+        .ok_or("unterminated array")?;
     if inner.contains(',') {
         let one = |part: &str| self::parse_steps(&format!("[{}]", part.trim_matches(' ')));
         steps.push(PathStep::Union(inner.split(',').map(one).collect::<Result<_, _>>()?));
         return Ok(rest);
     }
-    let name = inner.strip_prefix('\'').and_then(|inner| inner.strip_suffix('\'')).filter(|name| !name.contains('\''));
+    let name = inner
+        .strip_prefix('\'')
+        .and_then(|inner| inner.strip_suffix('\''))
+        .filter(|name| !name.contains('\''));
     if let Some(name) = name {
         // Dots must be escaped even in a quoted name. Otherwise it is a path.
         steps.extend(self::parse_steps(&format!(".{name}"))?);
@@ -136,7 +148,12 @@ fn parse_slice(text: &str) -> Result<Slice, String> {
     };
     let parts: Vec<Option<i64>> = text.split(':').map(number).collect::<Result<_, _>>()?;
     match parts[..] {
-        [index] => Ok(Slice { from: index, to: Some(index.unwrap_or(0).saturating_add(1)), by: None, single: true }),
+        [index] => Ok(Slice {
+            from: index,
+            to: Some(index.unwrap_or(0).saturating_add(1)),
+            by: None,
+            single: true,
+        }),
         [from, to] => Ok(Slice { from, to, by: None, single: false }),
         [from, to, by] => Ok(Slice { from, to, by, single: false }),
         _ => Err(invalid_index()),

@@ -35,7 +35,11 @@ impl<'a> SelfType<'a> {
     }
 
     pub fn compile(&self, source: &str, optional_old: bool) -> Result<SharedProgram, String> {
-        let key = ProgramKey { source: Arc::from(source), type_digest: self.digest.clone(), optional_old };
+        let key = ProgramKey {
+            source: Arc::from(source),
+            type_digest: self.digest.clone(),
+            optional_old,
+        };
         if let Some(existing) = PROGRAMS.get(&key) {
             return Ok(existing);
         }

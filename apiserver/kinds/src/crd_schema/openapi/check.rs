@@ -79,10 +79,17 @@ impl<'a> SchemaValidator<'a> {
 
     /// Returns the format that is in force, or an empty string.
     fn format<'n>(&self, node: &'n SchemaNode) -> &'n str {
-        let is_known =
-            if self.checks_ranges { node.has_known_format } else { formats::validator(&node.format).is_some() };
+        let is_known = if self.checks_ranges {
+            node.has_known_format
+        } else {
+            formats::validator(&node.format).is_some()
+        };
         let is_too_new = !self.knows_name_formats && node.format.starts_with("k8s");
-        if (is_known && !is_too_new) || self.is_default { &node.format } else { "" }
+        if (is_known && !is_too_new) || self.is_default {
+            &node.format
+        } else {
+            ""
+        }
     }
 
     /// Returns the path as it appears in the message.

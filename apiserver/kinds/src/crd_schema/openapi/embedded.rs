@@ -62,7 +62,9 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, features: Featur
         };
         errors.push(FieldError::invalid(path, &members[key], &msg));
     }
-    let Some(mut given) = members.get(name::METADATA).filter(|given| !given.is_null()).cloned() else { return };
+    let Some(mut given) = members.get(name::METADATA).filter(|given| !given.is_null()).cloned() else {
+        return;
+    };
     if !given.is_object() {
         return errors.push(FieldError::invalid(field_path.child("metadata"), &given, "must be an object"));
     }
@@ -73,7 +75,11 @@ fn validate_embedded_resource(members: &Map, field_path: &Path, features: Featur
     }
     let namespaced = !meta.namespace().is_empty();
     let rule: metadata::NameRule = |name, prefix| {
-        if prefix { names::validate_path_segment_prefix(name) } else { names::validate_path_segment_name(name) }
+        if prefix {
+            names::validate_path_segment_prefix(name)
+        } else {
+            names::validate_path_segment_name(name)
+        }
     };
     metadata::validate_at(meta, &field_path.child("metadata"), namespaced, rule, features, errors);
 }

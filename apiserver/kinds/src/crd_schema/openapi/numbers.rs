@@ -40,7 +40,10 @@ impl NumberConstraints {
         NumberConstraints {
             is_integer: kind == "integer",
             format: if has_format { schema.format().to_owned() } else { String::new() },
-            constraints: constraints.into_iter().filter_map(|(constraint, limit)| Some((constraint, limit?))).collect(),
+            constraints: constraints
+                .into_iter()
+                .filter_map(|(constraint, limit)| Some((constraint, limit?)))
+                .collect(),
         }
     }
 
@@ -60,7 +63,11 @@ impl NumberConstraints {
                 (Operand::Int(_), None) => (value, Operand::Int(limit as i64)),
                 _ => (float, Operand::Float(limit)),
             };
-            result.errors.extend(out_of_range.into_iter().chain(constraint.check(value, limit, field_path, validator)));
+            result.errors.extend(
+                out_of_range
+                    .into_iter()
+                    .chain(constraint.check(value, limit, field_path, validator)),
+            );
         }
         result
     }

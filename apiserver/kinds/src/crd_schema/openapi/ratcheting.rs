@@ -29,7 +29,8 @@ fn key<'a>(keys: &[String], item: &'a Value) -> Option<Vec<&'a Value>> {
 }
 
 fn scalar_member<'a>(item: &'a Value, name: &str) -> Option<&'a Value> {
-    item.get(name).filter(|value| matches!(value, Value::Bool(_) | Value::Number(_) | Value::String(_)))
+    item.get(name)
+        .filter(|value| matches!(value, Value::Bool(_) | Value::Number(_) | Value::String(_)))
 }
 
 /// Returns whether a member is the root's `apiVersion` or `kind`. They are never ratcheted, because the old object was
@@ -55,8 +56,13 @@ impl SchemaNode {
 
     /// Indexes the old value of this list. If keys are duplicated, the first item wins.
     pub fn old_items<'a>(&'a self, old: Option<&'a Value>) -> OldItems<'a> {
-        let (ListKind::Map(keys), Some(Value::Array(items))) = (&self.list, old) else { return OldItems::default() };
-        OldItems { keys, items: items.iter().rev().filter_map(|item| Some((key(keys, item)?, item))).collect() }
+        let (ListKind::Map(keys), Some(Value::Array(items))) = (&self.list, old) else {
+            return OldItems::default();
+        };
+        OldItems {
+            keys,
+            items: items.iter().rev().filter_map(|item| Some((key(keys, item)?, item))).collect(),
+        }
     }
 
     /// Returns whether two values are equal, ignoring the order of map lists. A member without a schema and an item
@@ -73,7 +79,9 @@ impl SchemaNode {
             }
             (Value::Array(items), Value::Array(before), ListKind::Map(_)) if items.len() == before.len() => {
                 let before = self.old_items(Some(old));
-                items.iter().all(|item| before.get(item).is_some_and(|old| self.item().is_unchanged(item, old)))
+                items
+                    .iter()
+                    .all(|item| before.get(item).is_some_and(|old| self.item().is_unchanged(item, old)))
             }
             _ => new == old,
         }

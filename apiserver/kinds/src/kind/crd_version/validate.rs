@@ -80,7 +80,11 @@ impl CrdVersion {
     /// Returns ratcheted CEL failures as warnings, and finalizer warnings for a valid object.
     pub fn warnings(&self, new: &Value, old: Option<&Value>, errors: &Errors) -> Vec<String> {
         let ratcheted = errors.ratcheted.iter().flat_map(|ratcheted| ratcheted.iter());
-        let finalizers = if errors.is_empty() { metadata::finalizer_warnings(new, old) } else { Vec::new() };
+        let finalizers = if errors.is_empty() {
+            metadata::finalizer_warnings(new, old)
+        } else {
+            Vec::new()
+        };
         ratcheted.map(FieldError::full_message).chain(finalizers).collect()
     }
 
@@ -133,7 +137,11 @@ fn typed_field<'v>(path: &FieldPath, mut value: &'v Value, go_type: &str) -> Res
             None => return Err(mismatch(&path.names()[..=depth], value, "map[string]interface{}")),
         };
     }
-    if gofmt::type_name(value) == go_type { Ok(Some(value)) } else { Err(mismatch(path.names(), value, go_type)) }
+    if gofmt::type_name(value) == go_type {
+        Ok(Some(value))
+    } else {
+        Err(mismatch(path.names(), value, go_type))
+    }
 }
 
 /// Requires `kind` and `apiVersion` to match. Upstream: `ValidateTypeMeta`.

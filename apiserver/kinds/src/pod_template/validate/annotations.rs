@@ -50,7 +50,12 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
     if let Some(value) = annotations.get(DELETION_COST)
         && !is_deletion_cost(value)
         && options.features.enabled(Gate::PodDeletionCost)
-        && options.old.metadata().annotations().get(DELETION_COST).is_none_or(is_deletion_cost)
+        && options
+            .old
+            .metadata()
+            .annotations()
+            .get(DELETION_COST)
+            .is_none_or(is_deletion_cost)
     {
         errors.push(FieldError::invalid(path.key(DELETION_COST), &value.into(), "must be a 32bit integer"));
     }
@@ -62,7 +67,9 @@ pub fn validate(meta: &ObjectMeta, spec: &PodSpec, options: &Options, path: &Pat
     }
     let names = LazyCell::new(|| containers_by_name(spec, &CONTAINER_LISTS));
     for (key, profile) in annotations.iter() {
-        let Some(name) = key.strip_prefix(APP_ARMOR_ANNOTATION) else { continue };
+        let Some(name) = key.strip_prefix(APP_ARMOR_ANNOTATION) else {
+            continue;
+        };
         if !names.contains_key(name) {
             errors.push(FieldError::invalid(path.key(key), &name.into(), "container not found"));
         }
@@ -88,7 +95,10 @@ pub fn parse_legacy_list(text: &str, item_type: &str, fields: &[Name]) -> Result
         Value::Object(_) => return Err(format!("json: cannot unmarshal object into Go value of type []{item_type}")),
         _ => check(text, &format!("[]{item_type}"))?,
     }
-    Ok(Items::<&Value>::of(&list).iter().map(|item| with_canonical_keys(item, fields)).collect())
+    Ok(Items::<&Value>::of(&list)
+        .iter()
+        .map(|item| with_canonical_keys(item, fields))
+        .collect())
 }
 
 /// Go's decoder matches the names of fields in any case.

@@ -115,8 +115,13 @@ fn validate_init_and_ephemeral<'a>(
 
 /// Upstream: `hasRestartContainerForNonSidecarInitContainer`.
 fn restarts_init_container_on_resize(spec: &PodSpec) -> bool {
-    let finite = spec.init_containers().iter().filter(|container| container.restart_policy() != Some("Always"));
-    finite.flat_map(Container::resize_policy).any(|policy| policy.restart_policy() == "RestartContainer")
+    let finite = spec
+        .init_containers()
+        .iter()
+        .filter(|container| container.restart_policy() != Some("Always"));
+    finite
+        .flat_map(Container::resize_policy)
+        .any(|policy| policy.restart_policy() == "RestartContainer")
 }
 
 fn validate_unique_name<'a>(item: &'a Container, names: &mut HashSet<&'a str>, field: &Path, errors: &mut Errors) {
@@ -144,8 +149,11 @@ fn validate_ephemeral_container<'a>(
     for key in FORBIDDEN_IN_EPHEMERAL {
         // `resources` is not a pointer upstream, so an empty value counts as unset.
         let value = item.as_sent(key);
-        let given =
-            if key == Container::RESOURCES { value.is_set() || value.has_sent_empty() } else { !value.is_null() };
+        let given = if key == Container::RESOURCES {
+            value.is_set() || value.has_sent_empty()
+        } else {
+            !value.is_null()
+        };
         if given {
             errors.push(FieldError::forbidden(field.child(key), "cannot be set for an Ephemeral Container"));
         }
@@ -320,8 +328,11 @@ fn validate_restart_policy(pod: &PodSpecContext, item: &Container, field: &Path,
     if rules.len() > RESTART_RULES_MAX {
         errors.push(FieldError::too_many(field, rules.len(), RESTART_RULES_MAX));
     }
-    let actions: &[&str] =
-        if pod.options.allows_restarting_all() { &["Restart", "RestartAllContainers"] } else { &["Restart"] };
+    let actions: &[&str] = if pod.options.allows_restarting_all() {
+        &["Restart", "RestartAllContainers"]
+    } else {
+        &["Restart"]
+    };
     for (i, rule) in rules.iter().enumerate() {
         let field = field.index(i);
         one_of(rule, ContainerRestartRule::ACTION, actions, &field, errors);

@@ -120,16 +120,26 @@ fn validate_file_key_ref(reference: &FileKeySelector, field: &Path, errors: &mut
 }
 
 fn no_backsteps(path: &str) -> Vec<String> {
-    if path.split('/').any(|part| part == "..") { vec!["must not contain '..'".to_owned()] } else { Vec::new() }
+    if path.split('/').any(|part| part == "..") {
+        vec!["must not contain '..'".to_owned()]
+    } else {
+        Vec::new()
+    }
 }
 
 /// Requires each `fileKeyRef` to name an emptyDir volume. Upstream: `validateFileKeyRefVolumes`.
 pub fn validate_file_key_volumes(spec: &PodSpec, path: &Path, errors: &mut Errors) {
-    let volumes =
-        LazyCell::new(|| spec.volumes().iter().map(|volume| (volume.name(), volume)).collect::<HashMap<_, _>>());
+    let volumes = LazyCell::new(|| {
+        spec.volumes()
+            .iter()
+            .map(|volume| (volume.name(), volume))
+            .collect::<HashMap<_, _>>()
+    });
     for (list, i, container) in all_containers(spec) {
         for (j, variable) in container.env().iter().enumerate() {
-            let Some(reference) = variable.value_from().file_key_ref().present() else { continue };
+            let Some(reference) = variable.value_from().file_key_ref().present() else {
+                continue;
+            };
             let name = reference.volume_name();
             let field_path = format!("{path}.{list}[{i}].env[{j}].valueFrom.fileKeyRef.volumeName");
             match volumes.get(name) {
@@ -206,7 +216,9 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
         "requests.memory",
     ];
     let name = resource.split_once('.').map_or("", |(_, name)| name);
-    let huge = ["limits.hugepages-", "requests.hugepages-"].iter().any(|prefix| resource.starts_with(prefix));
+    let huge = ["limits.hugepages-", "requests.hugepages-"]
+        .iter()
+        .any(|prefix| resource.starts_with(prefix));
     if volume && reference.container_name().is_empty() {
         errors.push(FieldError::required(field.child(ResourceFieldSelector::CONTAINER_NAME), ""));
     } else if resource.is_empty() {
@@ -221,7 +233,9 @@ pub fn validate_resource_field_ref(reference: &ResourceFieldSelector, volume: bo
     if !supported.contains(&resource) && !huge {
         return;
     }
-    let Some(divisor) = parse_quantity(reference.divisor()) else { return };
+    let Some(divisor) = parse_quantity(reference.divisor()) else {
+        return;
+    };
     let rendered = divisor.to_string();
     let valid = match name {
         "cpu" => matches!(rendered.as_str(), "0" | "1" | "1m"),
@@ -250,7 +264,9 @@ fn validate_env_from(source: &EnvFromSource, list: &Path, index: usize, errors: 
     );
     let mut count = 0;
     for kind in [EnvFromSource::CONFIG_MAP_REF, EnvFromSource::SECRET_REF] {
-        let Some(reference) = SecretEnvSource::of(&source[kind]).present() else { continue };
+        let Some(reference) = SecretEnvSource::of(&source[kind]).present() else {
+            continue;
+        };
         count += 1;
         let field = field.child(kind);
         validate_required_name(

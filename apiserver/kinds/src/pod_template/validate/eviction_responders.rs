@@ -22,7 +22,10 @@ pub fn validate_eviction_responders(spec: &PodSpec, options: &Options, path: &Pa
     // The items of a list that is too long are not validated.
     if responders.len() <= RESPONDERS_MAX {
         let list = path.child(PodSpec::EVICTION_RESPONDERS);
-        responders.iter().enumerate().for_each(|(i, responder)| forbid_reserved(responder, &list.index(i), errors));
+        responders
+            .iter()
+            .enumerate()
+            .for_each(|(i, responder)| forbid_reserved(responder, &list.index(i), errors));
     }
 }
 

@@ -39,7 +39,9 @@ impl<'a> Options<'a> {
     /// Whether tolerations may have the operators `Lt` and `Gt`.
     pub fn allows_comparisons(&self) -> bool {
         self.allows(Gate::TaintTolerationComparisonOperators, |old| {
-            old.tolerations().iter().any(|toleration| matches!(toleration.operator(), "Lt" | "Gt"))
+            old.tolerations()
+                .iter()
+                .any(|toleration| matches!(toleration.operator(), "Lt" | "Gt"))
         })
     }
 

@@ -152,10 +152,13 @@ fn validate_huge_page_multiple(
     path: &Path,
     errors: &mut Errors,
 ) {
-    let Some(requested) = value.filter(|value| is_partial_huge_page(name, *value)) else { return };
-    if !pod
-        .is_some_and(|pod| *pod.had_partial_huge_pages.get_or_init(|| has_partial_huge_pages(pod.options.old.spec())))
-    {
+    let Some(requested) = value.filter(|value| is_partial_huge_page(name, *value)) else {
+        return;
+    };
+    if !pod.is_some_and(|pod| {
+        *pod.had_partial_huge_pages
+            .get_or_init(|| has_partial_huge_pages(pod.options.old.spec()))
+    }) {
         let detail = format!("{requested} is not positive integer multiple of {name}");
         errors.push(FieldError::invalid(path.key(name), &requested.to_string().into(), &detail));
     }
@@ -163,8 +166,12 @@ fn validate_huge_page_multiple(
 
 /// A page size that is not a positive integer has no valid multiples.
 fn is_partial_huge_page(name: &str, requested: Quantity) -> bool {
-    let Some(size) = name.strip_prefix("hugepages-") else { return false };
-    let page = parse_quantity(size).filter(|page| page.milli_value() % 1000 == 0).map_or(0, |page| page.value());
+    let Some(size) = name.strip_prefix("hugepages-") else {
+        return false;
+    };
+    let page = parse_quantity(size)
+        .filter(|page| page.milli_value() % 1000 == 0)
+        .map_or(0, |page| page.value());
     page <= 0 || requested.value() % page != 0
 }
 
@@ -228,7 +235,11 @@ fn validate_container_claims(
         }
         if !pod_claims.contains(name) && !errors.is_full() {
             let names: Vec<&str> = pod_claims.iter().copied().collect();
-            let which = if names.is_empty() { " which is empty".to_owned() } else { format!(": {}", names.join(", ")) };
+            let which = if names.is_empty() {
+                " which is empty".to_owned()
+            } else {
+                format!(": {}", names.join(", "))
+            };
             let detail = format!("must be one of the names in pod.spec.resourceClaims{which}");
             errors.push(FieldError::not_found_with_detail(field_path, &name.into(), &detail));
         }
@@ -238,7 +249,11 @@ fn validate_container_claims(
 /// Validates `spec.resourceClaims`, which static pods must not use. Upstream: `validatePodResourceClaims`.
 pub fn validate_pod_claims(claims: Items<&PodResourceClaim>, is_static: bool, path: &Path, errors: &mut Errors) {
     if is_static {
-        errors.extend(claims.iter().map(|_| FieldError::forbidden("[]", "static pods do not support resource claims")));
+        errors.extend(
+            claims
+                .iter()
+                .map(|_| FieldError::forbidden("[]", "static pods do not support resource claims")),
+        );
         return;
     }
     let mut seen: HashSet<&str> = HashSet::new();

@@ -66,14 +66,17 @@ pub fn validate_affinity(affinity: &Affinity, old: &Affinity, path: &Path, error
 
 /// Upstream: `hasInvalidLabelValueInAffinitySelector`.
 fn has_invalid_pod_selector(affinity: &Affinity) -> bool {
-    let terms =
-        [affinity.pod_affinity(), PodAffinity::of(affinity.pod_anti_affinity())].into_iter().flat_map(|rules| {
+    let terms = [affinity.pod_affinity(), PodAffinity::of(affinity.pod_anti_affinity())]
+        .into_iter()
+        .flat_map(|rules| {
             let preferred = rules.preferred_during_scheduling_ignored_during_execution().iter();
             preferred
                 .map(WeightedPodAffinityTerm::pod_affinity_term)
                 .chain(rules.required_during_scheduling_ignored_during_execution())
         });
-    terms.flat_map(|term| [term.label_selector(), term.namespace_selector()]).any(label_selector::has_invalid_value)
+    terms
+        .flat_map(|term| [term.label_selector(), term.namespace_selector()])
+        .any(label_selector::has_invalid_value)
 }
 
 fn validate_weight(weight: i64, path: &Path, errors: &mut Errors) {
@@ -222,7 +225,12 @@ fn validate_match_label_keys(term: &PodAffinityTerm, path: &Path, errors: &mut E
         errors.push(FieldError::invalid(path.index(i), key, "exists in both matchLabelKeys and labelSelector"));
     }
     let others: HashSet<&str> = term.mismatch_label_keys().iter().collect();
-    for (i, key) in term.match_label_keys().iter().enumerate().filter(|(_, key)| others.contains(key)) {
+    for (i, key) in term
+        .match_label_keys()
+        .iter()
+        .enumerate()
+        .filter(|(_, key)| others.contains(key))
+    {
         let detail = "exists in both matchLabelKeys and mismatchLabelKeys";
         errors.push(FieldError::invalid(path.child(PodAffinityTerm::MATCH_LABEL_KEYS).index(i), &key.into(), detail));
     }
@@ -295,8 +303,11 @@ fn validate_compared_value(value: &str, path: Path, errors: &mut Errors) {
     let is_canonical =
         value == "0" || (matches!(digits.as_bytes(), [b'1'..=b'9', ..]) && digits.bytes().all(|b| b.is_ascii_digit()));
     if !is_canonical {
-        let detail =
-            if value.is_empty() { "must be non-empty" } else { "must be a valid decimal integer in canonical form" };
+        let detail = if value.is_empty() {
+            "must be non-empty"
+        } else {
+            "must be a valid decimal integer in canonical form"
+        };
         errors.push(FieldError::invalid(path, &value.into(), detail));
     }
     if let Err(detail) = parse_int(value) {
@@ -327,7 +338,10 @@ pub fn validate_spread_constraints(pod: &PodSpecContext, path: &Path, errors: &m
     }
     let validate_keys = spread_keys_rule(pod.options);
     let old = pod.options.old.spec().topology_spread_constraints();
-    let had_valid_selectors = old.iter().map(TopologySpreadConstraint::label_selector).all(label_selector::is_valid);
+    let had_valid_selectors = old
+        .iter()
+        .map(TopologySpreadConstraint::label_selector)
+        .all(label_selector::is_valid);
     let pairs = constraints.iter().map(|c| (c.topology_key(), c.when_unsatisfiable()));
     let last: HashMap<(&str, &str), usize> = pairs.clone().zip(0..).collect();
     for (i, (constraint, pair)) in constraints.iter().zip(pairs).enumerate() {

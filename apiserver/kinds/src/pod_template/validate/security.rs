@@ -135,8 +135,11 @@ pub fn validate_pod_context(pod: &PodSpecContext, path: &Path, errors: &mut Erro
     validate_app_armor(context.app_armor_profile(), &path, errors);
     optional_one_of(context, PodSecurityContext::SUPPLEMENTAL_GROUPS_POLICY, &["Merge", "Strict"], &path, errors);
     if context.se_linux_change_policy().is_some() {
-        let policies: &[&str] =
-            if pod.options.allows_se_linux_mount() { &["MountOption", "Recursive"] } else { &["Recursive"] };
+        let policies: &[&str] = if pod.options.allows_se_linux_mount() {
+            &["MountOption", "Recursive"]
+        } else {
+            &["Recursive"]
+        };
         one_of(context, PodSecurityContext::SE_LINUX_CHANGE_POLICY, policies, &path, errors);
     }
 }
@@ -147,7 +150,10 @@ fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &P
     let mut seen = HashSet::new();
     let had_host_sysctl = LazyCell::new(|| {
         let old = pod.options.old.spec();
-        old.security_context().sysctls().iter().any(|sysctl| host_namespace_of(sysctl.name(), old).is_some())
+        old.security_context()
+            .sysctls()
+            .iter()
+            .any(|sysctl| host_namespace_of(sysctl.name(), old).is_some())
     });
     for (i, sysctl) in context.sysctls().iter().enumerate() {
         let field_path = path.index(i);
@@ -157,7 +163,9 @@ fn validate_sysctls(pod: &PodSpecContext, context: &PodSecurityContext, path: &P
             let edge = |b: Option<&u8>| b.is_some_and(u8::is_ascii_alphanumeric);
             edge(part.as_bytes().first())
                 && edge(part.as_bytes().last())
-                && part.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_')
+                && part
+                    .bytes()
+                    .all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-' || b == b'_')
         };
         if name.is_empty() {
             errors.push(FieldError::required(field_path, ""));

@@ -138,7 +138,11 @@ fn validate_sources(volume: &Volume, pod: &str, rules: Rules, path: &Path, error
             };
             errors.push(FieldError::forbidden(path.child(conflict_name), "may not specify more than 1 volume type"));
         } else {
-            let path = path.child(if key == Volume::GCE_PERSISTENT_DISK { "persistentDisk" } else { key.as_str() });
+            let path = path.child(if key == Volume::GCE_PERSISTENT_DISK {
+                "persistentDisk"
+            } else {
+                key.as_str()
+            });
             if key == Volume::IMAGE && rules.requires_image {
                 required(volume.image(), ImageVolumeSource::REFERENCE, &path, errors);
             }
@@ -260,7 +264,11 @@ fn required_fields(kind: Name) -> &'static [Name] {
 }
 
 fn validate_empty_dir(source: &EmptyDirVolumeSource, path: &Path, errors: &mut Errors) {
-    if source.size_limit().and_then(parse_quantity).is_some_and(|limit| limit.sign() < 0) {
+    if source
+        .size_limit()
+        .and_then(parse_quantity)
+        .is_some_and(|limit| limit.sign() < 0)
+    {
         let detail = "SizeLimit field must be a valid resource quantity";
         errors.push(FieldError::forbidden(path.child(EmptyDirVolumeSource::SIZE_LIMIT), detail));
     }

@@ -52,7 +52,12 @@ struct TreeNode {
 
 impl<'a> FileTree<'a> {
     fn new(volume_label: String) -> Self {
-        FileTree { volume_label, files: Vec::new(), nodes: Vec::new(), children: HashMap::new() }
+        FileTree {
+            volume_label,
+            files: Vec::new(),
+            nodes: Vec::new(),
+            children: HashMap::new(),
+        }
     }
 
     /// Adds a file, and warns about each earlier one that has the same path, contains it or is contained in it.

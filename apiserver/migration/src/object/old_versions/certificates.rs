@@ -9,7 +9,9 @@ use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificat
 
 pub fn signing_request(csr: &mut Value) {
     if let Some(status) = existing(csr, "status") {
-        items_mut(status, "conditions").iter_mut().for_each(|condition| set_default_text(condition, "status", "True"));
+        items_mut(status, "conditions")
+            .iter_mut()
+            .for_each(|condition| set_default_text(condition, "status", "True"));
     }
     let Some(spec) = child(csr, "spec") else { return };
     set_default(spec, "usages", json!(["digital signature", "key encipherment"]));
@@ -32,7 +34,9 @@ fn kubelet_signer(spec: &Value) -> Option<&'static str> {
     }
     let mut has_host = false;
     for extension in request.requested_extensions().into_iter().flatten() {
-        let ParsedExtension::SubjectAlternativeName(names) = extension else { continue };
+        let ParsedExtension::SubjectAlternativeName(names) = extension else {
+            continue;
+        };
         for name in &names.general_names {
             match name {
                 GeneralName::DNSName(_) | GeneralName::IPAddress(_) => has_host = true,

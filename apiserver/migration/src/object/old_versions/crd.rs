@@ -26,7 +26,9 @@ pub fn definition(crd: &mut Value) {
     }
     for (shared, own) in SHARED_FIELDS {
         if let Some(value) = remove(spec, shared) {
-            items_mut(spec, "versions").iter_mut().for_each(|version| set(version, own, value.clone()));
+            items_mut(spec, "versions")
+                .iter_mut()
+                .for_each(|version| set(version, own, value.clone()));
         }
     }
     for version in items_mut(spec, "versions") {

@@ -15,7 +15,9 @@ pub fn priority_level_v1beta1(level: &mut Value) {
 }
 
 pub fn priority_level_v1beta3(level: &mut Value) {
-    if get_mut(level, "metadata.annotations").and_then(|annotations| remove(annotations, ZERO_SHARES)).is_some()
+    if get_mut(level, "metadata.annotations")
+        .and_then(|annotations| remove(annotations, ZERO_SHARES))
+        .is_some()
         && let Some(limited) = get_mut(level, "spec.limited")
     {
         set_default(limited, "nominalConcurrencyShares", 0);

@@ -33,14 +33,20 @@ fn nest_service(backend: &mut Value) {
 /// extensions/v1beta1 does not default the protocol of a port.
 pub fn network_policy(policy: &mut Value) {
     let Some(spec) = child(policy, "spec") else { return };
-    let types = if is_set(spec, "egress") { json!(["Ingress", "Egress"]) } else { json!(["Ingress"]) };
+    let types = if is_set(spec, "egress") {
+        json!(["Ingress", "Egress"])
+    } else {
+        json!(["Ingress"])
+    };
     set_default_if_empty(spec, "policyTypes", || types);
 }
 
 /// v1 has fields for the zone and the node, and keeps the rest of the topology as deprecated.
 pub fn endpoint_slice(slice: &mut Value) {
     for endpoint in items_mut(slice, "endpoints") {
-        let Some(mut topology) = remove(endpoint, "topology") else { continue };
+        let Some(mut topology) = remove(endpoint, "topology") else {
+            continue;
+        };
         if let Some(zone) = remove(&mut topology, ZONE_LABEL) {
             set(endpoint, "zone", zone);
         }

@@ -315,17 +315,23 @@ fn signing_requests_get_a_signer() {
 /// Checks the layouts against Go: its samples set every field, and must decode alike from protobuf and from JSON.
 #[test]
 fn gos_samples_decode_without_loss() {
-    let Some(directory) = kuorum_test_support::tools::upstream_fixtures() else { return };
+    let Some(directory) = kuorum_test_support::tools::upstream_fixtures() else {
+        return;
+    };
     let mut count = 0;
     for version in OLD_VERSIONS {
         for (kind, _) in version.kinds {
             let name = format!("{}.{kind}", version.api_version.replace('/', "."));
             let read = |extension| std::fs::read(directory.join(format!("{name}.{extension}")));
-            let (Ok(protobuf), Ok(json)) = (read("pb"), read("json")) else { continue };
+            let (Ok(protobuf), Ok(json)) = (read("pb"), read("json")) else {
+                continue;
+            };
             let [from_protobuf, from_json] = [protobuf, json].map(|stored| decode(version.api_version, kind, &stored));
             assert_eq!(served(&from_protobuf), served(&from_json), "{name}");
             let schema = &REGISTRY.storage_of(successor(version.api_version, kind)).schema;
-            let unconverted = kuorum_schema::codec::decode_value(&from_json.object, schema).unwrap().strict_errors;
+            let unconverted = kuorum_schema::codec::decode_value(&from_json.object, schema)
+                .unwrap()
+                .strict_errors;
             assert_eq!(unconverted, [""; 0], "{name}");
             count += 1;
         }

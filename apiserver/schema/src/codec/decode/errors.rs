@@ -98,7 +98,12 @@ impl Decoder<'_, '_> {
         self.strict_bytes += error.len();
         if self.strict_errors.iter().all(|earlier| earlier.message != error) {
             let is_in_metadata = path.starts_with("metadata.");
-            self.strict_errors.push(StrictError { message: error, problem, is_in_metadata, is_typed: !self.lenient });
+            self.strict_errors.push(StrictError {
+                message: error,
+                problem,
+                is_in_metadata,
+                is_typed: !self.lenient,
+            });
         }
     }
 

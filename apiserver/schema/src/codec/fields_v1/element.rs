@@ -135,7 +135,8 @@ pub(crate) fn item_key_from_fields<'a>(fields: impl Iterator<Item = (&'a str, &'
 fn print_in_key(value: &Value, text: &mut Vec<u8>) {
     codec::print_with(value, text, &|value: &Value, text: &mut Vec<u8>| {
         let tiny = value.as_f64().filter(|number| number.abs() < 1e-6);
-        tiny.inspect(|number| text.extend_from_slice(gofmt::format_float(*number).as_bytes())).is_some()
+        tiny.inspect(|number| text.extend_from_slice(gofmt::format_float(*number).as_bytes()))
+            .is_some()
     });
 }
 
@@ -145,14 +146,23 @@ fn format_value(value: &Value) -> String {
         Value::Null => "null".to_owned(),
         Value::String(text) => gofmt::quote(text),
         Value::Array(items) => format!("[{}]", items.iter().map(format_value).collect::<Vec<_>>().join(",")),
-        Value::Object(fields) => fields.iter().map(|(name, value)| format!("{name}={}", format_value(value))).collect(),
+        Value::Object(fields) => fields
+            .iter()
+            .map(|(name, value)| format!("{name}={}", format_value(value)))
+            .collect(),
         other => gofmt::format_value(other),
     }
 }
 
 fn compare_fields(a: &Map, b: &Map) -> Ordering {
-    let fields = a.iter().zip(b).map(|((x, v), (y, w))| x.cmp(y).then_with(|| compare_values(v, w)));
-    fields.into_iter().find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
+    let fields = a
+        .iter()
+        .zip(b)
+        .map(|((x, v), (y, w))| x.cmp(y).then_with(|| compare_values(v, w)));
+    fields
+        .into_iter()
+        .find(|order| order.is_ne())
+        .unwrap_or_else(|| a.len().cmp(&b.len()))
 }
 
 /// A total order over values of any type: numbers, strings, booleans, lists, maps, null.
@@ -173,7 +183,10 @@ fn compare_values(a: &Value, b: &Value) -> Ordering {
         (Value::Bool(a), Value::Bool(b)) => a.cmp(b),
         (Value::Array(a), Value::Array(b)) => {
             let items = a.iter().zip(b).map(|(x, y)| compare_values(x, y));
-            items.into_iter().find(|order| order.is_ne()).unwrap_or_else(|| a.len().cmp(&b.len()))
+            items
+                .into_iter()
+                .find(|order| order.is_ne())
+                .unwrap_or_else(|| a.len().cmp(&b.len()))
         }
         (Value::Object(a), Value::Object(b)) => compare_fields(a, b),
         _ => rank(a).cmp(&rank(b)),

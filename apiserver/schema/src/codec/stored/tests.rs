@@ -66,7 +66,10 @@ fn members_and_field_sets_are_found_with_the_index() {
         assert_eq!(document.member(name).unwrap(), member(&json, name).unwrap());
     }
     let entries = codec::parse(json.as_bytes()).unwrap()["metadata"]["managedFields"].clone();
-    let found: Vec<_> = document.field_sets().map(|text| codec::parse(text.as_bytes()).unwrap()).collect();
+    let found: Vec<_> = document
+        .field_sets()
+        .map(|text| codec::parse(text.as_bytes()).unwrap())
+        .collect();
     assert_eq!(found, [0, 1, 2].map(|entry| entries[entry]["fieldsV1"].clone()));
 }
 

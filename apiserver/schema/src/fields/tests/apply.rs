@@ -14,7 +14,9 @@ fn apply_shares_forces_and_releases_ownership() {
     );
     // Reapplying the same configuration changes nothing, including timestamps.
     let schema = deployment();
-    let result = tracker(&schema, "apps/v1", "Deployment", LATER).apply(Some(&live), &one, "one", false).unwrap();
+    let result = tracker(&schema, "apps/v1", "Deployment", LATER)
+        .apply(Some(&live), &one, "one", false)
+        .unwrap();
     assert_eq!(result, live);
 
     // Applying the same value shares ownership. A different value conflicts unless forced.
@@ -51,7 +53,8 @@ fn reapplied(schema: &Arc<Schema>, first: &Value, second: &Value, unowned: &Valu
 fn merge_into(object: &mut Value, more: &Value) {
     match (object, more) {
         (Value::Object(into), Value::Object(more)) => {
-            more.iter().for_each(|(key, value)| merge_into(into.entry(key.clone()).or_insert(Value::Null), value));
+            more.iter()
+                .for_each(|(key, value)| merge_into(into.entry(key.clone()).or_insert(Value::Null), value));
         }
         (object, more) => *object = more.clone(),
     }
@@ -282,13 +285,20 @@ fn numbers_of_a_custom_resource_are_left_to_validation() {
     let schema = crate::custom::compile("x.io", "v1", "Thing", &properties);
     for size in [json!(1.5), json!(1e21)] {
         let config = json!({"apiVersion": "x.io/v1", "kind": "Thing", "size": size});
-        assert_eq!(tracker(&schema, "x.io/v1", "Thing", NOW).apply(None, &config, "one", false).unwrap()["size"], size);
+        assert_eq!(
+            tracker(&schema, "x.io/v1", "Thing", NOW)
+                .apply(None, &config, "one", false)
+                .unwrap()["size"],
+            size
+        );
     }
 }
 
 #[test]
 fn a_crd_is_checked_against_its_published_schema() {
-    let schema = catalog().kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition").unwrap();
+    let schema = catalog()
+        .kind("apiextensions.k8s.io", "v1", "CustomResourceDefinition")
+        .unwrap();
     let check = |version: Value| validate(&schema, &json!({"spec": {"versions": [version]}}));
     assert_eq!(check(json!({"subresources": {"status": {"anything": 1}}})), Ok(()));
     let rules = json!({"x-kubernetes-validations": [{"rule": "true"}, {"rule": "true"}]});

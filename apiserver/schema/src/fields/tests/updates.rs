@@ -111,18 +111,22 @@ fn reset_fields_have_no_owner() {
 fn scale_subresource_tracks_replicas_ownership() {
     let live = applied(None, &web(json!({"replicas": 2, "paused": true})), "one", false).unwrap();
     let replicas = |version: &str| (version == "apps/v1").then(|| vec!["spec".to_owned(), "replicas".to_owned()]);
-    let scaled = ScaleHandler { managed: managed_fields_of(&live), api_version: "apps/v1", replicas: &replicas };
+    let scaled = ScaleHandler {
+        managed: managed_fields_of(&live),
+        api_version: "apps/v1",
+        replicas: &replicas,
+    };
     let scale_type = catalog().kind("autoscaling", "v1", "Scale").unwrap();
     let scale = |replicas: i64| json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "metadata": {"name": "web"}, "spec": {"replicas": replicas}});
     let mut before = scale(2);
     set_managed_fields(&mut before, scaled.to_scale());
     assert_eq!(owners(&before), [r#"one Apply {"f:spec":{"f:replicas":{}}}"#]);
     let mut after = scale(5);
-    FieldTracker { subresource: "scale", ..tracker(&scale_type, "autoscaling/v1", "Scale", NOW) }.update(
-        Some(&before),
-        &mut after,
-        "scaler",
-    );
+    FieldTracker {
+        subresource: "scale",
+        ..tracker(&scale_type, "autoscaling/v1", "Scale", NOW)
+    }
+    .update(Some(&before), &mut after, "scaler");
     let mut parent = live.clone();
     set_managed_fields(&mut parent, scaled.from_scale(managed_fields_of(&after)));
     assert_eq!(
@@ -131,11 +135,11 @@ fn scale_subresource_tracks_replicas_ownership() {
     );
     // A write that changes nothing leaves everything as it is.
     let mut same = scale(2);
-    FieldTracker { subresource: "scale", ..tracker(&scale_type, "autoscaling/v1", "Scale", NOW) }.update(
-        Some(&before),
-        &mut same,
-        "scaler",
-    );
+    FieldTracker {
+        subresource: "scale",
+        ..tracker(&scale_type, "autoscaling/v1", "Scale", NOW)
+    }
+    .update(Some(&before), &mut same, "scaler");
     assert_eq!(scaled.from_scale(managed_fields_of(&same)).as_ref(), Some(managed_fields_of(&live)));
 }
 
@@ -146,7 +150,11 @@ fn an_unchanged_scale_splits_the_entry_of_an_updater() {
     let tracker = tracker(&schema, "apps/v1", "Deployment", NOW);
     tracker.update(None, &mut live, "one");
     let replicas = |_: &str| Some(vec!["spec".to_owned(), "replicas".to_owned()]);
-    let handler = ScaleHandler { managed: managed_fields_of(&live), api_version: "apps/v1", replicas: &replicas };
+    let handler = ScaleHandler {
+        managed: managed_fields_of(&live),
+        api_version: "apps/v1",
+        replicas: &replicas,
+    };
     let managed = handler.from_scale(&handler.to_scale().unwrap());
     set_managed_fields(&mut live, managed);
     let rest = r#"one Update {"f:spec":{"f:paused":{}}}"#;

@@ -39,17 +39,27 @@ impl VersionConverter for TwoVersions {
 #[test]
 fn managers_in_other_versions_are_tracked() {
     let versions = two_versions();
-    let v1 = FieldTracker { versions: &versions, ..tracker(&versions.0, "x.io/v1", "Thing", NOW) };
-    let v2 = FieldTracker { versions: &versions, ..tracker(&versions.1, "x.io/v2", "Thing", NOW) };
+    let v1 = FieldTracker {
+        versions: &versions,
+        ..tracker(&versions.0, "x.io/v1", "Thing", NOW)
+    };
+    let v2 = FieldTracker {
+        versions: &versions,
+        ..tracker(&versions.1, "x.io/v2", "Thing", NOW)
+    };
     let thing = |version: &str, spec: Value| json!({"apiVersion": version, "kind": "Thing", "metadata": {"name": "t"}, "spec": spec});
-    let live = v1.apply(None, &thing("x.io/v1", json!({"replicas": 1, "name": "n"})), "one", false).unwrap();
+    let live = v1
+        .apply(None, &thing("x.io/v1", json!({"replicas": 1, "name": "n"})), "one", false)
+        .unwrap();
     let (as_v2, _) = versions.convert(&live, "x.io/v2").unwrap();
     assert_eq!(
         conflict(v2.apply(Some(&as_v2), &thing("x.io/v2", json!({"size": 2})), "two", false)),
         r#"Apply failed with 1 conflict: conflict with "one": .spec.replicas"#
     );
     // The applier switches to another version and drops a field at the same time.
-    let moved = v2.apply(Some(&as_v2), &thing("x.io/v2", json!({"size": 1})), "one", false).unwrap();
+    let moved = v2
+        .apply(Some(&as_v2), &thing("x.io/v2", json!({"size": 1})), "one", false)
+        .unwrap();
     assert_eq!(moved["spec"], json!({"size": 1}));
     assert_eq!(owners(&moved), [r#"one Apply {"f:spec":{"f:size":{}}}"#]);
     // Managers of a removed version are dropped.
@@ -65,13 +75,20 @@ fn managers_in_other_versions_are_tracked() {
 fn a_custom_resource_resets_fields_of_other_versions_only_on_status() {
     let versions = two_versions();
     let thing = |version: &str, name: &str| json!({"apiVersion": version, "kind": "Thing", "spec": {"name": name}});
-    let live = tracker(&versions.0, "x.io/v1", "Thing", NOW).apply(None, &thing("x.io/v1", "a"), "one", false).unwrap();
+    let live = tracker(&versions.0, "x.io/v1", "Thing", NOW)
+        .apply(None, &thing("x.io/v1", "a"), "one", false)
+        .unwrap();
     for (version, subresource, conflicts) in
         [("x.io/v1", "", false), ("x.io/v2", "", true), ("x.io/v2", "status", false)]
     {
         let (live, schema) = versions.convert(&live, version).unwrap();
         let reset = ResetFields::Fields(&[&["spec"]]);
-        let other = FieldTracker { versions: &versions, reset, subresource, ..tracker(&schema, version, "Thing", NOW) };
+        let other = FieldTracker {
+            versions: &versions,
+            reset,
+            subresource,
+            ..tracker(&schema, version, "Thing", NOW)
+        };
         assert_eq!(other.apply(Some(&live), &thing(version, "b"), "two", false).is_err(), conflicts, "{version}");
     }
 }

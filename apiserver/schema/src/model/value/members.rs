@@ -38,9 +38,10 @@ impl Members {
 
     pub fn get_mut(&mut self, key: impl AsKey) -> Option<&mut Value> {
         match self {
-            Members::Few(members) => {
-                members.iter_mut().find(|(candidate, _)| candidate.matches(&key)).map(|(_, value)| value)
-            }
+            Members::Few(members) => members
+                .iter_mut()
+                .find(|(candidate, _)| candidate.matches(&key))
+                .map(|(_, value)| value),
             Members::Many(members) => members.get_mut(key.text()),
         }
     }
@@ -55,7 +56,10 @@ impl Members {
         match self {
             Members::Few(members) => {
                 // Keys mostly arrive in order.
-                let at = members.iter().rposition(|(candidate, _)| *candidate <= key).map_or(0, |at| at + 1);
+                let at = members
+                    .iter()
+                    .rposition(|(candidate, _)| *candidate <= key)
+                    .map_or(0, |at| at + 1);
                 if at > 0 && members[at - 1].0 == key {
                     return (&mut members[at - 1].1, false);
                 }

@@ -38,7 +38,11 @@ impl<T: Contents> Shared<T> {
     }
 
     pub fn empty_members(&self) -> Option<&T> {
-        if let Some(Node::Built(_, empty)) = self.0.as_deref() { empty.as_deref() } else { None }
+        if let Some(Node::Built(_, empty)) = self.0.as_deref() {
+            empty.as_deref()
+        } else {
+            None
+        }
     }
 
     /// Attaches the text from which the contents were parsed.
@@ -69,7 +73,11 @@ impl<T: Contents> Shared<T> {
     }
 
     pub fn into_inner(mut self) -> T {
-        if self.0.is_none() { T::default() } else { std::mem::take(self.get_mut()) }
+        if self.0.is_none() {
+            T::default()
+        } else {
+            std::mem::take(self.get_mut())
+        }
     }
 
     /// Unlike the contents' own method, this parses nothing.
@@ -80,7 +88,11 @@ impl<T: Contents> Shared<T> {
 
     #[inline]
     pub fn source(&self) -> Option<&Source> {
-        if let Some(Node::Stored(source, _)) = self.0.as_deref() { Some(source) } else { None }
+        if let Some(Node::Stored(source, _)) = self.0.as_deref() {
+            Some(source)
+        } else {
+            None
+        }
     }
 
     pub fn is_shared_with(&self, other: &Self) -> bool {

@@ -16,7 +16,11 @@ fn patches_of_webhooks_skip_the_checks_of_requests() {
     assert_eq!(JsonPatch::decode_from_webhook(patch.as_bytes()).unwrap().apply(json!({})), Ok(json!({"a": 1})));
     let without_path = JsonPatch::decode_from_webhook(br#"[{"op": "add", "path": ["a"]}]"#).unwrap();
     assert!(without_path.apply(json!({})).is_err());
-    assert!(JsonPatch::decode_from_webhook(b"{}").unwrap_err().ends_with("of type jsonpatch.Patch"));
+    assert!(
+        JsonPatch::decode_from_webhook(b"{}")
+            .unwrap_err()
+            .ends_with("of type jsonpatch.Patch")
+    );
 }
 
 #[test]

@@ -34,7 +34,12 @@ pub(super) fn merge(
             return Ok(original.into_iter().filter(|item| !deleted.contains(item)).collect());
         }
         let mut seen = HashSet::new();
-        let merged = original.iter().chain(change).filter(|item| seen.insert(*item)).cloned().collect();
+        let merged = original
+            .iter()
+            .chain(change)
+            .filter(|item| seen.insert(*item))
+            .cloned()
+            .collect();
         return interleave(merged, change, &original, field.merge_key, false);
     }
     let key = field.merge_key;

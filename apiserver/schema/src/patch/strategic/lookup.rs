@@ -23,7 +23,9 @@ pub(super) fn field<'s>(schema: &'s Schema, name: &str) -> Result<&'s Field, Pat
             None => format!("merging an object in json but data type is not struct, instead is: {}", go_kind(schema)),
         }));
     };
-    object.field(name).ok_or_else(|| PatchError::Internal(no_field(short_name(schema), name)))
+    object
+        .field(name)
+        .ok_or_else(|| PatchError::Internal(no_field(short_name(schema), name)))
 }
 
 /// The field `name` of a struct, which is a list of anything but lists.
@@ -36,7 +38,11 @@ pub(super) fn list_field<'s>(schema: &'s Schema, name: &str) -> Result<ListField
         return Err(PatchError::Internal("unexpected slice of slice".to_owned()));
     }
     let strategy = field.patch_strategy();
-    Ok(ListField { items: list.items(), merge: strategy.merge, merge_key: field.patch_merge_key().unwrap_or_default() })
+    Ok(ListField {
+        items: list.items(),
+        merge: strategy.merge,
+        merge_key: field.patch_merge_key().unwrap_or_default(),
+    })
 }
 
 /// `PodSpec` of `v1.PodSpec`.

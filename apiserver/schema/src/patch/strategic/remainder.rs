@@ -35,9 +35,12 @@ fn of_field(original: &Value, name: &str, change: &Value, parent: &Schema) -> Op
             Some(of_list(original, change, &field))
         }
         // The object gets a copy of a new list, so the patch keeps the items that are directives.
-        (_, Value::Array(items)) => {
-            Some(items.iter().map(|item| without_directives(item).unwrap_or_else(|| item.clone())).collect())
-        }
+        (_, Value::Array(items)) => Some(
+            items
+                .iter()
+                .map(|item| without_directives(item).unwrap_or_else(|| item.clone()))
+                .collect(),
+        ),
         _ => without_directives(change),
     }
 }

@@ -29,10 +29,11 @@ fn restore(value: &mut Value, schema: &Schema) -> Result<(), String> {
     }
     match (schema.node(), &mut *value) {
         (_, Value::Null) => Ok(()),
-        (Node::Object(object), Value::Object(fields)) => object
-            .fields()
-            .iter()
-            .try_for_each(|field| fields.get_mut(&field.key).map_or(Ok(()), |value| restore(value, field.schema()))),
+        (Node::Object(object), Value::Object(fields)) => object.fields().iter().try_for_each(|field| {
+            fields
+                .get_mut(&field.key)
+                .map_or(Ok(()), |value| restore(value, field.schema()))
+        }),
         (Node::Object(_), other) => Err(format!("cannot restore struct from: {}", reflect_kind(other))),
         (Node::List(list), Value::Array(items)) => items.iter_mut().try_for_each(|item| restore(item, list.items())),
         (Node::List(_), other) => Err(format!("cannot restore slice from {}", reflect_kind(other))),
@@ -67,7 +68,11 @@ fn restore_scalar(value: &mut Value, target: ScalarKind, schema: &Schema) -> Res
                 return Err(format!("cannot convert float64 to {}", schema.go_type()));
             };
             // An out-of-range number is truncated to 32 bits.
-            let integer = if target == ScalarKind::Int32 { i64::from(integer as i32) } else { integer };
+            let integer = if target == ScalarKind::Int32 {
+                i64::from(integer as i32)
+            } else {
+                integer
+            };
             *value = integer.into();
             Ok(())
         }
@@ -92,9 +97,9 @@ fn restore_bytes(value: &mut Value, schema: &Schema) -> Result<(), String> {
         Value::Array(items) => {
             let byte = |item: &Value| match item {
                 Value::Null => Ok(0),
-                Value::Number(number) => {
-                    as_integer(number).map(|number| number as u8).ok_or("cannot convert float64 to uint8")
-                }
+                Value::Number(number) => as_integer(number)
+                    .map(|number| number as u8)
+                    .ok_or("cannot convert float64 to uint8"),
                 _ => Err("unrecognized type: uint8"),
             };
             let bytes: Result<Vec<u8>, &str> = items.iter().map(byte).collect();

@@ -359,12 +359,17 @@ fn convert_checks_and_coerces_types() {
 #[test]
 fn long_lists_take_no_quadratic_time() {
     let list = |from: usize| -> Vec<Value> {
-        (from..from + 20_000).map(|n| json!({"name": format!("e{n}"), "value": "1"})).collect()
+        (from..from + 20_000)
+            .map(|n| json!({"name": format!("e{n}"), "value": "1"}))
+            .collect()
     };
     let doc = json!({"containers": [{"name": "a", "env": list(0)}]});
     let patch = json!({"containers": [{"name": "a", "env": list(10_000)}]});
     let merged = run(&pod_spec(doc), &pod_spec(patch), &deployment()).unwrap();
-    let env = merged.pointer("/spec/template/spec/containers/0/env").and_then(Value::as_array).unwrap();
+    let env = merged
+        .pointer("/spec/template/spec/containers/0/env")
+        .and_then(Value::as_array)
+        .unwrap();
     assert_eq!(env.len(), 30_000);
 }
 

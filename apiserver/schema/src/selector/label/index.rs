@@ -29,7 +29,10 @@ impl SelectorIndex {
         for requirement in requirements {
             by_key.entry(requirement.key.clone()).or_default().add(requirement);
         }
-        SelectorIndex { required: by_key.values().filter(|constraint| constraint.required).count(), by_key }
+        SelectorIndex {
+            required: by_key.values().filter(|constraint| constraint.required).count(),
+            by_key,
+        }
     }
 
     pub fn matches<L: Labels + ?Sized>(&self, labels: &L) -> bool {
@@ -69,8 +72,12 @@ impl Constraint {
     fn allows(&self, value: &str) -> bool {
         self.is_listed(value)
             && !self.denied.contains(value)
-            && self.above.is_none_or(|bound| parse_int(value).is_some_and(|number| number > bound))
-            && self.below.is_none_or(|bound| parse_int(value).is_some_and(|number| number < bound))
+            && self
+                .above
+                .is_none_or(|bound| parse_int(value).is_some_and(|number| number > bound))
+            && self
+                .below
+                .is_none_or(|bound| parse_int(value).is_some_and(|number| number < bound))
     }
 }
 

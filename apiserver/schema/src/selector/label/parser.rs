@@ -135,7 +135,11 @@ impl<'a> Parser<'a> {
             return Ok("");
         }
         let (token, literal) = self.next(ParserContext::Values);
-        if token == Token::Identifier { Ok(literal) } else { Err(expectation(literal, "identifier")) }
+        if token == Token::Identifier {
+            Ok(literal)
+        } else {
+            Err(expectation(literal, "identifier"))
+        }
     }
 
     /// `(a,b)`; `()` is a list of one empty value.

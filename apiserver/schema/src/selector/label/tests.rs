@@ -154,11 +154,15 @@ fn label_selectors_in_json() {
     assert_eq!(parse("null").unwrap(), Selector::Nothing);
     assert_eq!(parse("{}").unwrap(), Selector::Everything);
     assert_eq!(
-        parse(r#"{"matchExpressions":[{"key":"a","operator":"Like"}]}"#).unwrap_err().to_string(),
+        parse(r#"{"matchExpressions":[{"key":"a","operator":"Like"}]}"#)
+            .unwrap_err()
+            .to_string(),
         "\"Like\" is not a valid label selector operator"
     );
     assert_eq!(
-        parse(r#"{"matchExpressions":[{"key":"a","operator":"In"}]}"#).unwrap_err().to_string(),
+        parse(r#"{"matchExpressions":[{"key":"a","operator":"In"}]}"#)
+            .unwrap_err()
+            .to_string(),
         "values: Invalid value: []: for 'in', 'notin' operators, values set can't be empty"
     );
     for bad in ["[]", r#"{"matchLabels":[]}"#, r#"{"matchLabels":{"a":1}}"#, r#"{"matchExpressions":{}}"#] {

@@ -184,7 +184,9 @@ impl<'t> Scanner<'t> {
     /// Fast path for a single-line scalar without escapes.
     fn scan_quoted_line(&mut self, quote: u8) -> Option<&'t str> {
         let rest = &self.text[self.offset..];
-        let length = rest.bytes().position(|b| b == quote || !(b' '..=b'~').contains(&b) || b == b'\\')?;
+        let length = rest
+            .bytes()
+            .position(|b| b == quote || !(b' '..=b'~').contains(&b) || b == b'\\')?;
         let bytes = rest.as_bytes();
         if bytes[length] != quote || (quote == b'\'' && bytes.get(length + 1) == Some(&quote)) {
             return None;

@@ -64,7 +64,9 @@ impl<'t> Scanner<'t> {
             }
             self.skip();
         }
-        self.text[start..self.offset].parse().map_err(|_| self.error("did not find expected version number"))
+        self.text[start..self.offset]
+            .parse()
+            .map_err(|_| self.error("did not find expected version number"))
     }
 
     /// `!suffix`, `!handle!suffix` or `!<uri>`.
@@ -85,7 +87,11 @@ impl<'t> Scanner<'t> {
             } else {
                 let rest = self.scan_tag_uri(start)?;
                 // A lone `!` is a tag without a handle.
-                (handle, suffix) = if rest.is_empty() { ("".into(), "!".to_owned()) } else { ("!".into(), rest) };
+                (handle, suffix) = if rest.is_empty() {
+                    ("".into(), "!".to_owned())
+                } else {
+                    ("!".into(), rest)
+                };
             }
         }
         if !self.is_blank_or_end(0) {

@@ -27,7 +27,9 @@ fn a_huge_grace_period_ends_with_the_year_9999_and_can_be_shortened() {
             panic!()
         };
         assert_eq!(marked["metadata"]["deletionTimestamp"], "9999-12-31T23:59:59Z");
-        let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(Some(30)), NOW) else { panic!() };
+        let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(Some(30)), NOW) else {
+            panic!()
+        };
         assert_eq!(shorter["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 30));
     }
 }
@@ -35,18 +37,24 @@ fn a_huge_grace_period_ends_with_the_year_9999_and_can_be_shortened() {
 #[test]
 fn grace_period_of_a_scheduled_pod_can_only_shrink() {
     let pods = kind("", "v1", "pods");
-    let DeleteDecision::Mark(marked) = decide(&pods, &pod("n", 30), &DeleteOptions::default(), NOW) else { panic!() };
+    let DeleteDecision::Mark(marked) = decide(&pods, &pod("n", 30), &DeleteOptions::default(), NOW) else {
+        panic!()
+    };
     assert_eq!(marked["metadata"]["deletionGracePeriodSeconds"].as_i64(), Some(30));
     assert_eq!(marked["metadata"]["generation"].as_i64(), Some(2));
     let with_grace = |seconds| DeleteOptions { grace_period_seconds: Some(seconds), ..Default::default() };
     assert_eq!(decide(&pods, &marked, &with_grace(60), NOW), DeleteDecision::Pending);
     assert_eq!(decide(&pods, &marked, &DeleteOptions::default(), NOW), DeleteDecision::Pending);
-    let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(5), NOW) else { panic!() };
+    let DeleteDecision::Mark(shorter) = decide(&pods, &marked, &with_grace(5), NOW) else {
+        panic!()
+    };
     assert_eq!(shorter["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 5));
     assert_eq!(shorter["metadata"]["generation"].as_i64(), Some(2));
     assert!(matches!(decide(&pods, &shorter, &with_grace(0), NOW), DeleteDecision::Remove(Some(_))));
     // The deletion timestamp is never moved into the past.
-    let DeleteDecision::Mark(late) = decide(&pods, &marked, &with_grace(5), NOW + 20) else { panic!() };
+    let DeleteDecision::Mark(late) = decide(&pods, &marked, &with_grace(5), NOW + 20) else {
+        panic!()
+    };
     assert_eq!(late["metadata"]["deletionTimestamp"].as_str().unwrap_or_default(), timestamp(NOW + 20));
     assert_eq!(late["metadata"]["deletionGracePeriodSeconds"].as_i64(), Some(1));
 }
@@ -91,7 +99,9 @@ fn a_namespace_is_marked_first() {
     let namespaces = kind("", "v1", "namespaces");
     let object =
         json!({"metadata": {"name": "a"}, "spec": {"finalizers": ["kubernetes"]}, "status": {"phase": "Active"}});
-    let DeleteDecision::Mark(marked) = decide(&namespaces, &object, &DeleteOptions::default(), NOW) else { panic!() };
+    let DeleteDecision::Mark(marked) = decide(&namespaces, &object, &DeleteOptions::default(), NOW) else {
+        panic!()
+    };
     assert_eq!(marked["status"]["phase"].as_str().unwrap_or_default(), "Terminating");
     assert_eq!(&marked["metadata"]["finalizers"], &Value::Null);
     assert_eq!(decide(&namespaces, &marked, &DeleteOptions::default(), NOW), DeleteDecision::Pending);
@@ -111,7 +121,9 @@ fn namespace_gets_the_finalizer_of_the_propagation_policy() {
         (orphans(true), json!(["example.com/f", "orphan"])),
         (orphans(false), json!(["example.com/f", "foregroundDeletion"])),
     ] {
-        let DeleteDecision::Mark(marked) = decide(&namespaces, &object, &options, NOW) else { panic!() };
+        let DeleteDecision::Mark(marked) = decide(&namespaces, &object, &options, NOW) else {
+            panic!()
+        };
         assert_eq!(&marked["metadata"]["finalizers"], &want, "{options:?}");
     }
 }

@@ -91,7 +91,11 @@ impl Report {
 
     pub fn record(&mut self, outcomes: Vec<Outcome>) {
         for (row, outcome) in self.rows.iter_mut().zip(outcomes) {
-            row.surprises = outcome.warnings.into_iter().filter(|warning| !row.notes.contains(warning)).collect();
+            row.surprises = outcome
+                .warnings
+                .into_iter()
+                .filter(|warning| !row.notes.contains(warning))
+                .collect();
             row.action = outcome.action;
             row.is_partial = outcome.is_partial;
         }
@@ -118,7 +122,10 @@ impl Report {
         let mut groups = BTreeMap::<_, Vec<&str>>::new();
         for row @ Row { id, .. } in &self.rows {
             if row.action.is_routine() && row.notes.is_empty() {
-                groups.entry((row.action(), &id.resource, &id.namespace, row.reason())).or_default().push(&id.name);
+                groups
+                    .entry((row.action(), &id.resource, &id.namespace, row.reason()))
+                    .or_default()
+                    .push(&id.name);
             } else {
                 let object = format!("{}/{}", id.resource, id.name);
                 table.row([row.action(), &object, &id.namespace, &row.reason()].map(str::to_owned));
@@ -147,13 +154,21 @@ impl Report {
     pub fn outcome(&self, was_applied: bool) -> String {
         let mut lines = Vec::new();
         for row @ Row { id, .. } in self.rows.iter().filter(|_| was_applied) {
-            lines.extend(row.surprises.iter().map(|warning| format!("Warning: {id}: {}", printable(warning))));
+            lines.extend(
+                row.surprises
+                    .iter()
+                    .map(|warning| format!("Warning: {id}: {}", printable(warning))),
+            );
             if let Action::Blocked(reason) = &row.action {
                 lines.push(format!("Not recovered: {id}: {}", printable(reason)));
             }
         }
         let [created, overwritten, patched, kept, skipped, failed] = self.counts();
-        let patched = if patched == 0 { String::new() } else { format!(", {patched} patched") };
+        let patched = if patched == 0 {
+            String::new()
+        } else {
+            format!(", {patched} patched")
+        };
         lines.push(format!(
             "{created} created, {overwritten} overwritten, {kept} kept, {skipped} skipped, {failed} failed{patched}\n"
         ));

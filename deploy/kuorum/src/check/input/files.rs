@@ -12,7 +12,9 @@ use crate::settings;
 pub fn read(path: &Path, report: &mut Report) -> Result<String> {
     let content = settings::read_bounded(path)?;
     report.add_file(path);
-    Ok(String::from_utf8_lossy(&to_utf8_bytes(&content)).replace("\r\n", "\n").replace('\r', "\n"))
+    Ok(String::from_utf8_lossy(&to_utf8_bytes(&content))
+        .replace("\r\n", "\n")
+        .replace('\r', "\n"))
 }
 
 /// Returns the files of a directory by name. Like the kubelet and systemd, it skips hidden ones.

@@ -15,7 +15,10 @@ use crate::settings;
 
 /// Parses each document of a YAML stream.
 pub fn parse(text: &str) -> Result<Vec<Value>> {
-    yaml::split_documents(text).into_iter().map(|document| settings::parse_yaml(document.as_bytes())).collect()
+    yaml::split_documents(text)
+        .into_iter()
+        .map(|document| settings::parse_yaml(document.as_bytes()))
+        .collect()
 }
 
 /// Returns an object's servers, and reports the containers that seem to run one in an unknown way.
@@ -48,8 +51,12 @@ fn servers_of_container(container: &Container, origin: &str) -> Vec<Server> {
     let variables = Variables::of(container);
     let (image_name, tag) = name_and_tag(container.image());
 
-    let mut words: Vec<Word> =
-        container.command().iter().chain(container.args()).map(|text| variables.expand(text)).collect();
+    let mut words: Vec<Word> = container
+        .command()
+        .iter()
+        .chain(container.args())
+        .map(|text| variables.expand(text))
+        .collect();
     // An image's entry point is taken to have the image's name.
     if container.command().is_empty() && words.first().is_none_or(|word| word.flag_name().is_some()) {
         words.insert(0, Word::literal(image_name));
@@ -71,8 +78,14 @@ fn servers_of_container(container: &Container, origin: &str) -> Vec<Server> {
 /// Returns the program that a container's name, image or command mentions.
 fn suggested_program(container: &Container) -> Option<Program> {
     let (image_name, _) = name_and_tag(container.image());
-    let command = container.command().iter().chain(container.args()).flat_map(str::split_whitespace);
-    let mut names = [container.name(), image_name].into_iter().chain(command.filter(|word| !word.contains('=')));
+    let command = container
+        .command()
+        .iter()
+        .chain(container.args())
+        .flat_map(str::split_whitespace);
+    let mut names = [container.name(), image_name]
+        .into_iter()
+        .chain(command.filter(|word| !word.contains('=')));
     names.find_map(|name| Program::from_argv0(name.as_ref()))
 }
 
@@ -93,11 +106,16 @@ struct Variables {
 
 impl Variables {
     fn of(container: &Container) -> Self {
-        let mut variables = Variables { values: BTreeMap::new(), has_others: !container.env_from().is_empty() };
+        let mut variables = Variables {
+            values: BTreeMap::new(),
+            has_others: !container.env_from().is_empty(),
+        };
         for variable in container.env() {
             let value = variables.expand(variable.value());
             let is_known = variable.value_from().present().is_none() && !value.is_unresolved;
-            variables.values.insert(variable.name().to_owned(), is_known.then_some(value.text));
+            variables
+                .values
+                .insert(variable.name().to_owned(), is_known.then_some(value.text));
         }
         variables
     }

@@ -15,7 +15,9 @@ type Input<'a> = Peekable<Chars<'a>>;
 
 /// Returns the server that a command runs, or those in the script of `sh -c`.
 pub fn servers_of_command(words: &[Word], origin: &str) -> Vec<Server> {
-    let Some(script) = script_of(words) else { return Server::of_command(words, origin).into_iter().collect() };
+    let Some(script) = script_of(words) else {
+        return Server::of_command(words, origin).into_iter().collect();
+    };
 
     let mut commands = split(&script.text).unwrap_or_default();
     // The kubelet and systemd replace their references within single quotes too.
@@ -117,7 +119,10 @@ fn read_word(input: &mut Input<'_>) -> Option<Word> {
                 word.is_unresolved = true;
                 word.text.push_str(&read_until(input, '`')?);
             }
-            '$' if input.peek().is_some_and(|next| next.is_alphanumeric() || "_({@*'".contains(*next)) => {
+            '$' if input
+                .peek()
+                .is_some_and(|next| next.is_alphanumeric() || "_({@*'".contains(*next)) =>
+            {
                 word.is_unresolved = true;
                 word.text.push('$');
                 read_brackets(input, &mut word.text)?;

@@ -20,13 +20,18 @@ const UNIT_DIRECTORIES: [&str; 5] = [
 const UNCLOSED: &str = "a quotation mark is not closed";
 
 pub fn is_unit(text: &str) -> bool {
-    text.lines().map(str::trim).any(|line| line == "[Service]" || line.starts_with("ExecStart="))
+    text.lines()
+        .map(str::trim)
+        .any(|line| line == "[Service]" || line.starts_with("ExecStart="))
 }
 
 /// Returns the servers of the unit at `path`, whose `text` may also be the output of `systemctl cat`.
 pub fn servers(path: &Path, text: &str, report: &mut Report) -> Result<Vec<Server>> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let mut unit = Unit { name: name.strip_suffix(".service").map(str::to_owned), ..Unit::default() };
+    let mut unit = Unit {
+        name: name.strip_suffix(".service").map(str::to_owned),
+        ..Unit::default()
+    };
     unit.apply(text);
     for drop_in in drop_ins(path, &name)? {
         unit.apply(&files::read(&drop_in, report)?);
@@ -52,10 +57,18 @@ fn drop_ins(unit: &Path, name: &str) -> Result<Vec<PathBuf>> {
     let unit = std::path::absolute(unit)?;
     let parent = unit.parent().unwrap_or(&unit);
     let installed = UNIT_DIRECTORIES.map(Path::new);
-    let roots = if installed.contains(&parent) { installed.to_vec() } else { vec![parent] };
+    let roots = if installed.contains(&parent) {
+        installed.to_vec()
+    } else {
+        vec![parent]
+    };
 
     let mut by_name = BTreeMap::new();
-    for directory in roots.iter().map(|root| root.join(format!("{name}.d"))).filter(|path| path.is_dir()) {
+    for directory in roots
+        .iter()
+        .map(|root| root.join(format!("{name}.d")))
+        .filter(|path| path.is_dir())
+    {
         for file in files::list(&directory)? {
             if file.extension().is_some_and(|extension| extension == "conf") {
                 by_name.insert(file.file_name().unwrap_or_default().to_owned(), file);
@@ -97,7 +110,9 @@ impl Unit {
         let mut variables = Variables::default();
         for line in &self.environment {
             for assignment in shlex::split(line).context(UNCLOSED)? {
-                let Some((name, value)) = assignment.split_once('=') else { continue };
+                let Some((name, value)) = assignment.split_once('=') else {
+                    continue;
+                };
                 variables.values.insert(name.to_owned(), self.resolve_specifiers(value));
             }
         }
@@ -106,7 +121,9 @@ impl Unit {
         for file in self.environment_files.iter().map(|file| file.trim_start_matches('-')) {
             let path = self.resolve_specifiers(file).unwrap_or_else(|| file.to_owned());
             if let Err(error) = files::read(Path::new(&path), report).and_then(|text| variables.add_file(&text)) {
-                variables.unread.push(format!("the variables in {path}: {}", error.root_cause()));
+                variables
+                    .unread
+                    .push(format!("the variables in {path}: {}", error.root_cause()));
             }
         }
         Ok(variables)
@@ -208,5 +225,7 @@ fn unquote(start: &str, following: &mut std::str::Lines<'_>) -> Option<String> {
 
 /// Drops comment lines, which may also stand between continued lines.
 fn without_comments(text: &str) -> String {
-    text.split_inclusive('\n').filter(|line| !line.trim_start().starts_with(['#', ';'])).collect()
+    text.split_inclusive('\n')
+        .filter(|line| !line.trim_start().starts_with(['#', ';']))
+        .collect()
 }

@@ -4,7 +4,11 @@ use crate::drop_in::unsupported::Accepts::{Anything, AtLeast, Only};
 use crate::drop_in::unsupported::FlagGroup;
 
 pub const ETCD: &[FlagGroup] = &[
-    FlagGroup { names: &["wal-dir"], accepts: Anything, reason: "the Raft log is always stored in --data-dir" },
+    FlagGroup {
+        names: &["wal-dir"],
+        accepts: Anything,
+        reason: "the Raft log is always stored in --data-dir",
+    },
     FlagGroup {
         names: &["max-wals", "max-snapshots"],
         accepts: Anything,
@@ -149,7 +153,11 @@ pub const ETCD: &[FlagGroup] = &[
         accepts: Anything,
         reason: "etcd's v2 API and its gRPC gateway are not served",
     },
-    FlagGroup { names: &["cors"], accepts: Anything, reason: "no cross-origin request is allowed" },
+    FlagGroup {
+        names: &["cors"],
+        accepts: Anything,
+        reason: "no cross-origin request is allowed",
+    },
     FlagGroup {
         names: &["auth-token", "auth-token-ttl", "bcrypt-cost"],
         accepts: Anything,
@@ -185,7 +193,11 @@ pub const ETCD: &[FlagGroup] = &[
         accepts: Anything,
         reason: "members do not generate certificates",
     },
-    FlagGroup { names: &["proxy"], accepts: Only(&["off"]), reason: "a member is never a proxy" },
+    FlagGroup {
+        names: &["proxy"],
+        accepts: Only(&["off"]),
+        reason: "a member is never a proxy",
+    },
     FlagGroup {
         names: &[
             "proxy-failure-wait",

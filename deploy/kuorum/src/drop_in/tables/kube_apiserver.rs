@@ -29,7 +29,11 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         accepts: Anything,
         reason: "/livez passes as soon as the front-end listens",
     },
-    FlagGroup { names: &["storage-media-type"], accepts: Anything, reason: "objects are stored as JSON" },
+    FlagGroup {
+        names: &["storage-media-type"],
+        accepts: Anything,
+        reason: "objects are stored as JSON",
+    },
     FlagGroup {
         names: &["lease-reuse-duration-seconds"],
         accepts: Anything,
@@ -40,14 +44,26 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         accepts: Anything,
         reason: "resources are cached if they fit; see --watch-cache-sizes and --memory-limit",
     },
-    FlagGroup { names: &["delete-collection-workers"], accepts: Anything, reason: "the number of workers is fixed" },
+    FlagGroup {
+        names: &["delete-collection-workers"],
+        accepts: Anything,
+        reason: "the number of workers is fixed",
+    },
     FlagGroup {
         names: &["apiserver-count"],
         accepts: Anything,
         reason: "front-ends discover each other through leases",
     },
-    FlagGroup { names: &["permit-address-sharing"], accepts: Anything, reason: "SO_REUSEADDR is always set" },
-    FlagGroup { names: &["v", "vmodule"], accepts: Anything, reason: "verbosity is set with --log-level" },
+    FlagGroup {
+        names: &["permit-address-sharing"],
+        accepts: Anything,
+        reason: "SO_REUSEADDR is always set",
+    },
+    FlagGroup {
+        names: &["v", "vmodule"],
+        accepts: Anything,
+        reason: "verbosity is set with --log-level",
+    },
     FlagGroup {
         names: &[
             "logtostderr",
@@ -61,7 +77,11 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         accepts: Anything,
         reason: "logs go to standard error, unbuffered",
     },
-    FlagGroup { names: &["show-hidden-metrics-for-version"], accepts: Anything, reason: "no metric is hidden" },
+    FlagGroup {
+        names: &["show-hidden-metrics-for-version"],
+        accepts: Anything,
+        reason: "no metric is hidden",
+    },
     FlagGroup {
         names: &["contention-profiling", "debug-socket-path"],
         accepts: Anything,
@@ -96,8 +116,16 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         accepts: Anything,
         reason: "Kubernetes no longer has built-in cloud providers",
     },
-    FlagGroup { names: &["kubelet-https"], accepts: Only(&["true"]), reason: "kubelets are reached over HTTPS" },
-    FlagGroup { names: &["kubelet-read-only-port"], accepts: Anything, reason: "kubelets are reached over HTTPS" },
+    FlagGroup {
+        names: &["kubelet-https"],
+        accepts: Only(&["true"]),
+        reason: "kubelets are reached over HTTPS",
+    },
+    FlagGroup {
+        names: &["kubelet-read-only-port"],
+        accepts: Anything,
+        reason: "kubelets are reached over HTTPS",
+    },
     FlagGroup {
         names: &["kubelet-port"],
         accepts: Only(&["10250"]),
@@ -113,14 +141,26 @@ pub const KUBE_APISERVER: &[FlagGroup] = &[
         accepts: Only(&["true"]),
         reason: "deletions always follow their propagation policy",
     },
-    FlagGroup { names: &["disable-http2-serving"], accepts: Only(&["false"]), reason: "HTTP/2 is always offered" },
-    FlagGroup { names: &["enable-logs-handler"], accepts: Only(&["false"]), reason: "/logs is not served" },
+    FlagGroup {
+        names: &["disable-http2-serving"],
+        accepts: Only(&["false"]),
+        reason: "HTTP/2 is always offered",
+    },
+    FlagGroup {
+        names: &["enable-logs-handler"],
+        accepts: Only(&["false"]),
+        reason: "/logs is not served",
+    },
     FlagGroup {
         names: &["kubernetes-service-node-port"],
         accepts: Only(&["0"]),
         reason: "the kubernetes Service is of type ClusterIP",
     },
-    FlagGroup { names: &["insecure-port"], accepts: Only(&["0"]), reason: "the API is served over TLS only" },
+    FlagGroup {
+        names: &["insecure-port"],
+        accepts: Only(&["0"]),
+        reason: "the API is served over TLS only",
+    },
     FlagGroup {
         names: &["etcd-servers-overrides"],
         accepts: Checked("if it is well-formed", check_overrides),

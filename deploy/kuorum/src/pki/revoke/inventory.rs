@@ -61,7 +61,10 @@ impl<'a> Inventory<'a> {
         }
 
         let mut records = Vec::new();
-        for dir in [layout.dir().to_owned(), layout.store_dir()].into_iter().filter(|dir| dir.exists()) {
+        for dir in [layout.dir().to_owned(), layout.store_dir()]
+            .into_iter()
+            .filter(|dir| dir.exists())
+        {
             records.extend(recorded_in(&dir)?);
             for path in certificates_in(&dir)? {
                 records.extend(Record::parse(&read(&path)?));
@@ -136,7 +139,9 @@ impl<'a> Inventory<'a> {
     /// Returns the certificate with this fingerprint, if only an earlier CA of the directory has signed it.
     fn of_retired_ca(&self, fingerprint: &Fingerprint) -> Result<Option<&Record>> {
         let record = self.records.iter().find(|record| record.fingerprint() == *fingerprint);
-        let Some(record) = record.filter(|record| self.with_issuer(record).is_none()) else { return Ok(None) };
+        let Some(record) = record.filter(|record| self.with_issuer(record).is_none()) else {
+            return Ok(None);
+        };
 
         for authority in &self.authorities {
             if read_replaced(&authority.paths.cert)?.has_signed(&record.pem()) {
@@ -179,14 +184,22 @@ impl<'a> Inventory<'a> {
     }
 
     fn find(&self, is_wanted: impl Fn(&Record) -> bool) -> Vec<Certificate> {
-        self.records.iter().filter(|record| is_wanted(record)).filter_map(|record| self.with_issuer(record)).collect()
+        self.records
+            .iter()
+            .filter(|record| is_wanted(record))
+            .filter_map(|record| self.with_issuer(record))
+            .collect()
     }
 
     /// Returns `None` for a certificate of a foreign or retired CA.
     fn with_issuer(&self, record: &Record) -> Option<Certificate> {
         let text = record.pem();
         let authority = self.authorities.iter().find(|authority| authority.bundle.has_signed(&text))?;
-        Some(Certificate { record: record.clone(), issuer: authority.paths.clone(), audience: authority.audience })
+        Some(Certificate {
+            record: record.clone(),
+            issuer: authority.paths.clone(),
+            audience: authority.audience,
+        })
     }
 }
 
@@ -195,6 +208,8 @@ fn certificate_texts(content: String) -> Vec<String> {
     if !pem::certificates(content.as_bytes()).is_empty() {
         return vec![content];
     }
-    let users = parse_yaml(content.as_bytes()).map(|config| embedded::users(&config)).unwrap_or_default();
+    let users = parse_yaml(content.as_bytes())
+        .map(|config| embedded::users(&config))
+        .unwrap_or_default();
     users.into_iter().map(|user| user.credentials.cert_pem).collect()
 }

@@ -118,7 +118,9 @@ impl ListFile {
         // Many tools read only the first list of a file, so that one has all that applies to the file's CA.
         let own = self.extended(&self.ca, ListScope::OwnCertificates, None)?;
         self.put_first(own);
-        self.content.lists.retain(|list| !(list.applies_to_any_issuer() && list.entries().is_empty()));
+        self.content
+            .lists
+            .retain(|list| !(list.applies_to_any_issuer() && list.entries().is_empty()));
         write(&self.path, &self.content.to_pem(), MODE_PUBLIC, written)
     }
 
@@ -129,7 +131,11 @@ impl ListFile {
 
         // The name in a list may differ from that in the CA's certificate, so only a signed list shows its scope.
         let sample = ca.sign_revocations(&entries, scope)?;
-        for list in self.content.lists.iter().filter(|list| list.has_scope_of(&sample) || list.applies_to_any_issuer())
+        for list in self
+            .content
+            .lists
+            .iter()
+            .filter(|list| list.has_scope_of(&sample) || list.applies_to_any_issuer())
         {
             entries.extend(list.entries().clone());
         }

@@ -46,5 +46,8 @@ impl Selector {
 
 fn parse_digits(digits: &str, radix: u32) -> Option<Serial> {
     let number = BigUint::parse_bytes(digits.as_bytes(), radix)?;
-    digits.chars().all(|digit| digit.is_digit(radix)).then(|| Serial::new(&number.to_bytes_be()))
+    digits
+        .chars()
+        .all(|digit| digit.is_digit(radix))
+        .then(|| Serial::new(&number.to_bytes_be()))
 }

@@ -30,7 +30,13 @@ fn new_directory() -> (TempDir, Layout) {
 fn contents(dir: &Path) -> BTreeMap<PathBuf, String> {
     let paths = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     paths
-        .flat_map(|path| if path.is_dir() { contents(&path) } else { [(path.clone(), read(&path).unwrap())].into() })
+        .flat_map(|path| {
+            if path.is_dir() {
+                contents(&path)
+            } else {
+                [(path.clone(), read(&path).unwrap())].into()
+            }
+        })
         .collect()
 }
 
@@ -63,7 +69,10 @@ fn issue(layout: &Layout, name: &str, days: u32) -> IssuedCertificate {
 }
 
 fn embedded_certificate(path: &Path) -> String {
-    users(&parse_yaml(&fs::read(path).unwrap()).unwrap()).remove(0).credentials.cert_pem
+    users(&parse_yaml(&fs::read(path).unwrap()).unwrap())
+        .remove(0)
+        .credentials
+        .cert_pem
 }
 
 /// Asserts that a command fails with `text` in its error, and changes no file.
@@ -159,7 +168,9 @@ fn a_supplied_ca_must_be_usable() {
     }
     write_signer(&next, &own, &mut Vec::new()).unwrap();
     assert_refused(&layout, "not trusted yet", || run(Phase::Sign));
-    [Phase::Trust, Phase::Sign, Phase::Retire].into_iter().for_each(|phase| drop(run(phase).unwrap()));
+    [Phase::Trust, Phase::Sign, Phase::Retire]
+        .into_iter()
+        .for_each(|phase| drop(run(phase).unwrap()));
     assert_eq!(read(&layout.ca().cert).unwrap(), own.cert_pem);
 }
 
@@ -183,11 +194,19 @@ fn rotate_skips_cas_and_signs_with_the_certificate_of_the_key() {
 #[test]
 fn a_certificate_stays_with_its_ca() {
     let (dir, layout) = new_directory();
-    let proxy = CertKeyPaths { cert: dir.path().join("proxy.crt"), key: dir.path().join("proxy.key") };
-    let issued = load_ca(&layout.front_proxy_ca()).unwrap().issue(&client_leaf("proxy", ""), 1).unwrap();
+    let proxy = CertKeyPaths {
+        cert: dir.path().join("proxy.crt"),
+        key: dir.path().join("proxy.key"),
+    };
+    let issued = load_ca(&layout.front_proxy_ca())
+        .unwrap()
+        .issue(&client_leaf("proxy", ""), 1)
+        .unwrap();
     write_signer(&proxy, &issued, &mut Vec::new()).unwrap();
     let other = CertificateAuthority::create("corporate", 1).unwrap();
-    let foreign = CertificateAuthority::load(&other.cert_pem, &other.key_pem).unwrap().issue(&client_leaf("a", ""), 1);
+    let foreign = CertificateAuthority::load(&other.cert_pem, &other.key_pem)
+        .unwrap()
+        .issue(&client_leaf("a", ""), 1);
     let foreign = foreign.unwrap();
     fs::write(layout.apiserver().cert, &foreign.cert_pem).unwrap();
     fs::write(layout.apiserver().key, &foreign.key_pem).unwrap();
@@ -224,7 +243,10 @@ fn rotate_renews_only_the_due_certificates_of_their_owners_in_kubeconfigs() {
     let renewed = crate::pki::inspect::inspect(&embedded_certificate(&paths[0])).unwrap();
     assert_eq!((renewed.time_left().whole_days(), renewed.leaf), (29, client_leaf("due", "dev")));
 
-    let borrowed = IssuedCertificate { key_pem: issue(&layout, "a", 1).key_pem, ..issue(&layout, "admin", 1) };
+    let borrowed = IssuedCertificate {
+        key_pem: issue(&layout, "a", 1).key_pem,
+        ..issue(&layout, "admin", 1)
+    };
     let borrowed = write_kubeconfig(&layout, "borrowed", borrowed);
     assert_refused(&layout, "its key does not match", || renew(&[borrowed]));
     assert_refused(&layout, "embeds neither", || {

@@ -50,7 +50,9 @@ impl Directory {
 }
 
 fn revokes(list: &Path, certificate: &Record) -> bool {
-    RevocationList::parse(&fs::read(list).unwrap()).unwrap().revokes(&certificate.der)
+    RevocationList::parse(&fs::read(list).unwrap())
+        .unwrap()
+        .revokes(&certificate.der)
 }
 
 fn certificate(pair: &CertKeyPaths) -> Record {
@@ -72,7 +74,10 @@ fn issue_with_serial(ca: &CertKeyPaths, serial: u64) -> Record {
 
 fn signed_list(ca: &CertKeyPaths, revoked: &[&Record], scope: ListScope) -> String {
     let entries = revoked.iter().map(|record| (record.serial.clone(), 1_000_000)).collect();
-    RevocationList { lists: vec![load_ca(ca).unwrap().sign_revocations(&entries, scope).unwrap()] }.to_pem()
+    RevocationList {
+        lists: vec![load_ca(ca).unwrap().sign_revocations(&entries, scope).unwrap()],
+    }
+    .to_pem()
 }
 
 /// Reads a file as the servers of release 0.4 do.
@@ -166,7 +171,13 @@ fn only_an_unknown_serial_number_is_revoked_for_any_issuer() {
     pki.revoke(pki.file(&user.pem())).unwrap();
     assert!(pki.revokes(&user) && !pki.revokes(&proxy));
 
-    assert!(pki.revoke(serial("AB")).unwrap().warnings.concat().contains("no known certificate"));
+    assert!(
+        pki.revoke(serial("AB"))
+            .unwrap()
+            .warnings
+            .concat()
+            .contains("no known certificate")
+    );
     assert!(pki.revokes(&proxy));
 }
 

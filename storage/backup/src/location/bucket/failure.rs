@@ -31,14 +31,21 @@ fn plain(xml: &str) -> String {
         ("&gt;", ">"),
         ("&amp;", "&"),
     ];
-    let text = entities.iter().fold(xml.trim().to_owned(), |text, (entity, character)| text.replace(entity, character));
-    text.chars().take(MESSAGE_CHARS_MAX).map(|character| if character.is_control() { ' ' } else { character }).collect()
+    let text = entities
+        .iter()
+        .fold(xml.trim().to_owned(), |text, (entity, character)| text.replace(entity, character));
+    text.chars()
+        .take(MESSAGE_CHARS_MAX)
+        .map(|character| if character.is_control() { ' ' } else { character })
+        .collect()
 }
 
 impl Failure {
     pub fn parse(text: &str) -> Self {
         let cause = text.split_once(" - ").map_or(text, |(_, cause)| cause);
-        let (status, phrase) = between(cause, "status code: ", ":").and_then(|line| line.split_once(' ')).unzip();
+        let (status, phrase) = between(cause, "status code: ", ":")
+            .and_then(|line| line.split_once(' '))
+            .unzip();
         let code = between(cause, "<Code>", "</Code>").or(phrase);
         let message = between(cause, "<Message>", "</Message>").unwrap_or(if code.is_some() { "" } else { cause });
         Self {
@@ -50,7 +57,8 @@ impl Failure {
 
     /// Returns whether the request may have failed for its form, and not because of a server error.
     pub fn may_be_unsupported(&self) -> bool {
-        self.status.map_or(!self.message.starts_with("HTTP error"), |status| status < 500 || status == 501)
+        self.status
+            .map_or(!self.message.starts_with("HTTP error"), |status| status < 500 || status == 501)
     }
 
     fn is_denial(&self) -> bool {
@@ -80,7 +88,11 @@ impl fmt::Display for Failure {
         if let Some(status) = self.status {
             write!(f, "{status} ")?;
         }
-        let separator = if self.code.is_empty() || self.message.is_empty() { "" } else { ": " };
+        let separator = if self.code.is_empty() || self.message.is_empty() {
+            ""
+        } else {
+            ": "
+        };
         write!(f, "{}{separator}{}", self.code, self.message)
     }
 }

@@ -28,7 +28,11 @@ pub fn app_armor(pod: &Pod<'_>) -> Option<Violation> {
     if !annotations.is_empty() {
         setters.push(plural("annotation", "annotations", annotations.len()).to_owned());
     }
-    let values: Vec<&str> = forbidden.values.into_iter().chain(annotations.iter().map(String::as_str)).collect();
+    let values: Vec<&str> = forbidden
+        .values
+        .into_iter()
+        .chain(annotations.iter().map(String::as_str))
+        .collect();
     (!setters.is_empty()).then(|| Violation {
         reason: plural("forbidden AppArmor profile", "forbidden AppArmor profiles", values.len()),
         detail: format!("{} must not set AppArmor profile type to {}", setters.join(" and "), quoted(&values)),
@@ -55,8 +59,10 @@ const DEFAULT_CAPABILITIES: [&str; 13] = [
 pub fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
     let mut added = BTreeSet::new();
     let bad = containers::names(pod, |c| collect_forbidden_capabilities(c, &DEFAULT_CAPABILITIES, &mut added));
-    (!bad.is_empty())
-        .then(|| Violation { reason: "non-default capabilities", detail: forbidden_capabilities_detail(&bad, &added) })
+    (!bad.is_empty()).then(|| Violation {
+        reason: "non-default capabilities",
+        detail: forbidden_capabilities_detail(&bad, &added),
+    })
 }
 
 /// Collects the capabilities that a container adds beyond `allowed`. Returns whether there are any.
@@ -88,8 +94,13 @@ pub fn host_namespaces(pod: &Pod<'_>) -> Option<Violation> {
 }
 
 pub fn host_path_volumes(pod: &Pod<'_>) -> Option<Violation> {
-    let volumes: Vec<&str> =
-        pod.spec.volumes().iter().filter(|volume| volume.host_path().is_object()).map(|volume| volume.name()).collect();
+    let volumes: Vec<&str> = pod
+        .spec
+        .volumes()
+        .iter()
+        .filter(|volume| volume.host_path().is_object())
+        .map(|volume| volume.name())
+        .collect();
     (!volumes.is_empty()).then(|| Violation {
         reason: "hostPath volumes",
         detail: format!("{} {}", plural("volume", "volumes", volumes.len()), quoted(&volumes)),

@@ -47,7 +47,11 @@ pub fn plural(one: &'static str, many: &'static str, count: usize) -> &'static s
 /// Formats items as `"a", "b"`.
 pub fn quoted<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> String {
     // Upstream quotes the items without escaping them.
-    items.into_iter().map(|item| format!("\"{}\"", item.as_ref())).collect::<Vec<_>>().join(", ")
+    items
+        .into_iter()
+        .map(|item| format!("\"{}\"", item.as_ref()))
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// The forbidden values of a security context field, and where they are set.

@@ -71,7 +71,9 @@ impl Policy {
     }
 
     pub fn is_privileged(&self) -> bool {
-        [self.enforce, self.audit, self.warn].iter().all(|p| p.level == Level::Privileged)
+        [self.enforce, self.audit, self.warn]
+            .iter()
+            .all(|p| p.level == Level::Privileged)
     }
 
     /// Whether both audit and warn are privileged, so that templates need no evaluation.
@@ -91,6 +93,10 @@ impl Policy {
         let new = self.enforce;
         let old = old.enforce;
         let relaxed = new.version == old.version && new.level <= old.level;
-        if new.level == Level::Privileged || relaxed { EnforceChange::None } else { EnforceChange::Stricter }
+        if new.level == Level::Privileged || relaxed {
+            EnforceChange::None
+        } else {
+            EnforceChange::Stricter
+        }
     }
 }

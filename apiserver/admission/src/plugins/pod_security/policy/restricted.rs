@@ -43,7 +43,10 @@ pub fn capabilities(pod: &Pod<'_>) -> Option<Violation> {
     if !adding.is_empty() {
         details.push(forbidden_capabilities_detail(&adding, &added));
     }
-    (!details.is_empty()).then(|| Violation { reason: "unrestricted capabilities", detail: details.join("; ") })
+    (!details.is_empty()).then(|| Violation {
+        reason: "unrestricted capabilities",
+        detail: details.join("; "),
+    })
 }
 
 pub fn capabilities_1_25(pod: &Pod<'_>) -> Option<Violation> {

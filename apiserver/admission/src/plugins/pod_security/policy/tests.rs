@@ -6,7 +6,10 @@ use super::*;
 
 fn evaluate_spec(policy: &str, metadata: &Value, spec: &Value) -> EvaluationResult {
     let (level, version) = policy.split_once(':').unwrap();
-    let policy = LevelVersion { level: Level::parse(level).unwrap(), version: Version::parse(version).unwrap() };
+    let policy = LevelVersion {
+        level: Level::parse(level).unwrap(),
+        version: Version::parse(version).unwrap(),
+    };
     evaluate(policy, Release::LATEST, &Pod::of(&json!({"metadata": metadata, "spec": spec})))
 }
 
@@ -44,7 +47,12 @@ fn checks_are_listed_by_level_and_id_with_rising_revisions() {
     assert_eq!(CHECKS.len(), 19);
     for check in CHECKS {
         assert!(check.revisions.is_sorted_by_key(|(since, _)| since), "{}", check.id);
-        assert!(check.overrides.iter().all(|id| CHECKS.iter().any(|c| c.id == *id && c.level == Level::Baseline)));
+        assert!(
+            check
+                .overrides
+                .iter()
+                .all(|id| CHECKS.iter().any(|c| c.id == *id && c.level == Level::Baseline))
+        );
     }
 }
 
@@ -310,7 +318,10 @@ fn versions_are_latest_or_a_minor() {
 fn labels_override_defaults_and_invalid_ones_are_reported() {
     let policy = |labels: Value| {
         Policy::PRIVILEGED.with_labels(|label| {
-            labels.get(label).and_then(Value::as_str).map(|s| Box::leak(s.to_owned().into_boxed_str()) as &str)
+            labels
+                .get(label)
+                .and_then(Value::as_str)
+                .map(|s| Box::leak(s.to_owned().into_boxed_str()) as &str)
         })
     };
     let (good, errors) = policy(json!({
@@ -343,7 +354,10 @@ fn labels_override_defaults_and_invalid_ones_are_reported() {
 fn stricter_enforcement_is_detected() {
     let policy = |enforce: &str| {
         let (level, version) = enforce.split_once(':').unwrap();
-        let enforce = LevelVersion { level: Level::parse(level).unwrap(), version: Version::parse(version).unwrap() };
+        let enforce = LevelVersion {
+            level: Level::parse(level).unwrap(),
+            version: Version::parse(version).unwrap(),
+        };
         Policy { enforce, ..Policy::PRIVILEGED }
     };
     let cases = [
@@ -366,7 +380,10 @@ fn no_version_is_later_than_the_served_release() {
     for (version, minor, allowed) in
         [("latest", 37, true), ("v1.99", 37, true), ("v1.36", 37, false), ("latest", 36, false), ("v1.37", 36, false)]
     {
-        let policy = LevelVersion { level: Level::Baseline, version: Version::parse(version).unwrap() };
+        let policy = LevelVersion {
+            level: Level::Baseline,
+            version: Version::parse(version).unwrap(),
+        };
         assert_eq!(
             evaluate(policy, Release::new(minor), &Pod::of(&pod)).is_allowed(),
             allowed,

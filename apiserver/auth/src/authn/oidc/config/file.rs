@@ -128,9 +128,10 @@ impl Configuration {
             seen.push((url, discovery));
             specs.extend(spec);
         }
-        let anonymous = self
-            .anonymous
-            .map(|a| AnonymousSpec { enabled: a.enabled, paths: a.conditions.into_iter().map(|c| c.path).collect() });
+        let anonymous = self.anonymous.map(|a| AnonymousSpec {
+            enabled: a.enabled,
+            paths: a.conditions.into_iter().map(|c| c.path).collect(),
+        });
         if anonymous.as_ref().is_some_and(|a| !a.enabled && !a.paths.is_empty()) {
             errors.add(
                 "anonymous.conditions",
@@ -252,7 +253,9 @@ fn claim_rules(rules: Vec<ClaimValidationRule>, field: &str, errors: &mut Errors
                 let program =
                     compiled(Program::condition(&rule.expression, Variable::Claims), &rule.expression, &field, errors);
                 out.extend(
-                    program.map(Box::new).map(|program| ClaimRule::Expression { program, message: rule.message }),
+                    program
+                        .map(Box::new)
+                        .map(|program| ClaimRule::Expression { program, message: rule.message }),
                 );
             }
         }
@@ -354,12 +357,16 @@ impl Claims {
 
 /// An issuer may let its users enter any address, so `claims.email` is a name only together with `email_verified`.
 fn validate_email(mappings: &Mappings, rules: &[ClaimRule], field: &str, errors: &mut Errors) {
-    let Mapping::Expression(username) = &mappings.username else { return };
+    let Mapping::Expression(username) = &mappings.username else {
+        return;
+    };
     let rules = rules.iter().filter_map(|rule| match rule {
         ClaimRule::Expression { program, .. } => Some(program.as_ref()),
         ClaimRule::Required { .. } => None,
     });
-    let mut programs = rules.chain(mappings.extra.iter().map(|(_, program)| program)).chain([username.as_ref()]);
+    let mut programs = rules
+        .chain(mappings.extra.iter().map(|(_, program)| program))
+        .chain([username.as_ref()]);
     if username.selects("email") && !programs.any(|program| program.selects("email_verified")) {
         let detail = "claims.email_verified must be used in claimMappings.username.expression or claimMappings.extra[*].valueExpression or claimValidationRules[*].expression when claims.email is used in claimMappings.username.expression";
         errors.invalid(field, username.source(), detail);

@@ -98,12 +98,18 @@ async fn externally_signed_tokens_verify_locally() {
     let (expiration_seconds_max, ()) = tokio::join!(external.connect(), async {
         let incoming = UnixListenerStream::new(UnixListener::bind(&socket).unwrap());
         let service = ExternalJwtSignerServer::new(signer.clone());
-        tokio::spawn(tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming));
+        tokio::spawn(
+            tonic::transport::Server::builder()
+                .add_service(service)
+                .serve_with_incoming(incoming),
+        );
     });
     assert_eq!(expiration_seconds_max.unwrap(), 7200);
     let verifies = |token: &str| {
         let jwt = Jwt::parse(token).unwrap();
-        keys.all().iter().any(|key| jwt.matches_key_id(key.key.id()) && jwt.verify(&key.key).is_ok())
+        keys.all()
+            .iter()
+            .any(|key| jwt.matches_key_id(key.key.id()) && jwt.verify(&key.key).is_ok())
     };
     let token = external.sign(&json!({"sub": "a"})).await.unwrap();
     assert!(verifies(&token));

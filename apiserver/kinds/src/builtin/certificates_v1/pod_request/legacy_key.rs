@@ -28,7 +28,9 @@ pub fn to_annotations(request: &mut Value) {
 /// Converts from v1 to v1beta1. An annotation that is not base64 is dropped.
 pub fn to_fields(request: &mut Value) {
     for (field, annotation) in ANNOTATIONS {
-        let Some(value) = object_meta_mut(request).annotations_mut().remove_key(annotation) else { continue };
+        let Some(value) = object_meta_mut(request).annotations_mut().remove_key(annotation) else {
+            continue;
+        };
         if value.as_str().is_some_and(|value| STANDARD.decode(value).is_ok()) {
             Request::of_mut(request).spec_mut().or_insert()[field] = value;
         }

@@ -136,7 +136,10 @@ fn is_mailbox(address: &str) -> bool {
     let is_atom =
         |atom: &str| !atom.is_empty() && atom.chars().all(|c| c.is_ascii_graphic() && !r#"()<>[]:;@\,""#.contains(c));
     let is_quoted = |text: &str| {
-        let inner = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')).unwrap_or_default();
+        let inner = text
+            .strip_prefix('"')
+            .and_then(|text| text.strip_suffix('"'))
+            .unwrap_or_default();
         !inner.is_empty() && inner.chars().all(|c| !c.is_ascii_control() && c != '"' && c != '\\')
     };
     address.rsplit_once('@').is_some_and(|(local, domain)| {
@@ -160,7 +163,11 @@ fn validate_times(request: &Request, leaf: &Summary, now: &str) -> Result<(), Fi
     let status = request.status();
     let [start, end, refresh] = times(status).map(Option::unwrap_or_default);
     let check = |holds: bool, path: &str, value: &Value, detail: &str| {
-        if holds { Ok(()) } else { Err(FieldError::invalid(path, value, detail)) }
+        if holds {
+            Ok(())
+        } else {
+            Err(FieldError::invalid(path, value, detail))
+        }
     };
 
     let value = &status[Status::NOT_BEFORE];

@@ -370,7 +370,9 @@ fn only_renamed_labels(after: &VolumeNodeAffinity, before: &VolumeNodeAffinity) 
         return false;
     }
     let mut renamed = before.to_value();
-    let Some(required) = VolumeNodeAffinity::of_mut(&mut renamed).required_mut().existing() else { return false };
+    let Some(required) = VolumeNodeAffinity::of_mut(&mut renamed).required_mut().existing() else {
+        return false;
+    };
     let rename = |(old, new): (&mut NodeSelectorRequirement, &NodeSelectorRequirement)| {
         // As upstream, any other label has the empty GA name, which validation rejects elsewhere.
         let entry = node_labels::RENAMED.into_iter().find(|(beta, _)| *beta == old.key());
@@ -379,7 +381,10 @@ fn only_renamed_labels(after: &VolumeNodeAffinity, before: &VolumeNodeAffinity) 
         }
     };
     for (term, new_term) in required.node_selector_terms_mut().items().zip(new_terms) {
-        term.match_expressions_mut().items().zip(new_term.match_expressions()).for_each(rename);
+        term.match_expressions_mut()
+            .items()
+            .zip(new_term.match_expressions())
+            .for_each(rename);
         term.match_fields_mut().items().zip(new_term.match_fields()).for_each(rename);
     }
     after.is_object() && equal(after, VolumeNodeAffinity::of(&renamed))

@@ -33,14 +33,22 @@ pub fn copy_annotations_to_fields(pod: &mut Pod) {
         if let Some(profile) = profile
             && let Some(container) = container_list_mut(pod.spec_mut().or_insert(), list).nth(index)
         {
-            container.security_context_mut().or_insert().app_armor_profile_mut().set(profile);
+            container
+                .security_context_mut()
+                .or_insert()
+                .app_armor_profile_mut()
+                .set(profile);
         }
     }
 }
 
 fn annotated_containers(pod: &Pod) -> Vec<AnnotatedContainer> {
     let spec = pod.spec();
-    let any = pod.metadata().annotations().keys().any(|key| key.starts_with(APP_ARMOR_ANNOTATION));
+    let any = pod
+        .metadata()
+        .annotations()
+        .keys()
+        .any(|key| key.starts_with(APP_ARMOR_ANNOTATION));
     if !any || spec.os().name() == "windows" {
         return Vec::new();
     }
@@ -48,7 +56,9 @@ fn annotated_containers(pod: &Pod) -> Vec<AnnotatedContainer> {
     let mut all = Vec::new();
     for (list, index, container) in all_containers(spec) {
         let annotation = format!("{APP_ARMOR_ANNOTATION}{}", container.name());
-        let Some(given) = pod.metadata().annotations().get(&annotation) else { continue };
+        let Some(given) = pod.metadata().annotations().get(&annotation) else {
+            continue;
+        };
         let profile = app_armor_profile(given);
         let has_field = container.security_context().app_armor_profile().is_object();
         if !has_field && profile.as_ref() != Some(&**pod_profile) {

@@ -23,7 +23,10 @@ pub fn create(pod: &mut Pod, context: &Context) {
     if features.enabled(Gate::PodLevelResourcesFixDefaulting) {
         resources::complete_pod_level(pod.spec_mut().or_insert());
     }
-    let mut status = object!(PodStatus { PHASE: "Pending", QOS_CLASS: resources::reported_qos_class(pod, features) });
+    let mut status = object!(PodStatus {
+        PHASE: "Pending",
+        QOS_CLASS: resources::reported_qos_class(pod, features)
+    });
     if !pod.spec().scheduling_gates().is_empty() {
         status[PodStatus::CONDITIONS] = json!([object!(PodCondition {
             TYPE: "PodScheduled",
@@ -83,7 +86,10 @@ fn keep_observed_generations(status: &mut PodStatus, old: &PodStatus) {
     // Conditions of the same type are paired in their order.
     let mut previous: HashMap<&str, Vec<i64>> = HashMap::new();
     for condition in old.conditions().iter().rev() {
-        previous.entry(condition.r#type()).or_default().push(condition.observed_generation());
+        previous
+            .entry(condition.r#type())
+            .or_default()
+            .push(condition.observed_generation());
     }
     for condition in status.conditions_mut().items() {
         if let Some(generation) = previous.get_mut(condition.r#type()).and_then(Vec::pop)
@@ -106,7 +112,10 @@ fn restore_from_old(new: &mut Pod, old: &Pod) {
 /// Added, removed or reordered containers are left for validation to reject.
 fn drop_non_resize_updates(new: &mut Pod, old: &Pod, features: Features) {
     const LISTS: [Name; 2] = [PodSpec::CONTAINERS, PodSpec::INIT_CONTAINERS];
-    if LISTS.iter().any(|list| container_list(new.spec(), *list).len() != container_list(old.spec(), *list).len()) {
+    if LISTS
+        .iter()
+        .any(|list| container_list(new.spec(), *list).len() != container_list(old.spec(), *list).len())
+    {
         return;
     }
     let requested = new.spec().to_value();
@@ -146,7 +155,9 @@ fn merge_match_label_keys(pod: &mut Pod, features: Features) {
     }
     let Some(affinity) = spec.affinity_mut().existing() else { return };
     for kind in [Affinity::POD_AFFINITY, Affinity::POD_ANTI_AFFINITY] {
-        let Some(rules) = affinity.get_mut(kind).map(PodAffinity::of_mut) else { continue };
+        let Some(rules) = affinity.get_mut(kind).map(PodAffinity::of_mut) else {
+            continue;
+        };
         for term in rules.required_during_scheduling_ignored_during_execution_mut().items() {
             add_requirements(term, labels);
         }
@@ -169,6 +180,8 @@ fn add_requirements(term: &mut PodAffinityTerm, labels: Entries<&str>) {
     }
     // A nil selector matches nothing, with or without these keys.
     if let Some(selector) = term.label_selector_mut().existing() {
-        added.into_iter().for_each(|requirement| selector.match_expressions_mut().push(requirement));
+        added
+            .into_iter()
+            .for_each(|requirement| selector.match_expressions_mut().push(requirement));
     }
 }

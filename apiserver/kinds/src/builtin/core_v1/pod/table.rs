@@ -96,22 +96,42 @@ fn format_readiness_gates(pod: &Pod) -> Value {
         return "<none>".into();
     }
     // The first condition of each type counts.
-    let statuses: HashMap<&str, &str> =
-        pod.status().conditions().iter().rev().map(|c| (c.r#type(), c.status())).collect();
-    let met = gates.iter().filter(|gate| statuses.get(gate.condition_type()) == Some(&"True")).count();
+    let statuses: HashMap<&str, &str> = pod
+        .status()
+        .conditions()
+        .iter()
+        .rev()
+        .map(|c| (c.r#type(), c.status()))
+        .collect();
+    let met = gates
+        .iter()
+        .filter(|gate| statuses.get(gate.condition_type()) == Some(&"True"))
+        .count();
     format!("{met}/{}", gates.len()).into()
 }
 
 fn sidecars(pod: &Pod) -> HashSet<&str> {
-    pod.spec().init_containers().iter().filter(|c| c.restart_policy() == Some("Always")).map(Container::name).collect()
+    pod.spec()
+        .init_containers()
+        .iter()
+        .filter(|c| c.restart_policy() == Some("Always"))
+        .map(Container::name)
+        .collect()
 }
 
 fn is_ready(pod: &Pod) -> bool {
-    pod.status().conditions().iter().any(|c| c.r#type() == "Ready" && c.status() == "True")
+    pod.status()
+        .conditions()
+        .iter()
+        .any(|c| c.r#type() == "Ready" && c.status() == "True")
 }
 
 fn is_initialized(pod: &Pod) -> bool {
-    pod.status().conditions().iter().find(|c| c.r#type() == "Initialized").is_some_and(|c| c.status() == "True")
+    pod.status()
+        .conditions()
+        .iter()
+        .find(|c| c.r#type() == "Initialized")
+        .is_some_and(|c| c.status() == "True")
 }
 
 struct PodSummary {
@@ -189,7 +209,11 @@ impl PodSummary {
         self.restarts = 0;
         self.last_restart = None;
         let sidecars = sidecars(pod);
-        for status in pod.status().init_container_statuses().iter().take(unfinished_init.map_or(usize::MAX, |i| i + 1))
+        for status in pod
+            .status()
+            .init_container_statuses()
+            .iter()
+            .take(unfinished_init.map_or(usize::MAX, |i| i + 1))
         {
             if sidecars.contains(status.name()) {
                 self.count_restarts(status);

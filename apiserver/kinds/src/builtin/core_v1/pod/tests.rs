@@ -33,7 +33,10 @@ fn errors_under(features: Features, new: &Value, old: &Value, subresource: &str)
     let context = Context { subresource, features, ..Context::default() };
     let mut new = new.clone();
     POD.prepare_update.unwrap()(&mut new, old, &context);
-    POD.validate_update.unwrap()(&new, old, &context).iter().map(FieldError::full_message).collect()
+    POD.validate_update.unwrap()(&new, old, &context)
+        .iter()
+        .map(FieldError::full_message)
+        .collect()
 }
 
 #[test]

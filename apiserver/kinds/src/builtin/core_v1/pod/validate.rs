@@ -66,8 +66,12 @@ fn validate_ephemeral_update(new: &Pod, old: &Pod, options: &Options, errors: &m
         *errors = FieldError::forbidden("[]", "static pods do not support ephemeral containers").into();
         return;
     }
-    let after: HashMap<&str, &EphemeralContainer> =
-        new.spec().ephemeral_containers().iter().map(|container| (container.name(), container)).collect();
+    let after: HashMap<&str, &EphemeralContainer> = new
+        .spec()
+        .ephemeral_containers()
+        .iter()
+        .map(|container| (container.name(), container))
+        .collect();
     for container in old.spec().ephemeral_containers() {
         let name = container.name();
         let detail = match after.get(name) {

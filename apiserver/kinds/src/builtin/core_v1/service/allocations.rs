@@ -18,7 +18,12 @@ pub const NODE_PORTS_PREFIX: &str = "/registry/kuorum/nodeports/";
 
 /// Returns a Service's cluster IPs.
 pub fn cluster_ips(service: &Value) -> Vec<IpAddr> {
-    Service::of(service).spec().cluster_ips().iter().filter_map(parse_cluster_ip).collect()
+    Service::of(service)
+        .spec()
+        .cluster_ips()
+        .iter()
+        .filter_map(parse_cluster_ip)
+        .collect()
 }
 
 /// Parses a cluster IP. Without `StrictIPCIDRValidation` it has several spellings, which share one IPAddress.

@@ -223,7 +223,12 @@ mod tests {
     fn families(spec: &Value) -> (&str, Vec<&str>) {
         (
             spec["ipFamilyPolicy"].as_str().unwrap_or_default(),
-            spec["ipFamilies"].as_array().map_or(&[][..], Vec::as_slice).iter().filter_map(Value::as_str).collect(),
+            spec["ipFamilies"]
+                .as_array()
+                .map_or(&[][..], Vec::as_slice)
+                .iter()
+                .filter_map(Value::as_str)
+                .collect(),
         )
     }
 

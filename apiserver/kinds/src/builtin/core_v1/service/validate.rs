@@ -186,7 +186,11 @@ fn validate_session_affinity(spec: &ServiceSpec, errors: &mut Errors) {
 /// Requires a well-formed, routable address. The format check is skipped if the old object had the address
 /// (`is_existing`).
 fn validate_external_ip(text: &str, is_existing: bool, path: Path, features: Features, errors: &mut Errors) {
-    let messages = if is_existing { Vec::new() } else { legacy_ip_messages(text, features) };
+    let messages = if is_existing {
+        Vec::new()
+    } else {
+        legacy_ip_messages(text, features)
+    };
     if messages.is_empty() {
         validate_endpoint_ip(text, path, errors);
     } else {
@@ -260,7 +264,9 @@ fn validate_source_ranges(service: &Service, old: Option<&Service>, features: Fe
         }
         return;
     }
-    let Some(value) = service.metadata().annotations().get(SOURCE_RANGES) else { return };
+    let Some(value) = service.metadata().annotations().get(SOURCE_RANGES) else {
+        return;
+    };
     let annotations = Path::new("metadata.annotations");
     let path = annotations.key(SOURCE_RANGES);
     if !is_load_balancer {
@@ -324,7 +330,13 @@ fn validate_load_balancer_status(service: &Service, old: &Service, features: Fea
         errors.push(FieldError::forbidden(path, "may only be used when `spec.type` is 'LoadBalancer'"));
         return;
     }
-    let old_ips: HashSet<&str> = old.status().load_balancer().ingress().iter().map(LoadBalancerIngress::ip).collect();
+    let old_ips: HashSet<&str> = old
+        .status()
+        .load_balancer()
+        .ingress()
+        .iter()
+        .map(LoadBalancerIngress::ip)
+        .collect();
     for (i, ingress) in ingresses.iter().enumerate() {
         let path = path.index(i);
         let ip = ingress.ip();
@@ -365,7 +377,9 @@ pub fn validate_ingress_status(new: &Value, old: &Value, features: Features, err
 pub fn load_balancer_warnings(object: &Service) -> Vec<String> {
     let ingresses = object.status().load_balancer().ingress().iter().enumerate();
     let warning = ingresses.filter_map(|(i, ingress)| Some((i, names::ip_warning(ingress.ip())?)));
-    warning.map(|(i, warning)| format!("status.loadBalancer.ingress[{i}]: {warning}")).collect()
+    warning
+        .map(|(i, warning)| format!("status.loadBalancer.ingress[{i}]: {warning}"))
+        .collect()
 }
 
 fn validate_ingress_ip(ip: &str, old_ips: &HashSet<&str>, path: &Path, features: Features, errors: &mut Errors) {
@@ -392,7 +406,10 @@ mod tests {
 
     fn error_messages(spec: Value) -> Vec<String> {
         let service = json!({"spec": spec});
-        create(Service::of(&service), &Context::default()).iter().map(FieldError::full_message).collect()
+        create(Service::of(&service), &Context::default())
+            .iter()
+            .map(FieldError::full_message)
+            .collect()
     }
 
     #[test]

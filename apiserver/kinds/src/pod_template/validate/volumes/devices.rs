@@ -89,14 +89,22 @@ fn is_iqn(name: &str) -> bool {
 /// Matches text that ends like `iqn.2001-04.com.example`.
 fn ends_with_authority(text: &str) -> bool {
     const START: &[u8] = b"iqn.0000-00.";
-    let plain = text.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '.').next().unwrap_or_default();
+    let plain = text
+        .rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '-' && c != '.')
+        .next()
+        .unwrap_or_default();
     let fits = |(byte, expected): (&u8, &u8)| byte == expected || (*expected == b'0' && byte.is_ascii_digit());
-    plain.as_bytes().windows(START.len() + 1).any(|window| window.iter().zip(START).all(fits))
+    plain
+        .as_bytes()
+        .windows(START.len() + 1)
+        .any(|window| window.iter().zip(START).all(fits))
 }
 
 /// Matches names such as `eui.02004567A425678D`: a prefix, any separator and `digits` alphanumeric characters.
 fn is_numbered(name: &str, digits: usize) -> bool {
-    let number = name.get(3..).and_then(|rest| rest.strip_prefix(|separator: char| separator != '\n'));
+    let number = name
+        .get(3..)
+        .and_then(|rest| rest.strip_prefix(|separator: char| separator != '\n'));
     number.is_some_and(|rest| rest.len() == digits && rest.bytes().all(|b| b.is_ascii_alphanumeric()))
 }
 
@@ -209,7 +217,9 @@ pub fn validate_azure_disk(source: &AzureDiskVolumeSource, path: &Path, errors: 
 
 /// Returns whether Go's `net.SplitHostPort` accepts `pair`.
 fn is_host_port(pair: &str) -> bool {
-    let Some((host, _)) = pair.rsplit_once(':').filter(|(_, port)| !port.contains(['[', ']'])) else { return false };
+    let Some((host, _)) = pair.rsplit_once(':').filter(|(_, port)| !port.contains(['[', ']'])) else {
+        return false;
+    };
     match host.strip_prefix('[') {
         Some(address) => address.strip_suffix(']').is_some_and(|inner| !inner.contains(['[', ']'])),
         None => !host.contains([':', '[', ']']),

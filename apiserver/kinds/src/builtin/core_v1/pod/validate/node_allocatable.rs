@@ -25,8 +25,16 @@ pub fn validate_status(pod: &Pod, features: Features, errors: &mut Errors) {
     if claims.is_empty() {
         return;
     }
-    let named = pod.spec().resource_claims().iter().filter_map(|claim| claim.resource_claim_name());
-    let generated = pod.status().resource_claim_statuses().iter().filter_map(|claim| claim.resource_claim_name());
+    let named = pod
+        .spec()
+        .resource_claims()
+        .iter()
+        .filter_map(|claim| claim.resource_claim_name());
+    let generated = pod
+        .status()
+        .resource_claim_statuses()
+        .iter()
+        .filter_map(|claim| claim.resource_claim_name());
     let known: HashSet<&str> = named.chain(generated).collect();
     let list = Path::STATUS.child(PodStatus::NODE_ALLOCATABLE_RESOURCE_CLAIM_STATUSES);
     for (i, claim) in claims.iter().enumerate() {
@@ -149,7 +157,9 @@ fn first_exceeded<'a>(
     mut sizes: impl Iterator<Item = (&'a str, &'a str)>,
     totals: &BTreeMap<String, Quantity>,
 ) -> Option<&'a str> {
-    sizes.find(|(name, size)| totals.get(*name).is_some_and(|total| *total > amount(Some(size)))).map(|(name, _)| name)
+    sizes
+        .find(|(name, size)| totals.get(*name).is_some_and(|total| *total > amount(Some(size))))
+        .map(|(name, _)| name)
 }
 
 /// Sums the requests or limits of the containers with all that the claims take.
@@ -157,7 +167,10 @@ fn total(pod: &Pod, which: Name) -> BTreeMap<String, Quantity> {
     let mut totals = aggregate(pod.spec(), which);
     for claim in pod.status().node_allocatable_resource_claim_statuses() {
         for (name, size) in usage(claim, claim.containers().len()) {
-            totals.entry(name.to_owned()).and_modify(|sum| *sum = *sum + size).or_insert(size);
+            totals
+                .entry(name.to_owned())
+                .and_modify(|sum| *sum = *sum + size)
+                .or_insert(size);
         }
     }
     totals
@@ -169,7 +182,11 @@ fn uncovered_container(pod: &Pod) -> Option<String> {
         let shares = shares_by_container(pod, resource);
         let container = pod.spec().containers().iter().find(|container| {
             let share = shares.get(container.name()).copied().unwrap_or(Quantity::ZERO);
-            container.resources().limits().get(resource).is_some_and(|limit| amount(Some(limit)) + share > pod_limit)
+            container
+                .resources()
+                .limits()
+                .get(resource)
+                .is_some_and(|limit| amount(Some(limit)) + share > pod_limit)
         })?;
         let name = container.name();
         Some(format!(
@@ -193,7 +210,10 @@ fn shares_by_container<'a>(pod: &'a Pod, resource: &str) -> HashMap<&'a str, Qua
 
 /// Yields what a claim takes if so many containers use it. A resource may appear twice.
 fn usage(claim: &Claim, containers: usize) -> impl Iterator<Item = (&str, Quantity)> {
-    let mapped = claim.mapping().iter().map(|mapping| (mapping.name(), amount(mapping.quantity())));
+    let mapped = claim
+        .mapping()
+        .iter()
+        .map(|mapping| (mapping.name(), amount(mapping.quantity())));
     mapped.chain(claim.overhead().iter().map(move |overhead| {
         (overhead.name(), amount(overhead.per_pod()) + times(amount(overhead.per_container()), containers))
     }))

@@ -153,7 +153,12 @@ fn validate_container_order(after: &PodSpec, before: &PodSpec, path: &Path, erro
             errors.push(FieldError::forbidden(field_path, &format!("{list} may not be added or removed on resize")));
             continue;
         }
-        for (i, _) in new.iter().zip(old).enumerate().filter(|(_, (new, old))| new.name() != old.name()) {
+        for (i, _) in new
+            .iter()
+            .zip(old)
+            .enumerate()
+            .filter(|(_, (new, old))| new.name() != old.name())
+        {
             let detail = format!("{list} may not be renamed or reordered on resize");
             errors.push(FieldError::forbidden(field_path.index(i).child(Container::NAME), &detail));
         }

@@ -91,7 +91,9 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
         validate_allocated_resources(status, list, containers, new.spec(), errors);
     }
     if options.features.enabled(Gate::ImageVolumeWithDigest) {
-        STATUSES.into_iter().for_each(|(list, _)| validate_image_volumes(status, list, errors));
+        STATUSES
+            .into_iter()
+            .for_each(|(list, _)| validate_image_volumes(status, list, errors));
     }
     node_allocatable::validate_status_tags(status, before, options.features, errors);
     if !status.volume_health().is_empty() {
@@ -110,7 +112,9 @@ pub fn update(new: &Pod, old: &Pod, options: &Options, errors: &mut Errors) {
 fn validate_image_volumes(status: &PodStatus, list: Name, errors: &mut Errors) {
     for (i, container) in container_statuses(status, list).iter().enumerate() {
         for (j, mount) in container.volume_mounts().iter().enumerate() {
-            let Some(image) = mount.volume_status().image().present() else { continue };
+            let Some(image) = mount.volume_status().image().present() else {
+                continue;
+            };
             // Upstream's path has the name of the type instead of `image`.
             let path = || format!("status.{list}[{i}].volumeMounts[{j}].volumeStatus.imageVolumeStatus.imageRef");
             if image.image_ref().is_empty() {
@@ -161,7 +165,9 @@ fn validate_state_transitions(
             && (containers == PodSpec::CONTAINERS || options.features.has(Change::INIT_CONTAINER_RESTART_RULES))
     });
     for (i, old) in container_statuses(before, list).iter().enumerate() {
-        let Some(terminated) = old.state().terminated().present() else { continue };
+        let Some(terminated) = old.state().terminated().present() else {
+            continue;
+        };
         let Some(&count) = alive.get(old.name()) else { continue };
         let container = declared.get(old.name());
         let code = terminated.exit_code();
@@ -270,9 +276,14 @@ fn validate_extended_claim_status(
             names::validate_dns1123_label(request),
             errors,
         );
-        let request_key = features.has(Change::SEVERAL_EXTENDED_RESOURCE_REQUESTS).then_some(("requestName", request));
+        let request_key = features
+            .has(Change::SEVERAL_EXTENDED_RESOURCE_REQUESTS)
+            .then_some(("requestName", request));
         if !seen.insert((name, resource, request_key)) {
-            for (key, value) in [("containerName", name), ("resourceName", resource)].into_iter().chain(request_key) {
+            for (key, value) in [("containerName", name), ("resourceName", resource)]
+                .into_iter()
+                .chain(request_key)
+            {
                 errors.push(FieldError::duplicate(field_path.child(key), &value.into()));
             }
         }
@@ -294,7 +305,12 @@ fn validate_extended_claim_status(
 fn validate_claim_statuses(status: &PodStatus, spec: &PodSpec, errors: &mut Errors) {
     let path = Path::STATUS.child(PodStatus::RESOURCE_CLAIM_STATUSES);
     let mut seen: HashSet<&str> = HashSet::new();
-    let declared = LazyCell::new(|| spec.resource_claims().iter().map(PodResourceClaim::name).collect::<HashSet<_>>());
+    let declared = LazyCell::new(|| {
+        spec.resource_claims()
+            .iter()
+            .map(PodResourceClaim::name)
+            .collect::<HashSet<_>>()
+    });
     for (i, claim) in status.resource_claim_statuses().iter().enumerate() {
         let entry = path.index(i);
         let field_path = entry.child(PodResourceClaimStatus::NAME);
@@ -365,7 +381,11 @@ fn validate_dual_stack(list: Items<&PodIP>, path: &Path, errors: &mut Errors) {
 fn validate_users(status: &PodStatus, list: Name, spec: &PodSpec, features: Features, errors: &mut Errors) {
     let path = Path::STATUS.child(list);
     let gid_max = i64::from(i32::MAX);
-    let uid_max = if features.has(Change::UNSIGNED_STATUS_UID) { i64::from(u32::MAX) } else { gid_max };
+    let uid_max = if features.has(Change::UNSIGNED_STATUS_UID) {
+        i64::from(u32::MAX)
+    } else {
+        gid_max
+    };
     for (i, container) in container_statuses(status, list).iter().enumerate() {
         let linux = container.user().linux();
         let field_path = path.index(i);

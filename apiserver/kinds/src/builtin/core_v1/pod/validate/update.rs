@@ -110,7 +110,11 @@ fn validate_only_added_tolerations<'a>(
     let without_seconds = |t: &'a Toleration| [t.key(), t.operator(), t.value(), t.effect()];
     let list = after.tolerations();
     let kept: HashSet<[&str; 4]> = list.iter().map(without_seconds).collect();
-    if !before.tolerations().iter().all(|toleration| kept.contains(&without_seconds(toleration))) {
+    if !before
+        .tolerations()
+        .iter()
+        .all(|toleration| kept.contains(&without_seconds(toleration)))
+    {
         let detail = "existing toleration can not be modified except its tolerationSeconds";
         errors.push(FieldError::forbidden(path, detail));
         return;
@@ -147,7 +151,9 @@ fn reset_mutable_fields(spec: &mut PodSpec, before: &PodSpec) {
             // Upstream's defaulting allocates the requests even if the limits are empty, which the diff shows.
             let mut resources = container.as_sent(Container::RESOURCES).clone();
             if resources.as_sent(ResourceRequirements::LIMITS).is_object() {
-                ResourceRequirements::of_mut(&mut resources).requests_mut().set_default(Map::new());
+                ResourceRequirements::of_mut(&mut resources)
+                    .requests_mut()
+                    .set_default(Map::new());
                 container.resources_mut().set(resources);
             }
         }
@@ -162,7 +168,10 @@ fn reset_mutable_fields(spec: &mut PodSpec, before: &PodSpec) {
 /// Lets a gated pod add node constraints, then resets them in `spec`. Upstream: `validateNodeSelectorMutation`,
 /// `validateNodeAffinityMutation`.
 fn validate_gated_update(spec: &mut PodSpec, before: &PodSpec, path: &Path, errors: &mut Errors) {
-    let kept = before.node_selector().iter().all(|(key, value)| spec.node_selector().get(key) == Some(value));
+    let kept = before
+        .node_selector()
+        .iter()
+        .all(|(key, value)| spec.node_selector().get(key) == Some(value));
     if !kept {
         let detail = "only additions to spec.nodeSelector are allowed (no mutations or deletions)";
         errors.push(FieldError::invalid(
@@ -190,14 +199,18 @@ fn validate_gated_update(spec: &mut PodSpec, before: &PodSpec, path: &Path, erro
 
 /// Required node selector terms may only gain requirements. Upstream: `validateNodeAffinityMutation`.
 fn validate_node_affinity_update(after: &NodeAffinity, before: &NodeAffinity, path: &Path, errors: &mut Errors) {
-    let [new, old] = [after, before]
-        .map(|affinity| affinity.required_during_scheduling_ignored_during_execution().node_selector_terms());
+    let [new, old] = [after, before].map(|affinity| {
+        affinity
+            .required_during_scheduling_ignored_during_execution()
+            .node_selector_terms()
+    });
     let required = path.child(REQUIRED);
     let path = required.child(NodeSelector::NODE_SELECTOR_TERMS);
     if !old.is_empty() && old.len() != new.len() {
         let detail = "no additions/deletions to non-empty NodeSelectorTerms list are allowed";
-        let terms =
-            after.required_during_scheduling_ignored_during_execution().as_sent(NodeSelector::NODE_SELECTOR_TERMS);
+        let terms = after
+            .required_during_scheduling_ignored_during_execution()
+            .as_sent(NodeSelector::NODE_SELECTOR_TERMS);
         let rendered = internal::render_list("NodeSelectorTerm", terms);
         errors.push(FieldError::invalid_rendered(path, &rendered, detail));
         return;
@@ -215,8 +228,10 @@ fn only_additions(after: &NodeSelectorTerm, before: &NodeSelectorTerm) -> bool {
     let is_empty = |term: &NodeSelectorTerm| term.match_expressions().is_empty() && term.match_fields().is_empty();
     // An empty term matches nothing; with requirements it would match something.
     (!is_empty(before) || is_empty(after))
-        && [NodeSelectorTerm::match_expressions, NodeSelectorTerm::match_fields].iter().all(|list| {
-            list(after).len() >= list(before).len()
-                && list(after).iter().zip(list(before)).all(|(new, old)| equal(new, old))
-        })
+        && [NodeSelectorTerm::match_expressions, NodeSelectorTerm::match_fields]
+            .iter()
+            .all(|list| {
+                list(after).len() >= list(before).len()
+                    && list(after).iter().zip(list(before)).all(|(new, old)| equal(new, old))
+            })
 }

@@ -28,8 +28,13 @@ fn forbidden_change(new: &Volume, old: &Volume, path: &Path) -> Option<FieldErro
         return Some(FieldError::forbidden(path, detail));
     }
     // A limit of zero is none.
-    let [after, before] = [new, old]
-        .map(|volume| volume.empty_dir().size_limit().and_then(parse_quantity).filter(|limit| !limit.is_zero()));
+    let [after, before] = [new, old].map(|volume| {
+        volume
+            .empty_dir()
+            .size_limit()
+            .and_then(parse_quantity)
+            .filter(|limit| !limit.is_zero())
+    });
     let detail = if after.is_some() != before.is_some() {
         "adding or removing sizeLimit on an existing volume is not allowed"
     } else if after != before && new.empty_dir().medium() != "Memory" {

@@ -16,7 +16,11 @@ const IMMUTABLE_DETAIL: &str = "may not change once set";
 
 /// Returns `IPv4` or `IPv6`. An IPv4-mapped address counts as IPv4.
 pub fn family(ip: &str) -> &'static str {
-    if parse_ip_sloppy(ip).is_some_and(|ip| ip.to_canonical().is_ipv6()) { "IPv6" } else { "IPv4" }
+    if parse_ip_sloppy(ip).is_some_and(|ip| ip.to_canonical().is_ipv6()) {
+        "IPv6"
+    } else {
+        "IPv4"
+    }
 }
 
 /// Returns whether `clusterIPs` is exactly `["None"]`.
@@ -123,7 +127,11 @@ pub fn validate_upgrade_downgrade(new: &ServiceSpec, old: &ServiceSpec, errors: 
     let new_list = new.ip_families();
     let old_list = old.ip_families();
     if new_list.len() == old_list.len() {
-        for _ in new_list.iter().zip(old_list).filter(|(new_family, old_family)| new_family != old_family) {
+        for _ in new_list
+            .iter()
+            .zip(old_list)
+            .filter(|(new_family, old_family)| new_family != old_family)
+        {
             errors.push(FieldError::invalid(families_path.index(0), new.ip_families().raw(), IMMUTABLE_DETAIL));
         }
     } else {
